@@ -29,6 +29,7 @@ import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts"
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { type ClusterRole, replayOf, roleOf } from "../../sharding/cluster/state/cluster_role.ts";
+import { lastSwitchoverId } from "../../sharding/cluster/state/role_transitions.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
 import { Standby } from "../backup/standby/standby.ts";
@@ -190,11 +191,17 @@ export async function openParts(
     channel,
     metaGroup,
     identity,
-    // A cluster that follows an archive has its first shards.
-    shards: shards.serving,
-    map: control.shardMap,
+    get shards() {
+      return shards.serving;
+    },
+    get map() {
+      return control.shardMap;
+    },
+    get oracle() {
+      return shards.serving.at(0)?.replica.isShared === false ? undefined : oracle;
+    },
     replica: router.replica,
-    oracle: shards.serving.at(0)?.replica.isShared === false ? undefined : oracle,
+    random: archiving.random,
     calls,
     directory: `${dataDirectory}/standby`,
     open: config.openArchive,
@@ -210,6 +217,7 @@ export async function openParts(
     warnOfIgnoredSettings(config, { identity, machine, standby });
   }
   standby?.start();
+  shards.observe(() => standby?.shardsChanged());
   opened.defer(recordProtocol({ ...config, machine, metaGroup, control, channel, identity }));
   archives.start();
   if (holdsData) resharder.start();
@@ -245,10 +253,16 @@ function warnOfIgnoredSettings(
   { identity, machine: { state }, standby }: Pick<NodeParts, "identity" | "machine" | "standby">,
 ): void {
   const followed = replayOf(state);
+  // The original flags are expected to stay through any number of switchovers.
+  const hasChangedRole = lastSwitchoverId(state) > 0;
   const settings = [
     ["role", cluster?.introduction().role, (memberOfId(state, identity.nodeId) ?? identity).role],
     ["replicas", replicaCount, state.shards?.replicaCount ?? state.replicaCount],
-    ["follow", follow?.url, standby?.isActive === false ? "none" : followed?.from],
+    [
+      "follow",
+      follow?.url,
+      hasChangedRole ? undefined : standby?.isActive === false ? "none" : followed?.from,
+    ],
     // A longer delay takes effect: see `startup_delay.ts`.
     ["delay", follow && Math.min(follow.delayMs, followed?.delayMs ?? 0), followed?.delayMs],
   ] as const;

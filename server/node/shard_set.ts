@@ -81,6 +81,7 @@ export class ShardSet {
   failure: string | undefined;
   readonly #config: ShardSetConfig;
   readonly #stopping = new AbortController();
+  readonly #listeners: (() => void)[] = [];
   #serving: readonly ShardParts[] = [];
   #coming: readonly ShardParts[] = [];
   /** The serving and the coming shards. */
@@ -130,6 +131,11 @@ export class ShardSet {
     for (const shard of shards) this.#byId.set(shard.groupId, shard);
     this.#serving = shards.filter(({ replica }) => replica.isServing);
     this.#coming = shards.filter(({ replica }) => !replica.isServing);
+  }
+
+  /** Calls a listener after each change of the serving shards. */
+  observe(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   /** Follows the meta group from now on. */
@@ -209,6 +215,7 @@ export class ShardSet {
     for (const shard of open) shard.replica.isServing = serving.has(shard);
     this.#serving = next;
     this.#coming = this.#coming.filter((shard) => !serving.has(shard));
+    for (const listener of this.#listeners) listener();
   }
 
   async #alignUntilDone(): Promise<void> {

@@ -16,6 +16,11 @@ const switchoverStatus = {
   keepsHistory: true,
   hasLinks: false,
   archivedVersion: null,
+  archives: ["s3://backups/shop"],
+  lastId: 0,
+  followsTimelines: true,
+  rejoinObstacle: null,
+  versionCeiling: null,
 };
 
 const shownWrite = {

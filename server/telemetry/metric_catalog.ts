@@ -412,6 +412,10 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "Commands and prepares that only reserve unique index values",
   ],
   commands_reshard: ["counter", "Shard split and merge steps applied"],
+  commands_rejoin: [
+    "counter",
+    "Commands that make a shard of a former primary follow its successor",
+  ],
   commands_write_fence: ["counter", "Write fences of a switchover that were set or lifted"],
   commands_import: ["counter", "Archive chunks applied by a standby or a restore"],
   commands_conflict: ["counter", "Commands refused by their condition or check"],

@@ -12,6 +12,7 @@ import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_ca
 import type { ArchivedLog, ArchivePosition } from "../shard/replica/horizon_drawing.ts";
 import { hasCode } from "../shard/model/failures.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
+import { roleOf } from "./state/cluster_role.ts";
 
 /** The meta group, as the positions need it. */
 export interface PositionSources {
@@ -57,6 +58,8 @@ export class ArchivePositions implements ArchivedLog {
 
   get version(): number {
     if (!this.#knowsAll()) return 0;
+    // The shards are released before the new timeline, which begins below their next write, has a position.
+    if (this.#sources && roleOf(this.#sources.machine.state).role === "promoting") return 0;
     let least = Infinity;
     for (const { position } of this.archives) least = Math.min(least, position);
     return least;

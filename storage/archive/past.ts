@@ -34,7 +34,7 @@ export interface TimelineParent {
   readonly timeline: string;
   /** The branch version: the new timeline has the parent's writes up to it, and no later one. */
   readonly version: number;
-  readonly cause: "switchover" | "failover" | "rehearsal";
+  readonly cause: "switchover" | "failover";
   /** The time of the promotion, as a version of the promoted cluster. */
   readonly promotedAt: number;
   readonly switchoverId?: number;

@@ -17,6 +17,8 @@ import type { BackupSchedule } from "./schedule.ts";
 export interface ArchiveTarget {
   /** Its URL without secrets and parameters: the same on all nodes. */
   readonly target: string;
+  /** The URL with which another cluster opens it, if that needs parameters. */
+  readonly url?: string;
   readonly store: ObjectStore;
   /** Time between two pieces of the log while keys are written, up to a minute. */
   readonly everyMs: number;

@@ -254,6 +254,14 @@ export class Archiver {
     const isLost = shift !== undefined && epoch > shift.epoch;
     if (isLost || node.ownsTimeline?.() === false) shift?.end.abort(placeLost());
     else if (epoch === shift?.epoch) shift.shipping.observe(node.machine.state);
+    else if (this.#isReserved(archiveOf(node.machine.state.archives, target))) {
+      this.#resting.abort();
+    }
+  }
+
+  /** Tells whether a promotion has begun the timeline for this node to claim. The former primary waits for it. */
+  #isReserved(known: ArchiveState | undefined): boolean {
+    return known?.epoch === 0 && known.archiverId === this.#config.node.identity.nodeId;
   }
 
   /** Never rejects. */
@@ -302,7 +310,9 @@ export class Archiver {
     }
     const at = await this.#present();
     const past = newPastName(node.replica.versionNow, random);
-    const began = { at, reason: "new" } as const;
+    // A promoted cluster may get its archive later. Its standbys then continue from the first full backup.
+    const parent = node.machine.state.standby?.parent;
+    const began = { at, reason: "new", ...parent && { parent } } as const;
     return await this.#change(undefined, { ...place, past, began, position: at, isCompared: true });
   }
 
@@ -317,7 +327,7 @@ export class Archiver {
     const own = state.members.find((member) => member.nodeId === nodeId);
     // A joining node starts from a snapshot that may predate its own membership.
     if (own === undefined) return false;
-    if (state.members.length === 1) return true;
+    if (state.members.length === 1 || this.#isReserved(known)) return true;
     // Until shards are placed, the first threads have all of them at hand.
     if (own.machine !== undefined && state.shards?.replicaCount === undefined) return false;
     const askedMs = clock.monotonicMs();

@@ -150,6 +150,7 @@ export class LogShipping {
   #isSurveyed = false;
   #phase: ArchivePhase = "comparing";
   readonly #waiters = new Set<Waiter>();
+  #hasNewWaiter = false;
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
   readonly #store: PatientStore;
   readonly #offsets = new OffsetLog();
@@ -325,6 +326,7 @@ export class LogShipping {
     this.#config.work.signal.throwIfAborted();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiters.add({ version, resolve, reject });
+    this.#hasNewWaiter = true;
     this.#wake();
     this.#pending?.hurry(version);
     await promise;
@@ -415,11 +417,14 @@ export class LogShipping {
     this.#phase = "shipping";
     for (;;) {
       const startMs = clock.monotonicMs();
+      this.#hasNewWaiter = false;
       if (await this.#untilCalm(() => this.#shipNext())) continue;
       if (this.#shipped > this.#state.position) {
         const isIdle = newestOf(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
         if (isIdle || clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
       }
+      // Writes may be paused until it has its answer.
+      if (this.#hasNewWaiter && this.#waiters.size > 0) continue;
       const pauseMs = this.#waiters.size > 0 ? Math.min(everyMs, awaitedPauseMs) : everyMs;
       await this.#pause(Math.max(1, startMs + pauseMs - clock.monotonicMs()));
     }

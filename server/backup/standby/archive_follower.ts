@@ -46,6 +46,7 @@ import {
   versionName,
 } from "../../../storage/mod.ts";
 import { replayTermsOf, type StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type Command, encodeCommand } from "../../../sharding/shard/commands/command.ts";
 import {
@@ -98,6 +99,7 @@ import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalo
 import { historyBytesMax, historyStartOf, stepsWithin } from "./kept_history.ts";
 import { ReplayedChanges } from "./replayed_changes.ts";
 import { claimWrites, StandbyIndexes } from "./standby_indexes.ts";
+import type { TimelineBranches } from "./timeline_branches.ts";
 import { impatientStore } from "./timeline_end.ts";
 
 /** A shard, as the worker uses it. */
@@ -141,6 +143,11 @@ export interface FollowerConfig {
   readonly progress: FollowerProgress;
   readonly pace: ReplayPace;
   readonly promotion: PromotionMeans;
+  /** Without it the worker stays on its timeline. */
+  readonly branches?: Pick<TimelineBranches, "find"> & {
+    /** Commits the move to another timeline, which the next worker replays. */
+    follow(next: NextTimeline, position: number): Promise<void>;
+  };
   /** Returns the state as this node knows it now; undefined once the replay has ended. */
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
@@ -212,7 +219,7 @@ export class ArchiveFollower {
    */
   async run(): Promise<void> {
     const { signal, onHold, onPoll } = this.#config;
-    const pendingLog = this.#config.standby()?.pendingLog;
+    const { pendingLog, past } = this.#config.standby() ?? {};
     if (!await this.#begin()) return;
     let promotion: { readonly number: number | undefined; readonly run: PromotionRun } | undefined;
     for (;;) {
@@ -220,7 +227,9 @@ export class ArchiveFollower {
       if (this.#historyFrom === undefined) await this.#beginHistory();
       const place = await this.#place();
       const standby = this.#config.standby();
-      if (standby === undefined || standby.pendingLog !== pendingLog) return;
+      if (standby === undefined || standby.pendingLog !== pendingLog || standby.past !== past) {
+        return;
+      }
       const { until, isEnding, isPaused = false } = standby;
       const { position } = place;
       const isWhole = position === place.target;
@@ -234,7 +243,7 @@ export class ArchiveFollower {
       } else if (standby.promotion !== undefined && hasUnusedPendingLog(standby, place)) {
         await this.#config.promotion.forgetPendingLog(standby.promotion.number);
       } else if (until === undefined) {
-        await this.#advance(standby, place, this.#limitOf(standby));
+        if (!await this.#replay(standby, place)) return;
         onPoll?.(this.#gap?.reason);
         if (!await this.#maintainIndexes()) await this.#rest(standby);
       } else if (isWhole && position >= until) {
@@ -293,6 +302,20 @@ export class ArchiveFollower {
 
   #beginStep(span: StepSpan): void {
     for (const feed of this.#feeds) feed.begin({ ...span, historyFrom: this.#historyFrom });
+  }
+
+  /** Takes the next step of a standby. Returns false once it has moved to another timeline. */
+  async #replay(standby: StandbyState, place: ReplayPlace): Promise<boolean> {
+    const { branches } = this.#config;
+    const limit = this.#limitOf(standby);
+    const mayBranch = limit > 0 && standby.pendingLog === undefined;
+    const ahead = mayBranch ? await branches?.find(place.target) : undefined;
+    const end = ahead?.next.version ?? versionMax;
+    if (await this.#advance(standby, place, Math.min(limit, end))) return true;
+    if (ahead?.isCertain !== true || limit < end) return true;
+    // If a gap keeps it from the branch version, it continues from the new timeline's full backup.
+    await branches?.follow(ahead.next, place.position);
+    return false;
   }
 
   #beginPromotion(standby: StandbyState): PromotionRun {
@@ -359,14 +382,18 @@ export class ArchiveFollower {
   /** Brings the next step into all shards, up to `limit` at most. Returns false if the archive has none. */
   async #advance(
     standby: StandbyState,
-    { position: from, target }: ReplayPlace,
+    { position, target }: ReplayPlace,
     limit: number,
   ): Promise<boolean> {
     const to = Math.max(target, limit);
-    if (to <= from) return false;
+    if (to <= position) return false;
+    const { branch } = standby;
+    // It may have replayed empty segments of the parent beyond the branch version.
+    const from = branch?.position === position ? Math.min(position, branch.version) : position;
     const route = await this.#findRoute(`${standby.past}/`, { ...standby, from, to });
     if (route === undefined) return false;
     try {
+      if (route.reached <= position) return false;
       // What a worker has begun must be ended: until then a part of it is here.
       if (route.reached < target) {
         this.#noteGap(route);
@@ -375,7 +402,7 @@ export class ArchiveFollower {
       this.#gap = undefined;
       // A pause, a longer delay or a target may have been set during the fetch.
       if (replayTermsOf(this.#config.standby()) !== replayTermsOf(standby)) return true;
-      await this.#import(route, { from, isBegun: target > from });
+      await this.#import(route, { from, isBegun: target > position });
       return true;
     } finally {
       await route.remove();

@@ -78,6 +78,9 @@ export class PromotionRun {
       if (await this.#config.advance(place, place.target)) return false;
       throw new ArchiveError("not_covered", "The archive lacks the end of an interrupted step");
     }
+    // The last commit is here, and writes are paused.
+    const isComplete = place.position > 0 && place.position === place.target;
+    if (isComplete && this.#config.isSwitchover()) return true;
     const target = promotion?.target ?? defaultTarget(standby);
     let failure: string | undefined;
     try {
@@ -130,13 +133,10 @@ export class PromotionRun {
       readonly failure: string | undefined;
     },
   ): Promise<boolean> {
-    const { isSwitchover, assess, decide, report } = this.#config;
+    const { assess, decide, report } = this.#config;
     const { position } = place;
-    if (promotion === undefined) {
-      if (position === 0 || position < place.target) {
-        throw new ArchiveError("not_covered", failure ?? "The archive has no data to promote with");
-      }
-      if (isSwitchover()) return true;
+    if (promotion === undefined && (position === 0 || position < place.target)) {
+      throw new ArchiveError("not_covered", failure ?? "The archive has no data to promote with");
     }
     const { reaches, skipped, losses: found } = await assess(place, target);
     const hasGrown = target === "latest" && failure === undefined && reaches > position;

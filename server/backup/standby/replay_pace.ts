@@ -30,7 +30,7 @@ export class ReplayPace {
 
   /** Polls at once, and then often for some time. */
   hurry(durationMs: number): void {
-    if (!this.isHurried) this.wake();
+    this.wake();
     this.#hurriedUntilMs = this.#clock.monotonicMs() + durationMs;
   }
 

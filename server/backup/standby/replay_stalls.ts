@@ -20,6 +20,7 @@ import {
 } from "../../../storage/mod.ts";
 import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import { timeOf } from "../archive_event.ts";
+import { branchesOf, type TimelineBranches } from "./timeline_branches.ts";
 import { impatientStore, successorsOf, timelineEnd } from "./timeline_end.ts";
 
 /** The state of the replay at one look. */
@@ -29,6 +30,7 @@ export interface WatchedReplay {
   /** Changes while a step is in progress. */
   readonly doneBytes: number;
   readonly versionNow: number;
+  readonly branches?: Pick<TimelineBranches, "ahead" | "obstacle">;
 }
 
 /** The time between two looks. */
@@ -93,9 +95,14 @@ export class ReplayStalls {
       return `The standby has begun to replay the pending log ${pendingLog}, and follows the ` +
         "timeline no further: promote it, or create a new standby";
     }
+    const { ahead, obstacle } = replay.branches ?? {};
+    if (ahead !== undefined || obstacle !== undefined) return obstacle;
     const { pieces, end } = await timelineEnd(store, { past, position });
     const [successor] = await successorsOf(store, { past, end });
     if (successor !== undefined) {
+      // A paused or delayed worker has not looked for it yet.
+      const branches = await branchesOf({ url: "", store }, past);
+      if (branches.some(({ parent }) => end <= parent.promotedAt)) return undefined;
       return `The archive has the newer timeline ${successor.name} since ` +
         `${timeOf(successor.beganAt)}: create a new standby to follow it`;
     }
@@ -107,7 +114,7 @@ export class ReplayStalls {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#grownAtMs > Math.max(silenceMsMin, 1.5 * Math.min(...this.#segmentsMs))) {
       return `The archive has received nothing since ${timeOf(this.#end)}: the primary may be ` +
-        "down or unable to archive";
+        "down, unable to archive, or replaced by one with another archive";
     }
     const progress = `${position} ${replay.doneBytes}`;
     if (progress !== this.#progress || !isDue(replay, pieces)) this.#movedAtMs = nowMs;

@@ -12,6 +12,7 @@ import {
   errorText,
   InvariantError,
   type Logger,
+  type Random,
 } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -26,6 +27,7 @@ import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts"
 import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import {
   type FollowRequest,
+  type NewTimeline,
   type PromotionRefusal,
   replayTermsOf,
   type StandbyChange,
@@ -74,6 +76,8 @@ import {
 } from "./standby_commands.ts";
 import { findSource, type OpenedArchive } from "./standby_source.ts";
 import { StartupDelay } from "./startup_delay.ts";
+import { enableTimelines, rejoinShards, timelineAfter } from "./role_changes.ts";
+import { TimelineBranches } from "./timeline_branches.ts";
 import { impatientStore } from "./timeline_end.ts";
 import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
 
@@ -93,7 +97,7 @@ export interface StandbyConfig {
   readonly control: MetaProposer & {
     refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
   };
-  /** Those of this node, in order. */
+  /** Those of this node, in order. They, the map and the oracle may change while the cluster is a primary. */
   readonly shards:
     readonly (FollowingShard & { readonly group: GroupView & { readonly term: number } })[];
   readonly map: ShardMap;
@@ -112,6 +116,9 @@ export interface StandbyConfig {
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;
   readonly hasRootToken?: boolean;
+  /** The archives in which a promotion begins a timeline. */
+  readonly archives?: readonly { readonly target: string }[];
+  readonly random: Random;
   onFatal(error: unknown): void;
 }
 
@@ -145,7 +152,7 @@ const reportKind = jsonKind<null, WorkerReport & { readonly isHeld?: boolean }>(
 const hurryKind = jsonKind<null, void>("standby_hurry");
 /** A request to hurry lasts for this long, so a caller that is gone leaves nothing behind. */
 const hurryMs = 500;
-const reachLookMs = 5;
+const reachLookMs = 2;
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
 /** The scratch folders of the worker and of checks. `own_files.ts` knows both names. */
@@ -180,6 +187,8 @@ export class Standby {
   /** Attempts of this node to work, in all terms. */
   #attemptCount = 0;
   #stopObserving = () => {};
+  /** The group of the first shard, whose leader is the worker. */
+  #group: GroupView | undefined;
 
   constructor(config: StandbyConfig) {
     this.#config = config;
@@ -202,20 +211,11 @@ export class Standby {
 
   /** Starts, and works whenever this node leads the first shard of a cluster that follows. */
   start(): void {
-    const { calls, shards, machine, follow, logger } = this.#config;
-    // The shards are placed, and none is here: the cluster is on its own for good.
-    if (shards.length === 0) return;
-    const [{ group }] = shards;
-    if (follow !== undefined && machine.state.standby === undefined && !this.#isToFollow) {
+    const { shards, machine, follow, logger } = this.#config;
+    const isIgnored = machine.state.standby === undefined && this.role.role === "primary";
+    if (follow !== undefined && isIgnored && shards.length > 0) {
       logger.log("warn", "follow_ignored", { url: follow.url, reason: "the cluster has keys" });
     }
-    calls.handle(reportKind, group, () =>
-      Promise.resolve({
-        waiting: this.#importFailure ?? this.#stalls.reason,
-        progress: this.#progress,
-        isHeld: this.#isHeld,
-      }));
-    calls.handle(hurryKind, group, () => Promise.resolve(this.#pace.hurry(hurryMs)));
     let terms = replayTermsOf(machine.state.standby);
     machine.observe(() => {
       const before = terms;
@@ -227,13 +227,33 @@ export class Standby {
       this.#look();
     });
     this.#delay.start();
+    this.#run(this.#tidy());
+    this.shardsChanged();
+  }
+
+  /** Attaches the worker to the first shard, which a split or a merge may have replaced. */
+  shardsChanged(): void {
+    const { calls, shards } = this.#config;
+    const group = shards.at(0)?.group;
+    if (group === undefined || this.#isStopped) return;
+    this.#aborter.abort();
+    if (group === this.#group) return;
+    this.#group = group;
+    this.#stopObserving();
+    calls.handle(reportKind, group, () =>
+      Promise.resolve({
+        waiting: this.#importFailure ?? this.#stalls.reason,
+        progress: this.#progress,
+        isHeld: this.#isHeld,
+      }));
+    calls.handle(hurryKind, group, () => Promise.resolve(this.#pace.hurry(hurryMs)));
     this.#stopObserving = group.observe({
       roleChanged: () => {
         this.#aborter.abort();
         this.#look();
       },
     });
-    this.#run(this.#tidy());
+    this.#look();
   }
 
   /** Stops. Resolves once nothing is running. */
@@ -262,6 +282,10 @@ export class Standby {
     const { machine, follow } = this.#config;
     const standby = replayOf(machine.state);
     if (standby !== undefined) {
+      const { successor } = this.role;
+      if (successor !== undefined) {
+        return `the cluster is a standby after a switchover; its successor is ${successor}`;
+      }
       return standby.until === undefined
         ? `the cluster is a standby of ${standby.from}; to promote it, run: ankylo promote-standby`
         : `the cluster is being restored from ${standby.from}`;
@@ -277,9 +301,7 @@ export class Standby {
     const standby = this.#state;
     if (standby === undefined) return undefined;
     const { from, past, delayMs, until, end } = standby;
-    const position = replica.isFollowing
-      ? replica.closedVersion
-      : replica.abandoned?.after ?? replica.closedVersion;
+    const position = positionOf(standby, replica);
     const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
     const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
     const isPaused = end === undefined && standby.isPaused === true;
@@ -494,7 +516,7 @@ export class Standby {
   get #isToFollow(): boolean {
     const { machine, follow, shards } = this.#config;
     return follow !== undefined && machine.state.standby === undefined &&
-      machine.state.shards?.replicaCount === undefined &&
+      machine.state.shards === undefined &&
       shards.every(({ replica: { following } }) => following !== undefined);
   }
 
@@ -569,6 +591,8 @@ export class Standby {
     if (standby === undefined) return;
     const store = endingStore(this.#storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
+    const worker = group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax;
+    await rejoinShards(standby, { ...this.#config, worker });
     const commit = (command: MetaCommand) =>
       unlessAborted(signal, async () => {
         const options = { deadlineMs: clock.monotonicMs() + retryMsMax };
@@ -585,6 +609,13 @@ export class Standby {
       commit,
     });
     const scratch = openScratch({ disk, directory: `${directory}/${replayFolder}` });
+    const branches = new TimelineBranches({
+      ...{ timeline: past, scratch, clock },
+      archive: { url: standby.from, store },
+      other: follow === undefined || follow.url === standby.from
+        ? undefined
+        : { url: follow.url, store: endingStore(this.#storeOf(follow.url), signal) },
+    });
     let leftBehind: readonly string[] = [];
     const isSwitchover = (): boolean => this.#state?.isSwitchover === true;
     const polling = new AbortController();
@@ -593,7 +624,18 @@ export class Standby {
       store: pendingLog === undefined ? store : withPendingLog(store, { past, name: pendingLog }),
       signal,
       scratch,
-      worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
+      worker,
+      branches: {
+        find: (replayed) => branches.find(replayed),
+        follow: async (next, position) => {
+          const older = await enableTimelines(this.#config, commit);
+          if (older !== undefined) throw new ShardError("upgrading", older);
+          // An import of the parent's configuration must not follow the move.
+          polling.abort();
+          await polled;
+          await commit({ kind: "follow_timeline", parent: past, position, next });
+        },
+      },
       progress: this.#progress,
       pace: this.#pace,
       promotion: {
@@ -633,6 +675,7 @@ export class Standby {
         });
         const change: StandbyChange = {
           step: "end",
+          timeline: await this.#newTimeline(position, commit),
           reason: [reason, ...warnings].join("; "),
           notRestored: lost.length === 0 ? omitted : [...lost, ...omitted ?? notImported],
         };
@@ -642,7 +685,10 @@ export class Standby {
         if (!outcome.isDone) throw new ArchiveError("invalid_archive", outcome.reason);
       },
     });
-    const polled = Promise.all([metadata.poll(polling.signal), this.#watch(store, polling.signal)])
+    const polled = Promise.all([
+      metadata.poll(polling.signal),
+      this.#watch(store, polling.signal, branches),
+    ])
       .catch((error) => {
         if (!signal.aborted) this.#config.onFatal(error);
       });
@@ -655,8 +701,23 @@ export class Standby {
     await this.#tidy();
   }
 
+  /** Returns the timeline that a promotion begins. Without it, the archiver begins one that has no parent. */
+  async #newTimeline(
+    position: number | undefined,
+    commit: (command: MetaCommand) => Promise<void>,
+  ): Promise<NewTimeline | undefined> {
+    const { machine, replica, archives = [], identity: { nodeId: archiverId }, random } =
+      this.#config;
+    const standby = replayOf(machine.state);
+    if (standby === undefined || standby.until !== undefined || position === undefined) return;
+    if (await enableTimelines(this.#config, commit) !== undefined) return;
+    const versionNow = Math.max(replica.versionNow, replica.abandoned?.before ?? 0);
+    const targets = archives.map(({ target }) => target);
+    return timelineAfter(standby, { position, versionNow, targets, archiverId, random });
+  }
+
   /** Looks for the reasons of a stall that the worker does not see, until the signal is aborted. */
-  async #watch(store: ObjectStore, signal: AbortSignal): Promise<void> {
+  async #watch(store: ObjectStore, signal: AbortSignal, branches: TimelineBranches): Promise<void> {
     const { clock, replica } = this.#config;
     const ending = endingStore(store, signal);
     for (;;) {
@@ -667,7 +728,7 @@ export class Standby {
       const position = this.here?.position ?? 0;
       const replay = { ...this.#progress, standby, position, versionNow: replica.versionNow };
       try {
-        await this.#stalls.look(ending, replay);
+        await this.#stalls.look(ending, { ...replay, branches });
       } catch (error) {
         if (!signal.aborted) throw error;
       }
@@ -697,6 +758,14 @@ export class Standby {
     };
     return calls.retry(propose, { deadlineMs, effect: "idempotent" });
   }
+}
+
+/** Returns the version up to which a node has replayed, or at which it was promoted. */
+function positionOf({ demotion }: StandbyState, replica: ReplicaView): number {
+  if (replica.isFollowing) return replica.closedVersion;
+  // Until its shards follow, a former primary closes versions that it has not replayed.
+  if (demotion !== undefined) return Math.max(demotion.version, replica.abandoned?.after ?? 0);
+  return replica.abandoned?.after ?? replica.closedVersion;
 }
 
 function cannotOpen(): ArchiveError {

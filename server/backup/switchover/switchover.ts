@@ -8,13 +8,20 @@
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type Catalog, hasLinks } from "../../../storage/mod.ts";
 import { featureRefusal, isInUse } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
+import { replayOf, roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import type { MetaCommand, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
-import { switchoverObstacle } from "../../../sharding/cluster/state/role_transitions.ts";
+import {
+  lastSwitchoverId,
+  rejoinObstacle,
+  switchoverObstacle,
+} from "../../../sharding/cluster/state/role_transitions.ts";
 import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
-import type { SwitchoverChange } from "../../../sharding/cluster/state/switchover_state.ts";
+import type {
+  SwitchoverChange,
+  SwitchoverState,
+} from "../../../sharding/cluster/state/switchover_state.ts";
 import { offerOf } from "../../../sharding/router/transaction_steps.ts";
 import type { WriteFence } from "../../../sharding/shard/model/write_fence.ts";
 import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
@@ -27,6 +34,8 @@ import {
   jsonKind,
 } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import { enableTimelines } from "../standby/role_changes.ts";
+import { Rejoin, type RejoinConfig } from "./rejoin.ts";
 import type { Standby } from "../standby/standby.ts";
 import {
   type PrimaryStep,
@@ -38,7 +47,7 @@ import {
 } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Switchover}. */
-export type SwitchoverConfig = GateSources & {
+export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   readonly metaGroup: GroupView;
   readonly control: MetaProposer & {
     refreshAccess(options: Deadline): Promise<void>;
@@ -47,7 +56,6 @@ export type SwitchoverConfig = GateSources & {
   readonly calls: GroupCalls;
   readonly clock: Clock;
   readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
-  readonly hasArchive: boolean;
   readonly hasRootToken: boolean;
   readonly standby: Pick<Standby, "here" | "reach">;
   /** Returns the leaders of all shards, wherever they are. */
@@ -55,6 +63,8 @@ export type SwitchoverConfig = GateSources & {
   catalog(): Catalog | undefined;
   /** Tells whether a shard on this node still follows an archive. */
   isFollowing(): boolean;
+  /** Returns a version at or above all that the cluster has issued. */
+  versionCeiling(options: Deadline): Promise<number>;
 };
 
 interface Deadline {
@@ -66,17 +76,30 @@ const archiveKind = jsonKind<string, number>("archive_now", { isForMembers: true
 
 /** A lost leader does not respond, and the next one does. */
 const attemptMsMax = 5_000;
+/** The time for which a response waits for a change of role, and the interval of its local checks. */
+const settleMsMax = 1_000;
+const settleCheckMs = 2;
 /** Time for the archives that the standby does not follow. */
 const otherArchivesMsMax = 1_000;
 
 /** Runs the steps of a switchover on either side. */
 export class Switchover implements SwitchoverPeer {
   readonly #config: SwitchoverConfig;
+  readonly #rejoin: Rejoin;
 
   constructor(config: SwitchoverConfig) {
     this.#config = config;
     const { calls, metaGroup } = config;
     calls.handle(archiveKind, metaGroup, (target, options) => this.#archiveHere(target, options));
+    this.#rejoin = new Rejoin({
+      ...config,
+      commit: (command) =>
+        this.#commit(command, { deadlineMs: config.clock.monotonicMs() + attemptMsMax }),
+    });
+  }
+
+  stop(): void {
+    this.#rejoin.stop();
   }
 
   /** @throws {ShardError} */
@@ -92,6 +115,9 @@ export class Switchover implements SwitchoverPeer {
       const message = "Another cluster has responded: each list of URLs must name one cluster";
       throw new SwitchoverError("other_cluster", message);
     }
+    const isRepeated = (step.step === "fence" || step.step === "commit") &&
+      step.id === this.#completed?.id;
+    if (isRepeated) return this.#status;
     switch (step.step) {
       case "check": {
         this.#checkPrimary();
@@ -101,12 +127,18 @@ export class Switchover implements SwitchoverPeer {
       case "fence":
         await this.#fence(step, options);
         break;
-      case "commit":
-      case "finish": {
-        const phase = step.step === "commit" ? "promoting" : "done";
-        await this.#change({ id: step.id, phase }, options);
-        break;
+      case "commit": {
+        await this.#change({ id: step.id, phase: "promoting" }, options);
+        const versionCeiling = await this.#config.versionCeiling(options);
+        return { ...this.#status, versionCeiling };
       }
+      case "finish":
+        await this.#change({ id: step.id, phase: "done" }, options);
+        break;
+      case "rejoin":
+        await this.#rejoin.attempt();
+        await this.#settle(this.#config.isFollowing, options);
+        break;
       case "abort":
         await this.#abort(step, options);
         break;
@@ -120,15 +152,23 @@ export class Switchover implements SwitchoverPeer {
     return this.#config.machine.state;
   }
 
+  /** The switchover to the cluster that this one now follows. */
+  get #completed(): SwitchoverState | undefined {
+    const demotion = replayOf(this.#state)?.demotion;
+    if (demotion === undefined || roleOf(this.#state).successor === undefined) return undefined;
+    const { successorTimeline: _timeline, version: _version, ...switchover } = demotion;
+    return switchover;
+  }
+
   get #status(): SwitchoverStatus {
-    const { control, hasArchive, hasRootToken, catalog, isFollowing } = this.#config;
-    const { clusterId, switchover = null, standby, access } = this.#state;
+    const { control, archiveUrls, hasRootToken, catalog, isFollowing } = this.#config;
+    const { clusterId, switchover = this.#completed ?? null, standby, access } = this.#state;
     const isPromoted = standby?.end !== undefined && !isFollowing();
     const isPromoting = standby?.isEnding === true || standby?.end !== undefined;
     return {
       clusterId,
       // A time, so that IDs rise although a forced recovery may lose the last one.
-      nextId: Math.max(Math.floor(control.nowMicros()), (switchover?.id ?? 0) + 1),
+      nextId: Math.max(Math.floor(control.nowMicros()), lastSwitchoverId(this.#state) + 1),
       switchover,
       standby: standby === undefined || standby.until !== undefined && !isPromoting ? null : {
         timeline: standby.past,
@@ -137,11 +177,16 @@ export class Switchover implements SwitchoverPeer {
         notRestored: standby.notRestored ?? [],
       },
       requiresToken: hasRootToken || access?.isClosed === true,
-      hasArchive,
+      hasArchive: archiveUrls.length > 0,
       indexCount: catalog()?.indexes.length ?? 0,
       keepsHistory: featureRefusal(this.#config, "standbyHistory") === undefined,
       hasLinks: hasLinks(catalog()),
       archivedVersion: null,
+      archives: archiveUrls,
+      lastId: lastSwitchoverId(this.#state),
+      followsTimelines: featureRefusal(this.#config, "timelines") === undefined,
+      rejoinObstacle: rejoinObstacle(this.#state)?.reason ?? null,
+      versionCeiling: null,
     };
   }
 
@@ -164,12 +209,12 @@ export class Switchover implements SwitchoverPeer {
   }
 
   async #fence(
-    { id, successor, standbyId, timeline }: Extract<PrimaryStep, { step: "fence" }>,
+    { id, successor, standbyId, timeline, archive }: Extract<PrimaryStep, { step: "fence" }>,
     options: Deadline,
   ): Promise<void> {
     if (this.#state.switchover?.id !== id) this.#archiveOf(timeline);
     await this.#enable(options);
-    const target = { successor, standbyId, timeline };
+    const target = { successor, standbyId, timeline, ...archive && { archive } };
     await this.#change({ id, phase: "fencing", target }, options);
     const begun = this.#state.switchover;
     if (begun?.id !== id || begun.phase !== "fencing") return;
@@ -266,9 +311,23 @@ export class Switchover implements SwitchoverPeer {
       throw new SwitchoverError("promoted", "The standby has been promoted");
     }
     await this.#enable(options);
+    if (step.step === "cancel") {
+      return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
+    }
+    const older = await enableTimelines(this.#config, (command) => this.#commit(command, options));
     if (step.step === "prepare") return this.#checkIndexes();
-    if (step.step === "promote") await this.#reach(step.version, options);
-    await this.#commit({ kind: "takeover", step: step.step, id: step.id }, options);
+    await this.#reach(step.version, options);
+    const { id, timeline = standby.timeline, versionCeiling = 0 } = step;
+    const primary = older === undefined ? { timeline, versionCeiling } : undefined;
+    await this.#commit({ kind: "takeover", step: "promote", id, primary }, options);
+    await this.#settle(() => this.#status.standby?.state !== "promoting", options);
+  }
+
+  /** Waits briefly for a condition on this node, which saves the caller from polling. */
+  async #settle(isSo: () => boolean, { deadlineMs }: Deadline): Promise<void> {
+    const { clock } = this.#config;
+    const endMs = Math.min(deadlineMs - answerMsMax, clock.monotonicMs() + settleMsMax);
+    while (!isSo() && clock.monotonicMs() < endMs) await clock.sleep(settleCheckMs);
   }
 
   /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */

@@ -2,7 +2,7 @@
  * The procedure of a planned switchover, and of its abort. `tests/models/switchover/` has the model.
  *
  * ```
- * primary   check                fence ─ writes pause ─▶ commit                 finish
+ * primary   check                fence ─ writes pause ─▶ commit                          finish  rejoin
  * standby         wait  prepare                    wait          promote ─ writes resume
  * ```
  *
@@ -47,6 +47,10 @@ export interface SwitchoverPlan {
   readonly timeline: string;
   /** How far an earlier run has come. */
   readonly progress: "new" | "begun" | "done";
+  /** URL of the standby's archive, unless the primary's release does not take it. */
+  readonly archive?: string;
+  /** The primary can become a standby of its successor. */
+  readonly rejoins: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -56,6 +60,8 @@ export interface SwitchoverResult {
   readonly lastVersion: number;
   /** Time from the fence until the successor accepted writes; undefined if an earlier run set the fence. */
   readonly pauseMs: number | undefined;
+  /** The old primary is a standby of the new one. */
+  readonly hasRejoined: boolean;
   readonly warnings: readonly string[];
   readonly notRestored: readonly string[];
 }
@@ -92,14 +98,14 @@ export class SwitchoverProcedure {
 
   /** Checks both clusters, and has the standby catch up so that the pause is short. Changes nothing. */
   async plan(peer: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
-    const { signal } = this.#config;
     const from = await this.#status(this.#config.primary);
-    const to = await this.#status(peer);
+    const to = await this.#standbyStatus(peer, from);
     const primary = { peer: this.#config.primary, clusterId: from.clusterId };
     const standby = { peer, clusterId: to.clusterId };
     if (to.clusterId === from.clusterId) {
       throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
     }
+    const rejoins = whyNoRejoin(from, to) === undefined;
     const known = activeSwitchover(from.switchover);
     if (known !== undefined) {
       if (known.phase === "aborting") {
@@ -107,13 +113,22 @@ export class SwitchoverProcedure {
       }
       const progress = known.phase === "done" ? "done" : "begun";
       if (known.standbyId === to.clusterId) {
-        return { ...known, primary, standby, progress, warnings: [] };
+        const later = activeSwitchover(to.switchover);
+        if (later === undefined || later.id < known.id) {
+          return { ...known, primary, standby, progress, rejoins, warnings: [] };
+        }
+        const message = `${successor} has since begun a switchover to ${later.successor}`;
+        throw new SwitchoverError("other_switchover", message);
       }
       const what = progress === "done" ? "has switched over" : "is switching over";
       throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
     }
     if (to.standby?.state !== "following") {
-      const what = to.standby === null ? "is not a standby" : "has been promoted already";
+      const what = activeSwitchover(to.switchover) !== undefined
+        ? "is a former primary that does not follow its successor: see standby_waits in its log"
+        : to.standby === null
+        ? "is not a standby"
+        : "has been promoted already";
       throw new SwitchoverError("no_standby", `${successor} ${what}`);
     }
     if (from.requiresToken && !to.requiresToken) {
@@ -122,10 +137,36 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("no_root_token", message);
     }
     const { timeline } = to.standby;
+    await this.#catchUp({ primary, standby, timeline });
+    return {
+      // Each cluster ignores the IDs of its earlier switchovers, and their clocks may differ.
+      id: Math.max(from.nextId, (to.lastId ?? 0) + 1),
+      ...{ primary, standby, successor, timeline, rejoins },
+      archive: from.archives && to.archives?.at(0),
+      progress: "new",
+      warnings: warningsOf(from, to),
+    };
+  }
+
+  /** Returns the status of the standby, once it has had time to follow a primary that was just promoted. */
+  async #standbyStatus(peer: SwitchoverPeer, from: SwitchoverStatus): Promise<SwitchoverStatus> {
+    const { clock, signal } = this.#config;
+    const endMs = clock.monotonicMs() + attemptMsMax;
+    for (;; await clock.sleep(pollMsMax)) {
+      const to = await this.#status(peer, signal);
+      if (from.standby?.state !== "promoted" || to.followsTimelines !== true) return to;
+      const { timeline } = (to.standby?.state === "following" ? to.standby : to.switchover) ?? {};
+      if (timeline !== from.standby.timeline || clock.monotonicMs() >= endMs) return to;
+    }
+  }
+
+  /** Archives and replays all writes so far. */
+  async #catchUp(
+    { primary, standby, timeline }: Pick<SwitchoverPlan, "primary" | "standby" | "timeline">,
+  ): Promise<void> {
+    const { signal } = this.#config;
     const checked = await this.#run(primary, { step: "check", timeline }, signal);
     await this.#run(standby, { step: "wait", version: checked.archivedVersion ?? 0 }, signal);
-    const warnings = warningsOf(from, to);
-    return { id: from.nextId, primary, standby, successor, timeline, progress: "new", warnings };
   }
 
   /** Switches over. If that fails before the promotion, the primary accepts writes again if possible. */
@@ -133,7 +174,11 @@ export class SwitchoverProcedure {
     const { clock, signal, onProgress } = this.#config;
     const { id, primary, standby } = plan;
     const isNew = plan.progress === "new";
-    if (isNew) await this.#run(standby, { step: "prepare" }, signal);
+    if (isNew) {
+      await this.#run(standby, { step: "prepare" }, signal);
+      // Whatever has been written since the plan would lengthen the pause.
+      await this.#catchUp(plan);
+    }
     const startMs = clock.monotonicMs();
     const lastVersion = await this.#promote(plan).catch((error) => this.#rollBack(plan, error));
     try {
@@ -141,7 +186,15 @@ export class SwitchoverProcedure {
       const pauseMs = isNew ? Math.round(clock.monotonicMs() - startMs) : undefined;
       onProgress?.("the standby accepts writes");
       await this.#run(primary, { step: "finish", id });
-      return { lastVersion, pauseMs, warnings, notRestored };
+      const failures = plan.rejoins ? await this.#rejoin(primary) : [];
+      const hasRejoined = plan.rejoins && failures.length === 0;
+      return {
+        lastVersion,
+        pauseMs,
+        hasRejoined,
+        warnings: [...warnings, ...failures],
+        notRestored,
+      };
     } catch (error) {
       throw withOutcome(error, "The promotion has begun: repeat the command to complete it");
     }
@@ -160,6 +213,11 @@ export class SwitchoverProcedure {
   ): Promise<boolean> {
     const { clusterId, switchover, nextId, standby } = await this.#status(this.#config.primary);
     if (standby !== null && standby.state !== "promoted") {
+      if (switchover?.phase === "done") {
+        const message = `${switchover.successor} has been promoted, and this cluster is its ` +
+          "standby: switch back, or run `ankylo promote-standby` if it is lost";
+        throw new SwitchoverError("promoted", message);
+      }
       throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
     }
     const primary = { peer: this.#config.primary, clusterId };
@@ -175,19 +233,36 @@ export class SwitchoverProcedure {
     return isKnown;
   }
 
+  /** Waits until the old primary follows. Returns a warning if it does not: the switchover is complete anyway. */
+  async #rejoin(primary: Party): Promise<readonly string[]> {
+    try {
+      await this.#run(primary, { step: "rejoin" }, this.#config.signal);
+      return [];
+    } catch (error) {
+      if (codeOf(error) === undefined) throw error;
+      return [
+        `the old primary is not a standby yet, and keeps trying. ${(error as Error).message}`,
+      ];
+    }
+  }
+
   /** Runs the steps up to the decision of the standby. Returns the last version. */
-  async #promote({ id, primary, standby, successor, timeline }: SwitchoverPlan): Promise<number> {
+  async #promote(
+    { id, primary, standby, successor, timeline, archive }: SwitchoverPlan,
+  ): Promise<number> {
     const { signal, onProgress } = this.#config;
     const fence = { step: "fence", id, successor, standbyId: standby.clusterId, timeline } as const;
-    const { switchover } = await this.#run(primary, fence, signal);
+    const { switchover } = await this.#run(primary, { ...fence, archive }, signal);
     if (switchover?.id !== id || switchover.lastVersion === 0) {
       throw new SwitchoverError("aborted", "Another run has aborted the switchover");
     }
     const version = switchover.lastVersion;
     onProgress?.("the primary refuses writes, and has archived its last commit");
-    await this.#run(standby, { step: "wait", version }, signal);
-    await this.#run(primary, { step: "commit", id }, signal);
-    await this.#run(standby, { step: "promote", id, version }, signal);
+    const { followsTimelines } = await this.#run(standby, { step: "wait", version }, signal);
+    const { versionCeiling } = await this.#run(primary, { step: "commit", id }, signal);
+    // Release 0.3.0 rejects unknown fields.
+    const added = followsTimelines && { timeline, versionCeiling: versionCeiling ?? 0 };
+    await this.#run(standby, { step: "promote", id, version, ...added }, signal);
     onProgress?.("the standby has the last commit, and is being promoted");
     return version;
   }
@@ -284,10 +359,31 @@ export class SwitchoverProcedure {
   }
 }
 
+/** Returns the reason why the primary will not become a standby of its successor. */
+function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): string | undefined {
+  if (primary.followsTimelines !== true || standby.followsTimelines !== true) {
+    return `The ${primary.followsTimelines ? "standby" : "primary"} lacks peer protocol 17 ` +
+      "(release 0.4.0): upgrade it first, or create a new standby afterwards";
+  }
+  if (typeof primary.rejoinObstacle === "string") return primary.rejoinObstacle;
+  return standby.hasArchive
+    ? undefined
+    : "It becomes a standby once the new primary has an archive";
+}
+
 function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): string[] {
   const warnings: string[] = [];
   if (!standby.hasArchive) {
     warnings.push("the standby has no --archive, so it will have no backups, and no standby");
+  }
+  const obstacle = whyNoRejoin(primary, standby);
+  if (obstacle !== undefined) warnings.push(`the old primary will stay read-only. ${obstacle}`);
+  const { archives = [] } = standby;
+  if (archives.length > 0 && primary.archives?.some((url) => archives.includes(url)) === false) {
+    warnings.push(
+      `the standby archives to ${archives[0]}: the old primary must be able to read that, and ` +
+        "other standbys need a restart with it as their --follow",
+    );
   }
   if (primary.indexCount > 0 && standby.keepsHistory !== true) {
     warnings.push("writes stay paused until the standby has built the indexes");

@@ -18,6 +18,8 @@ export type PrimaryStep =
   | { readonly step: "fence"; readonly id: number } & SwitchoverTarget
   /** Records that the promotion is about to be requested, or has completed. */
   | { readonly step: "commit" | "finish"; readonly id: number }
+  /** Makes a demoted primary a standby now, instead of at its next poll. Known since release 0.4.0. */
+  | { readonly step: "rejoin" }
   /** Makes all shards accept writes again. */
   | { readonly step: "abort"; readonly id: number; readonly force: boolean };
 
@@ -28,7 +30,14 @@ export type StandbyStep =
   /** Waits until a version is replayed. */
   | { readonly step: "wait"; readonly version: number }
   /** Starts the promotion, if the version is replayed and the switchover is not cancelled. */
-  | { readonly step: "promote"; readonly version: number; readonly id: number }
+  | {
+    readonly step: "promote";
+    readonly version: number;
+    readonly id: number;
+    /** Those of the primary. Known since release 0.4.0. */
+    readonly timeline?: string;
+    readonly versionCeiling?: number;
+  }
   /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
   | { readonly step: "cancel"; readonly id: number };
 
@@ -60,6 +69,16 @@ export interface SwitchoverStatus {
   readonly hasLinks: boolean;
   /** The response to `check`: the archive has all writes up to this version. */
   readonly archivedVersion: number | null;
+  /** URLs of the node's archives. Absent before release 0.4.0, as are the following. */
+  readonly archives?: readonly string[];
+  /** The highest ID of a switchover in which it has taken part. */
+  readonly lastId?: number;
+  /** All members support peer protocol 17. */
+  readonly followsTimelines?: boolean;
+  /** Another reason why the cluster cannot become a standby of its successor. */
+  readonly rejoinObstacle?: string | null;
+  /** The response to `commit`: the primary has issued no higher version. */
+  readonly versionCeiling?: number | null;
 }
 
 /** One of the two clusters. Failures have a `code`; a refusal is a {@linkcode SwitchoverError}. */

@@ -42,7 +42,7 @@ export function addSwitchover(program: Command, io: CliIo): void {
   const command = program
     .command("switchover")
     .description(
-      "make a standby the primary without losing a write. The old primary stays read-only. " +
+      "make a standby the primary without losing a write. The old primary becomes its standby. " +
         "After an interruption, repeat the command or abort it",
     )
     .option("--to <url>", "URL of the standby, or a comma-separated list")
@@ -110,14 +110,22 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   const listeners = onSignals(signals, () => interruption.abort());
   const result = await procedure.switchOver(plan).finally(() => listeners[Symbol.dispose]());
   for (const warning of result.warnings) io.writeError(`warning: ${warning}\n`);
-  const { pauseMs = null, notRestored } = result;
+  const { pauseMs = null, notRestored, hasRejoined: rejoined } = result;
   printNotRestored(io, notRestored);
   const time = timeText(result.lastVersion);
   await report(
     `switched over to ${successor} with all writes up to ${time}` +
       (pauseMs === null ? "" : `; writes were paused for ${pauseMs} ms`) +
-      "\nRedirect clients now. The old primary stays read-only.",
-    { successor, time, pauseMs, notRestored, warnings: [...warnings, ...result.warnings] },
+      "\nRedirect the clients that do not list both clusters. The old primary " +
+      (rejoined ? "is now a standby of the new one." : "stays read-only."),
+    {
+      successor,
+      time,
+      pauseMs,
+      rejoined,
+      notRestored,
+      warnings: [...warnings, ...result.warnings],
+    },
   );
 }
 
@@ -137,7 +145,7 @@ function confirm(io: CliIo, successor: string): void {
   if (!io.isInputTerminal) {
     throw usageError("Both clusters are ready, and nothing was changed: add --yes to switch over");
   }
-  if (io.confirm(`Make this cluster read-only for good, and promote ${successor}?`)) return;
+  if (io.confirm(`Make this cluster read-only, and promote ${successor}?`)) return;
   throw new CliError("cancelled", "Nothing was changed");
 }
 

@@ -118,7 +118,7 @@ const nextSteps = {
   standby_stalled: "Check that the standby can read the archive; see /v1/admin/standby for details",
   standby_paused: "Run ankylo standby resume, or promote it",
   switchover_unfinished: "Repeat ankylo switchover, or run it with --abort",
-  switched_over: "Redirect all clients, then shut this cluster down",
+  switched_over: "Redirect all clients; standby_waits in the log says why it is not a standby yet",
   standby_late: "Check that the primary is archiving, and that the standby can read the archive",
   archive_unprotected: "Take a full backup now with ankylo backup full",
   job_failing: "Correct the cause; most jobs then retry by themselves",

@@ -44,13 +44,20 @@ const fieldsOfStep: Record<SwitchoverStep["step"], Fields> = {
     successor: required(successor),
     standbyId: required(text),
     timeline: required(text),
+    archive: text,
   },
   commit: { id: required(id) },
   finish: { id: required(id) },
   abort: { id: required(id), force: required(boolean) },
+  rejoin: {},
   prepare: {},
   wait: { version: required(version) },
-  promote: { version: required(version), id: required(id) },
+  promote: {
+    version: required(version),
+    id: required(id),
+    timeline: text,
+    versionCeiling: version,
+  },
   cancel: { id: required(id) },
 };
 
@@ -64,6 +71,8 @@ const allFields = {
   successor,
   standbyId: text,
   timeline: text,
+  archive: text,
+  versionCeiling: version,
   force: boolean,
 };
 
@@ -78,6 +87,7 @@ const statusFields = {
       successor: described("string", "URL of the standby"),
       standbyId: described("string", "Its cluster ID"),
       timeline: described("string", "The timeline that it follows"),
+      "archive?": described("string", "URL of its own archive"),
     })),
     "The last switchover away from this cluster",
   ),
@@ -96,6 +106,11 @@ const statusFields = {
   keepsHistory: described("boolean", "As a standby, the cluster keeps history and indexes"),
   hasLinks: "boolean",
   archivedVersion: described("integer|null", "After `check`, the version that is archived"),
+  archives: described(listSchema({ type: "string" }), "URLs of the node's archives"),
+  lastId: described("integer", "Highest ID of a switchover in which it has taken part"),
+  followsTimelines: described("boolean", "All members support peer protocol 17"),
+  rejoinObstacle: described("string|null", "Why it cannot become a standby of its successor"),
+  versionCeiling: described("integer|null", "After `commit`, a bound on all versions issued"),
 } as const;
 
 const statusSchema = objectSchema("SwitchoverStatus", statusFields);

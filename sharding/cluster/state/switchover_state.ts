@@ -33,6 +33,8 @@ export interface SwitchoverTarget {
   readonly standbyId: string;
   /** The timeline of the primary that it follows. */
   readonly timeline: string;
+  /** URL of the archive in which it will begin its own timeline. Absent before release 0.4.0. */
+  readonly archive?: string;
 }
 
 /** The last switchover of a primary. Plain data, stored and sent as JSON. */

@@ -37,6 +37,7 @@ import { partOf } from "./part.ts";
 import { put } from "./put.ts";
 import { isRenewingPut } from "./renewal.ts";
 import { type Reshard, reshard } from "./reshard.ts";
+import { rejoin } from "./rejoin.ts";
 import { resolve } from "./resolve.ts";
 import { retention } from "./retention.ts";
 import { revert } from "./revert.ts";
@@ -77,6 +78,7 @@ const kinds = {
   build,
   claim,
   write_fence: writeFence,
+  rejoin,
 };
 
 type Asked<Kinds> = { [Name in keyof Kinds]: AskedOf<Kinds[Name]> }[keyof Kinds];
@@ -98,6 +100,7 @@ export type StepCommand = Asked<{
   readonly decide_member: typeof decideMember;
   readonly settle_round: typeof settleRound;
   readonly write_fence: typeof writeFence;
+  readonly rejoin: typeof rejoin;
 }>;
 
 /** A command of the worker that follows an archive. */

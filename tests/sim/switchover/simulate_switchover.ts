@@ -28,7 +28,7 @@ const requests: Record<"switch" | "abort", readonly (readonly [string, number])[
     ["check", 1],
     ["prepare", 1],
     ["fence", 1],
-    ["wait", 2],
+    ["wait", 3],
     ["commit", 1],
     ["promote", 1],
     ["promote", 1],
@@ -261,6 +261,9 @@ class Run {
     for (const [name, count] of Object.entries(clients.counts)) this.counts.set(name, count);
     equal(clients.counts.successor > 0, isSwitched, "Only a promoted standby accepts writes");
     await clients.check(winner);
+    const hasRejoined = isSwitched &&
+      await primary.insist(({ clusterRole }) => Promise.resolve(clusterRole.replays));
+    if (hasRejoined) await this.#sites.clock.sleep(80_000);
     await clients.check(primary);
     const inspected = await winner.insist(({ database }, options) =>
       database.lease({ op: "inspect", lease, token: "" }, options)
@@ -283,7 +286,7 @@ class Run {
         ({ database }, options) => database.run(putText(key, ""), options),
         20_000,
       );
-      await rejects(writing, { code: isSwitched ? "read_only" : "standby" });
+      await rejects(writing, { code: isSwitched ? /^(read_only|standby)$/ : "standby" });
     }
   }
 }

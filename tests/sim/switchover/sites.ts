@@ -8,6 +8,7 @@ import type { Node } from "../../../server/node/node.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
+import type { ObjectStore } from "../../../storage/mod.ts";
 import { type Random, SeededRandom, withTimeLimit } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import {
@@ -32,6 +33,9 @@ export interface SiteOptions {
   /** Set for a standby. */
   readonly delayMs?: number;
   readonly isArchiving?: boolean;
+  /** The archive that it writes, and the one that it follows; `archiveUrl` by default. */
+  readonly archive?: string;
+  readonly follow?: string;
 }
 
 /** What the clusters share. */
@@ -42,6 +46,7 @@ export class Sites {
   readonly random: Random;
   readonly store: FaultyStore;
   readonly all: Site[] = [];
+  readonly #otherStores = new Map<string, ObjectStore>();
 
   constructor(seed: number) {
     this.random = new SeededRandom(seed);
@@ -53,6 +58,14 @@ export class Sites {
       staleMs: 0,
       delayMsMax: 5,
     });
+  }
+
+  /** Returns the store of an archive. */
+  storeOf(url: string): ObjectStore {
+    if (url === archiveUrl) return this.store;
+    const store = this.#otherStores.get(url) ?? new FolderStore(new MemoryDisk(), "/archive");
+    this.#otherStores.set(url, store);
+    return store;
   }
 
   /** Starts a cluster. */
@@ -91,7 +104,7 @@ export class Site {
   /** Each is called with a node that has lost power. */
   readonly onKill = new Set<(member: SimMember) => void>();
   readonly #sites: Sites;
-  readonly #options: SiteOptions;
+  #options: SiteOptions;
   readonly #images = new Map<string, DiskImage>();
 
   constructor(sites: Sites, name: string, options: SiteOptions) {
@@ -102,14 +115,26 @@ export class Site {
     this.#options = options;
   }
 
+  /** Changes the flags for the next start of its nodes. */
+  configure(options: SiteOptions): void {
+    this.#options = { ...this.#options, ...options };
+  }
+
   /** Starts a node, on its disk if it has one. */
   async start(name: string): Promise<void> {
-    const { world, store } = this.#sites;
-    const { nodeCount: _, delayMs, isArchiving = true, ...options } = this.#options;
+    const { world } = this.#sites;
+    const {
+      nodeCount: _,
+      delayMs,
+      isArchiving = true,
+      archive: target = archiveUrl,
+      follow = archiveUrl,
+      ...options
+    } = this.#options;
     const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
     const archive = {
-      target: archiveUrl,
-      store,
+      target,
+      store: this.#sites.storeOf(target),
       everyMs: 1_000,
       backlogBytesMax: 2 ** 30,
       schedule,
@@ -122,8 +147,8 @@ export class Site {
       segmentSizeBytes: 262_144,
       archives: isArchiving ? [archive] : [],
       standby: {
-        openArchive: () => Promise.resolve({ store }),
-        follow: delayMs === undefined ? undefined : { url: archiveUrl, delayMs },
+        openArchive: (url) => Promise.resolve({ store: this.#sites.storeOf(url) }),
+        follow: delayMs === undefined ? undefined : { url: follow, delayMs },
       },
     });
     this.members.set(name, member);

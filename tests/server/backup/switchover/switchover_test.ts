@@ -1,82 +1,13 @@
 import { deepEqual, equal, fail, match, ok, rejects } from "node:assert/strict";
-import { SwitchoverProcedure } from "../../../../server/backup/switchover/switchover_procedure.ts";
-import type {
-  SwitchoverPeer,
-  SwitchoverStep,
-} from "../../../../server/backup/switchover/switchover_steps.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
-import { type Site, type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import {
   identity,
   putJson,
   putText,
   transaction,
 } from "../../../support/sharding/entry_building.ts";
-import { isLongRun } from "../../../support/share.ts";
-
-/** A primary with the key `k`, and a standby. */
-class Pair {
-  constructor(readonly sites: Sites, readonly east: Site, readonly west: Site) {}
-
-  procedure(from = this.east.peer, signal?: AbortSignal) {
-    return new SwitchoverProcedure({
-      primary: from,
-      clock: this.sites.clock,
-      timeoutMs: 10_000,
-      signal,
-    });
-  }
-
-  async switchOver(from = this.east.peer, to = this.west.peer) {
-    const procedure = this.procedure(from);
-    return await procedure.switchOver(await procedure.plan(to, "http://west"));
-  }
-
-  abort(force = false) {
-    return this.procedure().abort(() => this.west.peer, { force });
-  }
-
-  /** Runs a switchover until it is about to send a step. Returns that step. */
-  stopBefore(name: SwitchoverStep["step"]) {
-    const { promise, resolve, reject } = Promise.withResolvers<SwitchoverStep>();
-    const stopping = (peer: SwitchoverPeer): SwitchoverPeer => ({
-      ...peer,
-      run: (step, options) =>
-        step.step === name ? new Promise(() => resolve(step)) : peer.run(step, options),
-    });
-    this.switchOver(stopping(this.east.peer), stopping(this.west.peer)).then(reject, reject);
-    return promise;
-  }
-
-  send(site: Site, step: SwitchoverStep) {
-    return site.peer.run(step, { deadlineMs: this.sites.clock.monotonicMs() + 5_000 });
-  }
-}
-
-function scenario(
-  name: string,
-  options: { east?: SiteOptions; west?: SiteOptions; isLong?: boolean },
-  test: (pair: Pair) => Promise<void>,
-) {
-  Deno.test(name, { ignore: options.isLong === true && !isLongRun }, async () => {
-    const sites = new Sites(1);
-    await sites.run(async () => {
-      const east = await sites.open("east", options.east);
-      await east.insist(({ database }, given) => database.run(putText("k", "1"), given));
-      await east.backedUp();
-      const west = await sites.open("west", { delayMs: 0, ...options.west });
-      await sites.clock.sleep(3_000);
-      await test(new Pair(sites, east, west));
-    });
-  });
-}
-
-/** Returns the outcome of a command, or the code of its error. */
-function write(site: Site, command = putText("k", "2"), request?: ReturnType<typeof identity>) {
-  return site.call(({ database }, options) => database.run(command, { ...options, request }))
-    .then(({ outcome }) => outcome, ({ code }) => code);
-}
+import { scenario, write } from "./pair.ts";
 
 const value = { bytes: new Uint8Array(1), contentType: "text/plain" };
 const acrossShards = transaction({
@@ -86,6 +17,7 @@ const acrossShards = transaction({
 // Guarantee: BAK-8
 scenario("the old primary refuses every change, and answers repeats and reads", {
   east: { shardCount: 3 },
+  west: { isArchiving: false },
 }, async (pair) => {
   const { east, west } = pair;
   equal(await write(east, putText("last", "1"), identity(1, 1)), "committed");
@@ -149,7 +81,7 @@ scenario(
     await sites.clock.sleep(3_000);
     await pair.switchOver(west.peer, back.peer);
     deepEqual([...await back.contents()], [["k", "1"], ["new", "1"]]);
-    deepEqual([await write(west), await write(back)], ["read_only", "committed"]);
+    deepEqual([await write(west), await write(back)], ["standby", "committed"]);
   },
 );
 
@@ -318,6 +250,6 @@ scenario("a node that was down during the switchover cannot accept writes", {
   for (const key of "abcd") {
     const error = await database.run(putText(key, ""), soon).catch((error) => error);
     ok(error instanceof ShardError);
-    match(error.message, /successor is http:\/\/west$/);
+    match(error.code, /^(read_only|standby)$/);
   }
 });

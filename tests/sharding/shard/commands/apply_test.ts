@@ -143,6 +143,7 @@ Deno.test("Applier.counts tells commands by kind, conflicts and remembered answe
     resolve: 0,
     reshard: 0,
     write_fence: 0,
+    rejoin: 0,
     declare: 0,
     build: 0,
     claim: 0,

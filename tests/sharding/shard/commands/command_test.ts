@@ -298,6 +298,11 @@ const golden: readonly Golden[] = [
     command: { kind: "write_fence", id: 9, successor: "ab" },
     hex: "01880900000000000000026162",
   },
+  {
+    name: "a rejoin",
+    command: { kind: "rejoin", id: 9, version: 2, worker: 3 },
+    hex: "018c090000000000000002000000000000000300000000000000",
+  },
   { name: "a reclaim", command: { kind: "reshard", step: "reclaim", epoch: 9 }, hex: "010d0309" },
   {
     name: "the failure of a build",

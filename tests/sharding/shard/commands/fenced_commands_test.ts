@@ -171,6 +171,7 @@ const table: { readonly [Name in CommandName]: Row<Name> } = {
     }],
   },
   claim: { passes: ["fenced"], samples: [{ kind: "claim", notes: [] }] },
+  rejoin: { passes: ["fenced"], samples: [{ kind: "rejoin", id: 4, version: 30, worker: 1 }] },
   write_fence: { passes: ["fenced"], samples: [{ ...barriers.fenced.raise, id: 6 }] },
 };
 

@@ -1,0 +1,139 @@
+/**
+ * Makes a demoted primary a standby of its successor.
+ *
+ * The successor's timeline names the switchover that began it, which proves the promotion. So the old primary needs
+ * only the archive, and rejoins even if the command was killed.
+ *
+ * @module
+ */
+import {
+  type Clock,
+  errorText,
+  InvariantError,
+  type Logger,
+  PeriodicTask,
+  type RunResult,
+} from "../../../storage/env/mod.ts";
+import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
+import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
+import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
+import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
+import {
+  type NextTimeline,
+  rejoinObstacle,
+} from "../../../sharding/cluster/state/role_transitions.ts";
+import type { SwitchoverState } from "../../../sharding/cluster/state/switchover_state.ts";
+import { endingStore } from "../ending_store.ts";
+import { enableTimelines } from "../standby/role_changes.ts";
+import type { OpenArchive } from "../standby/standby.ts";
+import { branchesOf } from "../standby/timeline_branches.ts";
+import { impatientStore } from "../standby/timeline_end.ts";
+import { SwitchoverError } from "./switchover_steps.ts";
+
+/** Dependencies of a {@linkcode Rejoin}. */
+export type RejoinConfig = GateSources & {
+  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** The archives of this node. */
+  readonly archiveUrls: readonly string[];
+  /** Its `--follow`, with which an operator can name the successor's archive. */
+  readonly followUrl: string | undefined;
+  readonly open: OpenArchive | undefined;
+  /** Returns the version up to which VACUUM may have run. */
+  watermark(): number;
+  /** Commits a command, and waits until this node has applied it. */
+  commit(command: MetaCommand): Promise<void>;
+};
+
+const pollMsMin = 1_000;
+const pollMsMax = 30_000;
+/** A promotion that takes longer is worth a warning. */
+const quietAttemptCount = 10;
+
+/** Looks for the successor's timeline for as long as the cluster is demoted. */
+export class Rejoin {
+  readonly #config: RejoinConfig;
+  readonly #task: PeriodicTask;
+  readonly #stopping = new AbortController();
+  #attemptCount = 0;
+  #loggedReason: string | undefined;
+
+  constructor(config: RejoinConfig) {
+    this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: () => Math.min(pollMsMax, pollMsMin * Math.ceil((1 + this.#attemptCount) / 10)),
+      run: () => this.#poll(),
+    });
+    const review = (): void => {
+      if (this.#switchover !== undefined && !this.#stopping.signal.aborted) this.#task.start();
+    };
+    config.machine.observe(review);
+    review();
+  }
+
+  stop(): void {
+    this.#stopping.abort(new SwitchoverError("stopped", "The node is shutting down"));
+    this.#task.stop();
+  }
+
+  /** Rejoins now, if the cluster is demoted. @throws {SwitchoverError} `behind` if it may succeed later. */
+  async attempt(): Promise<void> {
+    const { machine, commit } = this.#config;
+    const switchover = this.#switchover;
+    if (switchover === undefined) return;
+    const obstacle = rejoinObstacle(machine.state);
+    if (obstacle !== undefined) throw new SwitchoverError(obstacle.code, obstacle.reason);
+    const next = await this.#findSuccessor(switchover);
+    // Only releases before 0.4.0 vacuum behind a fence.
+    if (this.#config.watermark() > next.version) {
+      const message = "VACUUM has run since the switchover: create a new standby instead";
+      throw new SwitchoverError("vacuumed", message);
+    }
+    const older = await enableTimelines(this.#config, commit);
+    if (older !== undefined) throw new SwitchoverError("older_version", older);
+    await commit({ kind: "rejoin", id: switchover.id, next });
+  }
+
+  get #switchover(): SwitchoverState | undefined {
+    const { state } = this.#config.machine;
+    return roleOf(state).role === "demoted" ? state.switchover : undefined;
+  }
+
+  async #poll(): Promise<RunResult> {
+    if (this.#switchover === undefined) {
+      this.#attemptCount = 0;
+      return "idle";
+    }
+    try {
+      await this.attempt();
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      const reason = errorText(error);
+      if (++this.#attemptCount < quietAttemptCount || reason === this.#loggedReason) return;
+      this.#loggedReason = reason;
+      this.#config.logger.log("warn", "standby_waits", { reason });
+    }
+  }
+
+  async #findSuccessor({ id, timeline, archive }: SwitchoverState): Promise<NextTimeline> {
+    const { archiveUrls, followUrl, open, clock } = this.#config;
+    const findings: string[] = [];
+    for (const url of new Set([...archiveUrls, followUrl, archive])) {
+      if (url === undefined || open === undefined) continue;
+      try {
+        const ending = endingStore((await open(url)).store, this.#stopping.signal);
+        const branches = await branchesOf({ url, store: impatientStore(ending, clock) }, timeline);
+        const found = branches.find(({ parent }) => parent.switchoverId === id);
+        if (found !== undefined) return found.next;
+        findings.push(`it is not in ${url}`);
+      } catch (error) {
+        if (error instanceof InvariantError) throw error;
+        findings.push(`${url} cannot be read (${errorText(error)})`);
+      }
+    }
+    const cause = findings.join(", and ") || "this node has no archive";
+    throw new SwitchoverError("behind", `Cannot find the new primary's timeline: ${cause}`);
+  }
+}

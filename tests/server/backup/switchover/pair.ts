@@ -1,0 +1,81 @@
+/**
+ * A simulated primary and its standby, for tests of switchovers.
+ *
+ * @module
+ */
+import { SwitchoverProcedure } from "../../../../server/backup/switchover/switchover_procedure.ts";
+import type {
+  SwitchoverPeer,
+  SwitchoverStep,
+} from "../../../../server/backup/switchover/switchover_steps.ts";
+import { type Site, type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
+import { type identity, putText } from "../../../support/sharding/entry_building.ts";
+import { isLongRun } from "../../../support/share.ts";
+
+/** A primary with the key `k`, and a standby. */
+export class Pair {
+  constructor(readonly sites: Sites, readonly east: Site, readonly west: Site) {}
+
+  procedure(from = this.east.peer, signal?: AbortSignal) {
+    return new SwitchoverProcedure({
+      primary: from,
+      clock: this.sites.clock,
+      timeoutMs: 10_000,
+      signal,
+    });
+  }
+
+  async switchOver(from = this.east.peer, to = this.west.peer) {
+    const procedure = this.procedure(from);
+    return await procedure.switchOver(await procedure.plan(to, "http://west"));
+  }
+
+  abort(force = false) {
+    return this.procedure().abort(() => this.west.peer, { force });
+  }
+
+  /** Runs a switchover until it is about to send a step. Returns that step. */
+  stopBefore(name: SwitchoverStep["step"]) {
+    const { promise, resolve, reject } = Promise.withResolvers<SwitchoverStep>();
+    const stopping = (peer: SwitchoverPeer): SwitchoverPeer => ({
+      ...peer,
+      run: (step, options) =>
+        step.step === name ? new Promise(() => resolve(step)) : peer.run(step, options),
+    });
+    this.switchOver(stopping(this.east.peer), stopping(this.west.peer)).then(reject, reject);
+    return promise;
+  }
+
+  send(site: Site, step: SwitchoverStep) {
+    return site.peer.run(step, { deadlineMs: this.sites.clock.monotonicMs() + 5_000 });
+  }
+}
+
+/** Declares a test that begins with a {@linkcode Pair}. */
+export function scenario(
+  name: string,
+  options: { east?: SiteOptions; west?: SiteOptions; isLong?: boolean },
+  test: (pair: Pair) => Promise<void>,
+) {
+  Deno.test(name, { ignore: options.isLong === true && !isLongRun }, async () => {
+    const sites = new Sites(1);
+    await sites.run(async () => {
+      const east = await sites.open("east", options.east);
+      await east.insist(({ database }, given) => database.run(putText("k", "1"), given));
+      await east.backedUp();
+      const west = await sites.open("west", { delayMs: 0, ...options.west });
+      await sites.clock.sleep(3_000);
+      await test(new Pair(sites, east, west));
+    });
+  });
+}
+
+/** Returns the outcome of a command, or the code of its error. */
+export function write(
+  site: Site,
+  command = putText("k", "2"),
+  request?: ReturnType<typeof identity>,
+) {
+  return site.call(({ database }, options) => database.run(command, { ...options, request }))
+    .then(({ outcome }) => outcome, ({ code }) => code);
+}
