@@ -6,10 +6,18 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/server/backup/switchover/switchover_test.ts"];
+const rejoinTests = ["tests/server/backup/switchover/rejoin_test.ts"];
 const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 
 /** All of them. */
 export const switchoverBugs: readonly PlantedBug[] = [
+  {
+    name: "switchover: a former primary takes the promotion of an earlier round",
+    file: "sharding/cluster/state/role_transitions.ts",
+    find: 'if (id <= demotionId) return step === "promote" ? completed : promoted;',
+    replace: "",
+    tests: rejoinTests,
+  },
   {
     name: "switchover: a fence is lost at a restart",
     file: "sharding/shard/replica/machine_state.ts",

@@ -27,6 +27,8 @@ export interface StandbyGateConfig {
   readonly clock: Clock;
   /** Returns true from the decision to follow an archive until the cluster is on its own. */
   isStandby(): boolean;
+  /** Tells whether the cluster is a former primary whose shards here are about to follow. */
+  isRejoining?(): boolean;
   /** Tells whether all shards here have replayed enough for an eventual read. */
   isReplayed?(scope: GateOptions): boolean;
 }
@@ -71,25 +73,31 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
 
   /** True from the decision to follow until all shards are released here. */
   get #isStandby(): boolean {
-    const { replica, isStandby } = this.#config;
-    return replica.isFollowing || (isStandby() && replica.abandoned === undefined);
+    const { replica, isStandby, isRejoining } = this.#config;
+    return replica.isFollowing ||
+      (isStandby() && (replica.abandoned === undefined || isRejoining?.() === true));
   }
 
-  /** Waits briefly for the other shards, once the first one is released. */
-  async #awaitRelease({ deadlineMs }: GateOptions): Promise<void> {
+  /** Waits briefly until the shards here follow, or until all are released. */
+  async #awaitFollowing(isWanted: boolean, { deadlineMs }: GateOptions): Promise<void> {
     const { replica, clock } = this.#config;
     const endMs = Math.min(deadlineMs, clock.monotonicMs() + releaseMsMax);
-    while (replica.isFollowing && clock.monotonicMs() + lookMs < endMs) await clock.sleep(lookMs);
+    while (replica.isFollowing !== isWanted && clock.monotonicMs() + lookMs < endMs) {
+      await clock.sleep(lookMs);
+    }
   }
 
   async #whole(options: GateOptions, key: string | undefined): Promise<number> {
     const { gate, first, replica } = this.#config;
     const { kind, sessionVersion = 0 } = options.freshness ?? {};
+    if (this.#config.isRejoining?.() === true) await this.#awaitFollowing(true, options);
     if (!replica.isFollowing) throw nothingYet();
     if (kind !== "eventual") {
       // For one key, because it would wait until all that was imported is whole.
       await first.gate.version({ deadlineMs: options.deadlineMs }, key ?? "");
-      if (replica.isFollowing && !first.replica.isFollowing) await this.#awaitRelease(options);
+      if (replica.isFollowing && !first.replica.isFollowing) {
+        await this.#awaitFollowing(false, options);
+      }
       if (!replica.isFollowing) return await gate.version(options, key);
       if (!first.replica.isFollowing) {
         throw new ShardError("standby", "Cannot read yet: the cluster is being promoted");
