@@ -4,8 +4,9 @@
  * @module
  */
 import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
+import { BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { AnkyloError } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import type { Operation } from "./operation_types.ts";
 import type { Routes } from "./routing.ts";
@@ -34,6 +35,8 @@ const shardCodes = /no_leader|outcome_unknown|contended/;
 interface KeyCall {
   readonly key: string;
   readonly isWrite: boolean;
+  /** Set for a write that may succeed where a quota or a full disk refuses others. */
+  readonly needsNoSpace: boolean;
   /** Path of the batch: it says how fresh the reads are. */
   readonly path: string;
   readonly signal?: AbortSignal;
@@ -93,6 +96,7 @@ export class CallQueue {
       const call: KeyCall = {
         key: nameOf(operation.key),
         isWrite: operation.op !== "get",
+        needsNoSpace: operation.op === "delete" || operation.op === "touch",
         path,
         signal,
         endsAt,
@@ -221,7 +225,7 @@ export class CallQueue {
       const isInOrder = previous.has(key) ? previous.get(key) === batch : !this.#busy.has(key);
       const isNext = hasSpace && json && isInOrder &&
         path === first.path && isWrite === first.isWrite &&
-        Math.abs(endsAt - first.endsAt) <= call.slackMs;
+        Math.abs(endsAt - first.endsAt) <= call.slackMs && !mayOvertake(call, previous.get(key));
       if (!isNext) {
         previous.set(key, null);
         continue;
@@ -266,6 +270,7 @@ export class CallQueue {
       leavePlace();
       keepOnly([]);
     };
+    const results = new BatchResults(calls);
     if (hasPlace) this.#countBatch(leader, 1);
     this.#openCount++;
     this.#connection.send({
@@ -275,8 +280,11 @@ export class CallQueue {
       isWrite,
       options: { endsAt },
       read: async (answer, doubt) => {
-        const { results } = await this.#connection.json.read<{ results: Shown[] }>(answer);
-        settle(calls, results, { doubt, keepOnly });
+        const response = await this.#connection.json.read<{ results: Shown[] }>(answer);
+        const failure = results.settle(response.results, doubt);
+        if (!failure) return;
+        keepOnly(results.open);
+        throw failure;
       },
       failed: (failure) => {
         if (!shardCodes.test(failure.problem?.code ?? "")) return;
@@ -307,54 +315,7 @@ function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
   return !isOver;
 }
 
-/**
- * Settles the calls of a batch.
- *
- * @throws {AnkyloError} if some are worth another try. `keepOnly` is told which. The node remembers the other writes.
- */
-function settle(
-  calls: readonly KeyCall[],
-  results: readonly Shown[],
-  { doubt, keepOnly }: { readonly doubt: unknown; keepOnly(open: readonly KeyCall[]): void },
-): void {
-  let failure: AnkyloError | undefined;
-  const overtaken = overtakenOf(calls, results);
-  const open = calls.filter(({ isWrite, resolve, reject }, at) => {
-    const result = results[at];
-    if (overtaken.has(at)) {
-      return reject(new AnkyloError("unknown", "Cannot preserve the order of writes"));
-    }
-    if (result.status === 200 || result.code === "key_not_found") return resolve(result);
-    const error = errorOf(result, isWrite);
-    // An earlier try may have come before the quota was reached.
-    if (isFinal(error)) return reject(error.code === "quota_exceeded" && doubt || error);
-    // All get the same error, so it must not say that nothing was applied.
-    if (failure?.code !== "unknown") failure = error;
-    return true;
-  });
-  if (!failure) return;
-  const openKeys = new Set(open.map(({ key }) => key));
-  if (open.length === calls.filter(({ key }) => openKeys.has(key)).length) {
-    keepOnly(open);
-    throw failure;
-  }
-  // Another try could bring a write behind a later one of its key.
-  for (const { reject } of open) reject(doubt ?? failure);
-}
-
-/**
- * Returns the places of the writes that came behind a later one of their key: a try refused them and
- * applied the later one, and its answer got lost.
- */
-function overtakenOf(calls: readonly KeyCall[], results: readonly Shown[]): Set<number> {
-  const overtaken = new Set<number>();
-  const laterVersions = new Map<string, string>();
-  for (let at = calls.length; calls[0].isWrite && at-- > 0;) {
-    const { key } = calls[at];
-    const { status, versionstamp } = results[at];
-    if (status !== 200) continue;
-    if (versionstamp > (laterVersions.get(key) ?? versionstamp)) overtaken.add(at);
-    else laterVersions.set(key, versionstamp);
-  }
-  return overtaken;
+/** Returns whether a write could succeed after an earlier one to its key is refused, which a retry might then apply. */
+function mayOvertake({ key, needsNoSpace }: KeyCall, batch: Batch | null | undefined): boolean {
+  return needsNoSpace && !!batch?.calls.some((call) => call.key === key && !call.needsNoSpace);
 }

@@ -135,6 +135,8 @@ export const protocolSince = {
 
   /** A transaction can compare an attribute of a key (`sharding/shard/commands/compare_check.ts`). */
   compareChecks: 17,
+  /** A batch's writes to one key reach the leader in one call (`sharding/shard/replica/forwarding.ts`). */
+  writeSequences: 17,
   /** A cross-shard deletion may lock more keys than other transactions (`sharding/shard/model/lock_limit.ts`). */
   bulkDeletions: 17,
   /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */

@@ -86,6 +86,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   cleanStop: betweenPeers,
   handoverNotes: betweenPeers,
   snapshotCalls: betweenPeers,
+  writeSequences: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },
   extendedMutations: { policy: "reachable", uses: [] },

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { AnkyloError, connect, keys } from "../../client/mod.ts";
-import { patient, recorded, steppedTime } from "./stand_ins.ts";
+import { patient, recorded, steppedTime, virtualTime } from "./stand_ins.ts";
 
 /** Returns the operations of each request. */
 function operationsOf(asked: readonly { body: string }[]): string[] {
@@ -111,11 +111,12 @@ Deno.test("a write of a batch that may have been applied is never called unavail
     [[unknown, unknown, unknown], [done, refused, refused]],
   ];
   for (const tries of cases) {
-    const fetch = () => Promise.resolve(Response.json({ results: tries.shift() }));
-    using _ = steppedTime();
+    const fetch = () =>
+      Promise.resolve(Response.json({ results: tries.length > 1 ? tries.shift() : tries[0] }));
+    using time = virtualTime();
     await using db = connect("http://test", { fetch });
     const adds = ["b", "b", "b"].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
-    deepEqual(await Promise.all(adds), [1, "unknown", "unknown"]);
+    deepEqual(await time.run(Promise.all(adds)), [1, "unknown", "unknown"]);
   }
 });
 
@@ -216,4 +217,39 @@ Deno.test("a call does not share the deadline of one with a much shorter timeout
   await using db = connect("http://test", { fetch });
   await Promise.all([db.get("a", { timeout: "10ms" }), db.get("b", { timeout: "100ms" })]);
   deepEqual(timeouts, ["9ms", "90ms"]);
+});
+
+Deno.test("a partly applied batch is sent again unless that could reorder the writes to a key", async () => {
+  const done = { status: 200, value: 1 };
+  const lost = { status: 504, code: "outcome_unknown", retryable: false };
+  const shed = { status: 503, code: "no_leader", retryable: true };
+  const full = { status: 507, code: "quota_exceeded", retryable: false };
+  const cases: [string, object[][], unknown[]][] = [
+    ["aaa", [[done, lost, shed], [done, done, done]], [1, 1, 1]],
+    // A write that has succeeded stays settled, whatever later attempts say about it.
+    ["aaa", [[done, lost, shed], [lost, done, shed], [shed, shed, done]], [1, 1, 1]],
+    ["aaa", [[done, shed, done]], [1, "unavailable", 1]],
+    ["aaa", [[done, lost, done]], [1, "unknown", 1]],
+    // The retry for another key also repeats a refused write.
+    ["ab", [[full, shed], [done, done]], [1, 1]],
+    ["ab", [[full, shed], [full, done]], ["quota_exceeded", 1]],
+  ];
+  for (const [names, tries, expected] of cases) {
+    using time = virtualTime();
+    const { asked, fetch } = recorded(() =>
+      Promise.resolve(Response.json({ results: tries[asked.length - 1] }))
+    );
+    await using db = connect("http://test", { fetch, routing: false });
+    const adds = [...names].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
+    deepEqual(await time.run(Promise.all(adds)), expected);
+    equal(asked.length, tries.length);
+    equal(new Set(asked.map(({ headers }) => headers.get("idempotency-key"))).size, 1);
+  }
+});
+
+Deno.test("a delete does not share a batch with a write to its key that a quota may refuse", async () => {
+  const { asked, fetch } = recorded();
+  await using db = connect("http://test", { fetch });
+  await Promise.all([db.delete("a"), db.set("a", 1), db.delete("a"), db.delete("b")]);
+  deepEqual(operationsOf(asked), ["delete a,set a,delete b", "delete a"]);
 });

@@ -73,8 +73,8 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "the client's write that may have happened is called refused by a quota",
-    file: "client/call_queue.ts",
-    find: 'error.code === "quota_exceeded" && doubt || error',
+    file: "client/batch_results.ts",
+    find: "doubt ?? error",
     replace: "error",
     tests: ["tests/client/connection_test.ts"],
   },

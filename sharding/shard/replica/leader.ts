@@ -1,12 +1,8 @@
 /**
  * The leader of the data group, wherever it is: commands to its log. `leader_reads.ts` has its part in reads.
  *
- * ```
- * run         command as the log has it                  answer: command_result.ts
- * ```
- *
  * A command on the leader goes straight into the gathering batch. Elsewhere it is encoded once and
- * sent to the leader, which reads ahead what the command will read and proposes the same bytes.
+ * sent to the leader (`forwarding.ts`), which reads ahead what the command will read and proposes the same bytes.
  * The commands of one turn for one node travel as one `run_many` (`consensus/peers/many.ts`).
  *
  * Invariants:
@@ -18,7 +14,7 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
+import { ByteWriter, type Clock } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { ShardError } from "../model/errors.ts";
@@ -29,12 +25,7 @@ import {
   freesRoom,
   rewriteKindOf,
 } from "../commands/command.ts";
-import {
-  type AppliedResult,
-  type CommandResult,
-  decodeResult,
-  encodeResult,
-} from "../model/command_result.ts";
+import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import { answerMsMax, repairing, resharding } from "../model/failures.ts";
 import {
   type Footprint,
@@ -42,13 +33,7 @@ import {
   type ProbedReplica,
   probeInSlices,
 } from "../commands/footprint.ts";
-import {
-  type CallKind,
-  encodeQuestion,
-  type GroupCalls,
-  type GroupView,
-  type LeaderCallOptions,
-} from "../rpc/group_calls.ts";
+import type { GroupCalls, LeaderCallOptions } from "../rpc/group_calls.ts";
 import type { ClaimNote } from "../model/claim_plan.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import { type Foreseen, Foresight } from "./foresight.ts";
@@ -63,17 +48,23 @@ import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import type { Replica } from "./replica.ts";
 import type { WriteThrottle } from "./write_throttle.ts";
 import { type RewriteKind, runLoadSteps } from "../../../storage/mod.ts";
-
-/** A command among others on its key. */
-export interface OrderedCommand {
-  /** Settles once the command is decided. */
-  decided: Promise<unknown>;
-  /**
-   * Set if another log, or a second attempt, decides its place. The log of this node keeps the
-   * order of proposals.
-   */
-  isElsewhere: boolean;
-}
+import {
+  isSingleKeyWrite,
+  type KeyOrder,
+  markQueued,
+  type OrderedCommand,
+  runAfter,
+} from "./command_order.ts";
+import {
+  forward,
+  forwardWith,
+  type LeaderRoute,
+  notStarted,
+  runKind,
+  sequenceKind,
+  serveSequence,
+} from "./forwarding.ts";
+import { PendingLocks } from "./pending_locks.ts";
 
 /** A command to be run. */
 export interface Offer {
@@ -165,26 +156,6 @@ export interface AcrossShards {
   readonly lockWaits?: Pick<KeyEvents, "record">;
 }
 
-/** Answer to a request whose identity came with another command. Results begin with another byte. */
-const mismatch = 0;
-
-const runKind: CallKind<Uint8Array, AppliedResult> = {
-  name: "run",
-  isGathered: true,
-  question: { encode: (command) => command, decode: (bytes) => bytes },
-  answer: {
-    encode: (result) =>
-      writePooled((out) => {
-        if (result.outcome === "request_mismatch") out.u8(mismatch);
-        else encodeResult(out, result);
-      }),
-    decode: (bytes) =>
-      bytes.length === 1 && bytes[0] === mismatch
-        ? { outcome: "request_mismatch" }
-        : decodeResult(new ByteReader(bytes)),
-  },
-};
-
 /** The leader of the data group: this node, or another one by calls. */
 export class Leader {
   readonly reads: LeaderReads;
@@ -193,12 +164,20 @@ export class Leader {
   readonly #config: LeaderConfig;
   #counts = { forwardedCount: 0, servedCount: 0, retriedCount: 0 };
   readonly #queue = new LockQueue();
+  readonly #pendingLocks = new PendingLocks();
+  /** Stands for this node's log in one term (`command_order.ts`). */
+  #lane = { term: 0 };
   #foresight: Foresight | undefined;
 
   constructor(config: LeaderConfig) {
     this.#config = config;
     const { calls, group } = config;
     calls.handle(runKind, group, (command, options) => this.#serve(command, options));
+    calls.handle(
+      sequenceKind,
+      group,
+      (commands, options) => this.#serveSequence(commands, options),
+    );
     this.reads = new LeaderReads({ ...config, isShared: config.across !== undefined });
   }
 
@@ -232,8 +211,9 @@ export class Leader {
       }
       const isFirst = attemptCount++ === 0;
       const isBehind = offer.before !== undefined &&
-        // Among several shards, the one before may have to wait for a lock.
-        (across !== undefined || offer.before.isElsewhere);
+        // Among several shards, the one before may have to wait for a lock. If the log has refused it, a
+        // retry of the request must not find this one applied.
+        (across !== undefined || offer.isRemembered || offer.before.isElsewhere);
       const isNext = isFirst && offer.reach === undefined && !isBehind;
       if (group.isLeader && isNext) return this.#runHere(offer, deadlineMs);
       return this.#runInOrder(offer, { deadlineMs, effect, isFirst });
@@ -256,18 +236,54 @@ export class Leader {
     }
   }
 
-  /**
-   * Runs a command once the one before it on its key is decided. The log of this node keeps the
-   * order of proposals, but not that of commands on other nodes, or of second attempts.
-   */
-  async #runInOrder(
+  /** Runs a command after the previous one on its key. */
+  #runInOrder(
+    offer: Offer,
+    options: LeaderCallOptions & { readonly isFirst: boolean },
+  ): Promise<AppliedResult> {
+    const { own, before } = offer;
+    if (own !== undefined) own.isElsewhere = true;
+    if (before === undefined) return this.#runAtLeader(offer, options);
+    return runAfter(before, {
+      start: () => this.#runAtLeader(offer, options),
+      follow: (lane) => {
+        if (this.#canFollow(offer, lane)) return this.#probeAndPropose(offer, options.deadlineMs);
+        const forwarded = forwardWith(lane, offer);
+        if (forwarded !== undefined) this.#counts.forwardedCount++;
+        return forwarded;
+      },
+    });
+  }
+
+  /** Returns whether a command would enter this node's log directly behind one that is in `lane`. */
+  #canFollow({ touched }: Pick<Offer, "touched">, lane: object): boolean {
+    const { group, replica, across, fence } = this.#config;
+    if (lane !== this.#lane || !group.isLeader || group.term !== this.#lane.term) return false;
+    return fence?.() === undefined && touched.past === undefined &&
+      (across === undefined ||
+        isSingleKeyWrite(touched) && this.#queue.isFree(touched) && !isLocked(replica, touched));
+  }
+
+  /** Lets the next command on a key follow a proposal, unless that may have to be proposed again. */
+  #openLane({ own, before, touched }: Proposal, outcome: Promise<unknown>): void {
+    if (own === undefined) return;
+    const { group: { term }, replica, across } = this.#config;
+    // Most keys occur once in a batch, so the first write to a key is spared these checks.
+    const isFinal = across === undefined ||
+      before !== undefined && isSingleKeyWrite(touched) &&
+        !mayClaim(replica.catalog, touched.writes) &&
+        !this.#pendingLocks.mayLock(touched.writes[0], term);
+    if (!isFinal) return;
+    if (this.#lane.term !== term) this.#lane = { term };
+    markQueued(own, this.#lane, outcome);
+  }
+
+  async #runAtLeader(
     offer: Offer,
     options: LeaderCallOptions & { readonly isFirst: boolean },
   ): Promise<AppliedResult> {
     const { group, calls, across } = this.#config;
-    const { own, before, reach } = offer;
-    if (own !== undefined) own.isElsewhere = true;
-    if (before !== undefined) await before.decided.catch(() => {});
+    const { reach } = offer;
     // An idle shard among several closes versions only if somebody asks for them.
     if (reach !== undefined && (group.isLeader || across !== undefined)) await reach();
     if (group.isLeader) return await this.#probeAndPropose(offer, options.deadlineMs);
@@ -275,7 +291,7 @@ export class Leader {
       this.#counts.forwardedCount++;
       if (!options.isFirst) this.#counts.retriedCount++;
     }
-    return await send(offer, { calls, group }, options);
+    return await forward(offer, { calls, group }, options);
   }
 
   #probeAndPropose(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
@@ -314,13 +330,41 @@ export class Leader {
     await Promise.allSettled([reading, before?.decided]);
     // This comes before a read error: the tree of a former leader may be closed or replaced.
     checkTerm(this.#config.group, term);
+    if (before?.barrier !== undefined) throw before.barrier;
     return await reading;
+  }
+
+  /** Runs another node's writes to one key. */
+  #serveSequence(
+    commands: readonly Uint8Array[],
+    options: { readonly deadlineMs: number },
+  ): ReturnType<typeof serveSequence> {
+    const { clock, group } = this.#config;
+    const { term } = group;
+    // All results leave together, and must reach the sender even if the commands run one at a time.
+    const lastStartMs = (clock.monotonicMs() + options.deadlineMs) / 2;
+    return serveSequence(commands, (bytes, order) => {
+      const serve = () => this.#serve(bytes, options, order);
+      if (order.before === undefined) return serve();
+      return runAfter(order.before, {
+        follow: (lane) => {
+          const touched = footprint(decodeCommand(bytes, 0, bytes.length).command);
+          return this.#canFollow({ touched }, lane) ? serve() : undefined;
+        },
+        start: () => {
+          checkTerm(group, term);
+          if (clock.monotonicMs() > lastStartMs) throw notStarted();
+          return serve();
+        },
+      });
+    });
   }
 
   /** Runs a command of another node, if this node leads. */
   async #serve(
     bytes: Uint8Array,
     { deadlineMs }: { readonly deadlineMs: number },
+    order?: KeyOrder,
   ): Promise<AppliedResult> {
     const { replica, group, met } = this.#config;
     this.#counts.servedCount++;
@@ -332,7 +376,7 @@ export class Leader {
     if (touched.past !== undefined) checkKept(replica.abandoned, touched.past.version);
     try {
       const probing = probeInSlices(touched, { request, replica, clock: this.#config.clock });
-      if (probing !== undefined) await this.#afterReading(probing);
+      if (probing !== undefined) await this.#afterReading(probing, order);
     } catch (error) {
       // This node gives up the lead, and the next leader may have the data that is damaged here.
       throw met(error) ? repairing(error) : error;
@@ -349,6 +393,8 @@ export class Leader {
       isStep,
       isImpatient,
       isUrgent,
+      own: order?.own,
+      before: order?.before,
     };
     return await this.#admit(offer, deadlineMs);
   }
@@ -546,6 +592,8 @@ export class Leader {
     );
     const result = group.propose(encode, { deadlineMs, share, isUrgent });
     if (across !== undefined) this.reads.noteWrites(touched, result);
+    if (across !== undefined) this.#pendingLocks.note(offer, { term: group.term, outcome: result });
+    this.#openLane(offer, result);
     if (freesRoom !== true && rewriteKind === undefined) return result;
     const { term } = group;
     return result.catch((error) => {
@@ -572,40 +620,26 @@ export class Leader {
     // A leader in between may have told other shards that this decision never commits.
     checkTerm(group, term);
     const result = group.propose(encode, { deadlineMs, isUpkeep: true });
+    if (offer.isStep === true) this.#pendingLocks.note(offer, { term, outcome: result });
     if (across !== undefined) this.reads.noteWrites(touched, result);
     return await result;
   }
 }
 
-/** The way to the leader of a shard. */
-interface LeaderWay {
-  readonly calls: Pick<GroupCalls, "atLeaderOnce">;
-  readonly group: GroupView;
-}
-
 /** Runs a command once at the leader of a shard that need not be on this node, after the one before it on its key. */
-export async function runElsewhere(
+export function runElsewhere(
   offer: Offer,
-  way: LeaderWay,
+  route: LeaderRoute,
   options: LeaderCallOptions,
 ): Promise<AppliedResult> {
   const { own, before, reach } = offer;
   if (own !== undefined) own.isElsewhere = true;
-  if (before !== undefined) await before.decided.catch(() => {});
-  if (reach !== undefined) await reach();
-  return await send(offer, way, options);
-}
-
-function send(
-  offer: Offer,
-  { calls, group }: LeaderWay,
-  options: LeaderCallOptions,
-): Promise<AppliedResult> {
-  const { question, body } = encodeQuestion(group.groupId, offer);
-  // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
-  const effect = offer.isStep === true ? "idempotent" : options.effect;
-  const call = { kind: runKind, group, question, body, isUrgent: offer.isStep };
-  return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
+  const start = async () => {
+    if (reach !== undefined) await reach();
+    return await forward(offer, route, options);
+  };
+  if (before === undefined) return start();
+  return runAfter(before, { start, follow: (lane) => forwardWith(lane, offer) });
 }
 
 /** The node that has validated the ranges turns this into failed checks (`range_transactions.ts`). */

@@ -20,9 +20,11 @@
  */
 import {
   ConsensusError,
+  type Feature,
   type NodeId,
   PeerCallError,
   type PeerChannel,
+  peerSupports,
 } from "../../../consensus/mod.ts";
 import { ByteReader, type ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
@@ -129,6 +131,15 @@ export class GroupCalls {
 
   constructor(config: GroupCallsConfig) {
     this.#config = config;
+  }
+
+  get clock(): Clock {
+    return this.#config.clock;
+  }
+
+  /** Returns whether the leader of a group is known, and supports a feature. */
+  leaderSupports({ leaderId }: LeaderView, feature: Feature): boolean {
+    return leaderId !== undefined && peerSupports(this.#config.channel, leaderId, feature);
   }
 
   /** Registers the handler of a kind of call for a group on this node. */

@@ -38,6 +38,7 @@ import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
 import { WriterTexts } from "../model/value.ts";
+import type { KeyOrder } from "../replica/command_order.ts";
 import type { Leader } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
@@ -50,7 +51,7 @@ import {
   refusingToRound,
   withExactNumbers,
 } from "./exact_commands.ts";
-import { inOrderOfKeys, type KeyOrder } from "./key_order.ts";
+import { inOrderOfKeys } from "./key_order.ts";
 
 /** Longest wait for all shards to apply a retention rule that has committed. */
 const ruleSettledMsMax = 1_000;
@@ -230,7 +231,7 @@ export class CommandWriter {
       return this.#submit(command, options, order);
     }
     // It may wait, or run twice. The next command on its key must not overtake it.
-    if (order?.own !== undefined) order.own.isElsewhere = true;
+    if (order?.own !== undefined) order.own.isElsewhere = order.own.mayRepeat = true;
     const submit = (ready: Command, final: WriteOptions) => this.#submit(ready, final, order);
     const proceed = () =>
       leases === undefined ? submit(command, options) : this.#attempt(

@@ -18,12 +18,12 @@ import {
   type AcrossShards,
   Leader,
   type Offer,
-  type OrderedCommand,
 } from "../../../../sharding/shard/replica/leader.ts";
 import { ByteReader, ByteWriter, type Clock } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
 import { DrivenReplica, oracleOver, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { identity, putText, transaction } from "../../../support/sharding/entry_building.ts";
+import type { OrderedCommand } from "../../../../sharding/shard/replica/command_order.ts";
 import { CallFixture, type CallingNode } from "../rpc/call_fixture.ts";
 
 const mendable = new StorageError("corruption", "a block is not what was written");
