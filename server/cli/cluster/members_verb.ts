@@ -33,6 +33,7 @@ export interface MemberRow {
   readonly role: string;
   readonly state: string;
   readonly reserve?: boolean;
+  readonly etcdUrl?: string;
   readonly zone: string;
   readonly alive: boolean;
   readonly draining: boolean;

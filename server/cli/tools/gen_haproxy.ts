@@ -3,8 +3,26 @@
  *
  * @module
  */
+import { hash } from "node:crypto";
 import { isIP } from "node:net";
-import { type ClusterShape, linesOf, quoted, renewal, targetsOf } from "./gen_shape.ts";
+import { usageError } from "../support/cli_error.ts";
+import {
+  type ClusterShape,
+  etcdTargetOf,
+  linesOf,
+  quoted,
+  renewal,
+  type Target,
+  targetsOf,
+} from "./gen_shape.ts";
+
+/** The flags of the command. */
+export interface HaproxyOptions {
+  readonly listen: string;
+  readonly etcdListen?: string;
+  readonly balance: string;
+  readonly maxLag: string;
+}
 
 /**
  * Returns `haproxy.cfg`.
@@ -15,16 +33,16 @@ import { type ClusterShape, linesOf, quoted, renewal, targetsOf } from "./gen_sh
  */
 export function haproxyFile(
   shape: ClusterShape,
-  { listen, balance, maxLag }: Readonly<Record<"listen" | "balance" | "maxLag", string>>,
+  options: HaproxyOptions,
 ): string {
+  const { listen, balance, maxLag } = options;
+  const verdicts = verdictAddress(listen);
   const targets = targetsOf(shape, ["data", "learner"]);
-  const servers = linesOf(targets, ({ name, scheme, host, port }) => {
-    const line = `  server ${name} ${host}:${port}`;
-    if (scheme === "http") return line;
-    // HAProxy finds only names in a certificate, no addresses.
-    const named = isIP(host.replaceAll(/[[\]]/g, "")) === 0 ? ` verifyhost ${host}` : "";
-    return `${line} ssl verify required ca-file ${quoted(shape.caPath ?? "@system-ca")}${named}`;
-  });
+  const servers = linesOf(
+    targets,
+    (target) =>
+      `  server ${target.name} ${target.host}:${target.port}${tlsOptions("ssl", target, shape)}`,
+  );
   const forEach = (lineOf: (name: string) => string): string =>
     linesOf(targets, ({ name }) => `  ${lineOf(name)}`);
   const verdictsOf = (backend: string): string =>
@@ -33,9 +51,13 @@ export function haproxyFile(
   http-check send meth GET uri-lf /${backend}/%[srv_name]
   http-check send-state
   http-check disable-on-404
-  default-server check addr ${socket} inter 200ms fall 60 rise 1 on-marked-down shutdown-sessions`;
-  // The name of an abstract socket has at most 107 bytes.
-  const socket = `abns@ankylo-${listen.replaceAll(/\W+/g, "-").slice(-90)}`;
+  default-server check addr ${verdicts.host} port ${verdicts.port} inter 200ms fall 60 rise 1 on-marked-down shutdown-sessions`;
+  const follows = shape.hasSeveralClusters === true;
+  const ifPrimary = (name: string): string => follows ? ` { srv_is_up(ready/${name}) }` : "";
+  const preference = `
+  # Only the primary's nodes count as ready. Until the probes notice a change of role, the others
+  # refuse requests with this header.
+  http-request add-header Prefer role=primary`;
   // With several shards every data node leads some.
   const hasOneLeader = shape.shardCount <= 1;
   const leaderProbe = `
@@ -60,12 +82,12 @@ defaults
   # is idempotent.
   retries 3
   option redispatch 1
-  retry-on conn-failure empty-response
+  retry-on conn-failure empty-response${follows ? " 503" : ""}
 
 frontend ankylo
   bind ${listen}
   # Nodes reject the h2c upgrade that Java's HttpClient requests by default.
-  http-request del-header Upgrade
+  http-request del-header Upgrade${follows ? preference : ""}
   acl reads method GET HEAD
   acl repeats req.hdr(Idempotency-Key) -m found
   http-request disable-l7-retry unless reads or repeats
@@ -87,7 +109,9 @@ ${verdictsOf("nodes")}
   acl is_empty nbsrv(nodes) eq 0
 ${
     forEach((name) =>
-      `use-server ${name} if ${hasOneLeader ? `{ srv_is_up(leader/${name}) } or ` : ""}is_empty`
+      `use-server ${name} if ${
+        hasOneLeader ? `{ srv_is_up(leader/${name}) }${ifPrimary(name)} or ` : ""
+      }is_empty`
     )
   }
 ${servers}
@@ -98,14 +122,16 @@ ${servers}
 #   503  The node is silent while another is ready. After 12 seconds (inter times fall), close its
 #        connections. Keep that time above the nodes' --stop-timeout.
 frontend verdicts
-  bind ${socket}
+  bind ${verdicts.host}:${verdicts.port}
   acl has_ready nbsrv(ready) gt 0
   acl has_live nbsrv(live) gt 0
   acl is_unused req.fhdr(X-Haproxy-Server-State) -m beg NOLB DOWN
 ${
     linesOf(targets, ({ name }) =>
       `\
-  http-request return status 200 if { path /replicas/${name} } { srv_is_up(fresh/${name}) }
+  http-request return status 200 if { path /replicas/${name} } { srv_is_up(fresh/${name}) }${
+        ifPrimary(name)
+      }
   http-request return status 200 if { path /nodes/${name} } { srv_is_up(ready/${name}) }
   http-request return status 200 if { path /nodes/${name} } { srv_is_up(live/${name}) } !has_ready
   http-request return status 404 if { path_end /${name} } { srv_is_up(live/${name}) }`)
@@ -122,13 +148,60 @@ backend live
 ${servers}
 
 backend ready
-  option httpchk GET /readyz
-  default-server check inter 1s fastinter 200ms downinter 500ms fall 2 rise 1
+  option httpchk GET ${follows ? "/primary" : "/readyz"}
+  default-server check inter ${
+    follows ? "200ms" : "1s fastinter 200ms downinter 500ms"
+  } fall 2 rise 1
 ${servers}
 
 backend fresh
   option httpchk GET /replica?max_lag=${maxLag}
   default-server check inter 1s fastinter 200ms downinter 500ms fall 2 rise 1
 ${servers}
-${hasOneLeader ? leaderProbe : ""}`;
+${hasOneLeader ? leaderProbe : ""}${etcdSection(shape, options)}`;
+}
+
+/** Returns the proxy of the etcd port; empty if no node has one. */
+function etcdSection(shape: ClusterShape, { listen, etcdListen }: HaproxyOptions): string {
+  const targets = targetsOf(shape, ["data", "learner"]).filter(({ etcdUrl }) => etcdUrl);
+  if (targets.length === 0) {
+    if (etcdListen === undefined) return "";
+    throw usageError(
+      "Cannot use --etcd-listen: no node reports an etcd port, which needs release 0.4.0 and " +
+        "`serve --etcd-listen`",
+    );
+  }
+  if (etcdListen === listen) throw usageError("--etcd-listen must differ from --listen");
+  const servers = linesOf(targets, (api) => {
+    const { name, host, port } = etcdTargetOf(api);
+    const check = `addr ${api.host}:${api.port} port ${api.port}${
+      tlsOptions("check-ssl", api, shape)
+    }`;
+    return `  server ${name} ${host}:${port} ${check}`;
+  });
+  return `
+# The etcd port of the primary. TLS passes through. etcd's clients keep one connection, so it is
+# closed when its node stops being a ready node of the primary.
+listen etcd
+  mode tcp
+  bind ${etcdListen ?? listen.replace(/\d+$/, (port) => `${Number(port) + 1}`)}
+  balance leastconn
+  retry-on conn-failure
+  option httpchk GET /primary
+  default-server check inter 250ms fall 4 rise 1 on-marked-down shutdown-sessions
+${servers}
+`;
+}
+
+function tlsOptions(keyword: string, { scheme, host }: Target, { caPath }: ClusterShape): string {
+  if (scheme === "http") return "";
+  // HAProxy finds only names in a certificate, no addresses.
+  const named = isIP(host.replaceAll(/[[\]]/g, "")) === 0 ? ` verifyhost ${host}` : "";
+  return ` ${keyword} verify required ca-file ${quoted(caPath ?? "@system-ca")}${named}`;
+}
+
+/** Returns a loopback address of this proxy alone. Unlike an abstract socket, both processes of a reload can bind it. */
+function verdictAddress(listen: string): { readonly host: string; readonly port: string } {
+  const [high, low] = hash("sha256", listen, "buffer");
+  return { host: `127.45.${high}.${low}`, port: listen.slice(listen.lastIndexOf(":") + 1) };
 }

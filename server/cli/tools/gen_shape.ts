@@ -6,12 +6,15 @@
 import { CliError } from "../support/cli_error.ts";
 import type { MemberRow } from "../cluster/members_verb.ts";
 
-type Member = Pick<MemberRow, "name" | "role" | "zone" | "url" | "threads">;
+type Member = Pick<MemberRow, "name" | "role" | "zone" | "url" | "etcdUrl" | "threads">;
 
 /** A cluster, as far as other programs have to know it. */
 export interface ClusterShape {
+  readonly clusterId?: string;
   readonly members: readonly Member[];
   readonly shardCount: number;
+  /** Set if the members are those of a primary and its standbys. */
+  readonly hasSeveralClusters?: boolean;
   /** File of the authority that signs the certificates of the API; undefined for those of the system. */
   readonly caPath?: string;
 }
@@ -34,12 +37,21 @@ export function targetsOf({ members }: ClusterShape, roles: readonly string[]): 
 
 /** Returns a member with its address. @throws {CliError} `address_unusable`. */
 export function targetOf(member: Member): Target {
+  return addressed(member, "--advertise");
+}
+
+/** Returns a member with the address of its etcd port. @throws {CliError} `address_unusable`. */
+export function etcdTargetOf(member: Member): Target {
+  return addressed({ ...member, url: member.etcdUrl ?? "" }, "--etcd-advertise");
+}
+
+function addressed(member: Member, flag: string): Target {
   const url = URL.parse(member.url);
   // A host of a URL may have quotes and braces, which mean something in these files.
   if (
     url === null || !/^[\w.:[\]-]+$/.test(url.host) || /^(0\.0\.0\.0|\[::\])$/.test(url.hostname)
   ) {
-    throw unusable(member, "set its --advertise to a URL that other hosts can reach");
+    throw unusable(member, `set its ${flag} to a URL that other hosts can reach`);
   }
   const [scheme, port] = url.protocol === "https:" ? ["https", "443"] : ["http", "80"];
   return { ...member, scheme, host: url.hostname, port: url.port || port };

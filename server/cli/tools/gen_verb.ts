@@ -29,19 +29,30 @@ export function addGen(program: Command, io: CliIo): void {
     .helpCommand(false);
   withExamples(command, [
     "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
+    "gen haproxy --url http://primary:4512,http://standby:4512",
     "gen keepalived --node node1 --address 10.0.0.100 > /etc/keepalived/keepalived.conf",
     "gen prometheus > /etc/prometheus/prometheus.yml",
   ]);
-  const part = <Options>(name: string, fileOf: (shape: ClusterShape, options: Options) => string) =>
+  const part = <Options>(
+    name: string,
+    fileOf: (shape: ClusterShape, options: Options) => string,
+    read = readShape,
+  ) =>
     withServer(command.command(name)).action(async (options: Options & ServerVerbOptions) => {
-      const text = fileOf(await readShape(io, options), options);
+      const text = fileOf(await read(io, options), options);
       await (options.output === "json" ? printJson(io, { text }) : io.write(text));
     });
-  part("haproxy", haproxyFile)
+  part("haproxy", haproxyFile, readClusters)
     .description(
-      "print an HAProxy configuration that routes writes to leaders and reads to replicas",
+      "print an HAProxy configuration that routes writes to leaders and reads to replicas. " +
+        "If --url lists a primary and its standbys, it follows the primary",
     )
     .option("--listen <host:port>", "address that clients connect to", hostPort, "127.0.0.1:4500")
+    .option(
+      "--etcd-listen <host:port>",
+      "address for etcd's clients, if the nodes serve them (default: the port after --listen)",
+      hostPort,
+    )
     .addOption(
       new Option("--balance <method>", "load balancing algorithm for reads")
         .choices(["leastconn", "roundrobin"]).default("leastconn"),
@@ -75,9 +86,38 @@ export function addGen(program: Command, io: CliIo): void {
     .description("print a Compose file for an empty test cluster with the same topology");
 }
 
+/** Combines the clusters behind all URLs. */
+async function readClusters(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
+  const { urls } = clientOf(io, options);
+  const results = await Promise.allSettled(urls.map((url) => readShape(io, { ...options, url })));
+  const found = results.flatMap((result) => result.status === "fulfilled" ? [result.value] : []);
+  for (const [at, result] of results.entries()) {
+    if (result.status === "fulfilled") continue;
+    if (found.length === 0 || !(result.reason instanceof CliError)) throw result.reason;
+    if (found.some(({ members }) => members.some(({ url }) => url === urls[at]))) continue;
+    io.writeError(
+      `warning: if ${
+        urls[at]
+      } is in another cluster, the file omits that: ${result.reason.message}\n`,
+    );
+  }
+  const shapes = [...new Map(found.map((shape) => [shape.clusterId, shape])).values()];
+  if (shapes.length === 1) return shapes[0];
+  return {
+    // Clusters often have the same member names.
+    members: shapes.flatMap(({ members }, at) =>
+      members.map((member) => ({ ...member, name: `cluster${at + 1}.${member.name}` }))
+    ),
+    shardCount: Math.max(...shapes.map(({ shardCount }) => shardCount)),
+    caPath: shapes[0].caPath,
+    hasSeveralClusters: true,
+  };
+}
+
 async function readShape(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
   const client = clientOf(io, options);
-  const { members, removed } = await client.json("/v1/cluster") as unknown as {
+  const { clusterId, members, removed } = await client.json("/v1/cluster") as unknown as {
+    clusterId: string;
     members: readonly MemberRow[];
     removed: string | null;
   };
@@ -85,6 +125,7 @@ async function readShape(io: CliIo, options: ServerVerbOptions): Promise<Cluster
   const { count } = await client.json("/v1/shards?limit=1");
   const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
   return {
+    clusterId,
     members: members.filter(({ state }) => state !== "expected" && state !== "removed"),
     shardCount: Number(count),
     caPath: caPath ? givenPath(io, caPath) : undefined,

@@ -162,6 +162,7 @@ function memberView(
     zone,
     peerAddress,
     apiUrl,
+    ...member.etcdUrl && { etcdUrl: member.etcdUrl },
     isDraining,
     isAlive,
     state,

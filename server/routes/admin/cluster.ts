@@ -177,6 +177,7 @@ const memberProperties = {
   shardCount: described("integer", "Shard replicas on the member"),
   comingCount: described("integer", "Replicas being moved to the member"),
   peerAddress: "string",
+  "etcdUrl?": "string",
   url: "string",
   ...memberVersionProperties,
 } as const;
@@ -434,6 +435,7 @@ function memberObject(member: MemberView) {
     comingCount: member.comingCount,
     peerAddress: member.peerAddress,
     url: member.apiUrl,
+    ...member.etcdUrl && { etcdUrl: member.etcdUrl },
   };
 }
 

@@ -77,8 +77,7 @@ export type MemberState =
   | "removed";
 
 /** The operators' view of a member. */
-export interface MemberView
-  extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd" | "etcdUrl"> {
+export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd"> {
   readonly state: MemberState;
   /** Set if it has no vote in the meta group or in unplaced shards, until another node gives one up. */
   readonly isReserve?: boolean;
