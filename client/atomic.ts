@@ -8,14 +8,14 @@ import { AnkyloError, asConflict } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
 import type { KeyOp, QueueMutation, Write } from "./operation_types.ts";
 import { forEachKeyOp, operations, optionNamesOf } from "./operations.ts";
-import { ackOf, enqueueOf } from "./queue.ts";
+import { ackOf, cancelOf, enqueueOf } from "./queue.ts";
 import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
 import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import { CommitEncoder } from "./schema_patches.ts";
 import type { Writes } from "./transaction_types.ts";
-import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
+import type { Atomic, Checked, Conditional, JobState, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, refuseWhere, type Shown } from "./wire.ts";
 import { writeOf } from "./writes.ts";
@@ -31,6 +31,7 @@ export interface Committed extends Enqueued {
   readonly versionstamp: string;
   readonly reads: readonly (Shown | null)[];
   readonly results?: readonly (number | bigint | boolean)[];
+  readonly cancelled?: readonly (JobState | null)[];
 }
 
 interface Extras {
@@ -138,6 +139,10 @@ export function atomicOver(connection: Connection): Atomic {
       void request.write(enqueueOf(queue, value, { owner: "atomic()", options }));
       return atomic;
     },
+    cancel(...given: Parameters<typeof cancelOf>) {
+      void request.write(cancelOf(...given));
+      return atomic;
+    },
     ack(target: object, item?: Parameters<typeof ackOf>[1]) {
       request.ack(ackOf(target, item));
       return atomic;
@@ -158,7 +163,15 @@ export function atomicOver(connection: Connection): Atomic {
         const entries = done.reads.map((found) => found ? entryOf({}, found) : undefined);
         const results = [...done.results ?? []];
         const jobs = done.ids && { jobs: addedJobsOf(done) };
-        return { version: done.versionstamp, reads: await Promise.all(entries), results, ...jobs };
+        const cancelled = done.cancelled &&
+          { cancelled: done.cancelled.map((state) => state ?? undefined) };
+        return {
+          version: done.versionstamp,
+          reads: await Promise.all(entries),
+          results,
+          ...jobs,
+          ...cancelled,
+        };
       }),
   };
   return atomic;

@@ -250,6 +250,8 @@ class MemoryStore {
         const facts = { key, versionstamp: found };
         throw refusal(412, "precondition_failed", "Cannot write: it has changed", facts);
       }
+      const ack = op === "delete" && ifMatch === undefined && this.queues.ackOf(key);
+      if (ack) return { status: 200, deleted: true, ...this.#transact({ mutations: [ack] }) };
       const versionstamp = this.#commit((
         version,
       ) => [[key, this.#changed(operation, before, version)]]);
@@ -274,7 +276,7 @@ class MemoryStore {
 
   #transact({ checks = [], reads = [], mutations = [], label }: TransactionRequest): Fields {
     // A lost delivery is reported before failed checks.
-    const { writes, enqueued } = this.queues.expand(mutations);
+    const { writes, failedCancels, onCommit } = this.queues.expand(mutations);
     const failedChecks = checks.flatMap((check, at) => this.#holds(check, writes) ? [] : [at]);
     if (failedChecks.some((at) => "token" in checks[at] || "lease" in checks[at])) {
       const detail = "Cannot commit: the lock or lease is no longer held";
@@ -283,6 +285,10 @@ class MemoryStore {
     if (failedChecks.length > 0) {
       const detail = `Cannot commit: ${failedChecks.length} of the checks failed`;
       throw refusal(409, "check_failed", detail, { ok: false, failedChecks });
+    }
+    if (failedCancels.length > 0) {
+      const detail = "Cannot cancel the job: it is running, dead or gone";
+      throw refusal(409, "job_not_waiting", detail, { ok: false, failedCancels });
     }
     const found = reads.map(String).map((key) => {
       const value = this.#values.get(key);
@@ -306,7 +312,7 @@ class MemoryStore {
       }
       return [...after];
     }, label);
-    const answer = { ok: true, versionstamp, reads: found, ...enqueued };
+    const answer = { ok: true, versionstamp, reads: found, ...onCommit() };
     return results.length === 0 ? answer : { ...answer, results };
   }
 

@@ -8,7 +8,7 @@ import type { Change, Stored } from "./memory_log.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "./operation_types.ts";
 import { isOfQueue } from "./operations.ts";
 import { now as monotonicMs, parseDuration } from "./time.ts";
-import type { JobState } from "./types.ts";
+import type { AddedJob, JobState } from "./types.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -35,6 +35,21 @@ interface Terms {
   isLeased?: boolean;
 }
 
+/** An item that is not stored yet. */
+interface NewItem extends Item {
+  readonly write: KeyMutation;
+}
+
+/** What the operations of one transaction have done so far. */
+interface Plan {
+  /** The `id` of each waiting or running job, by queue and job ID. */
+  readonly live: Map<string, Map<unknown, string>>;
+  readonly reruns: Map<string, NewItem>;
+  readonly jobs: (AddedJob & { readonly prefix: string })[];
+  readonly cancelled: (JobState | null)[];
+  readonly failedCancels: number[];
+}
+
 const pausesMsDefault = [100, 1_000, 5_000, 30_000, 60_000];
 const dayMs = 86_400_000;
 const jobIdSizeBytesMax = 128;
@@ -46,16 +61,18 @@ export class MemoryQueues {
   readonly #store: QueueStore;
   /** By serial. */
   readonly #terms = new Map<string, Terms>();
+  /** The successors of running jobs that were replaced, by the serial of those jobs. */
+  readonly #reruns = new Map<string, NewItem>();
   #lastMicros = 0;
 
   constructor(store: QueueStore) {
     this.#store = store;
   }
 
-  /** Turns a transaction's enqueues and acknowledgments into sets and deletes. @throws {AnkyloError} */
+  /** Turns a transaction's operations on queues into sets and deletes. @throws {AnkyloError} */
   expand(
     mutations: readonly Mutation[],
-  ): { readonly writes: KeyMutation[]; readonly enqueued?: Fields } {
+  ): { readonly writes: KeyMutation[]; readonly failedCancels: number[]; onCommit(): Fields } {
     const keyOf = ({ queue, id }: QueueMutation<"ack">) => `${queue}/${id}`;
     const acks = mutations.filter((one) => one.op === "ack");
     if (acks.some((one) => !itemPattern.test(keyOf(one)))) throw invalid("the ID of an item");
@@ -66,33 +83,48 @@ export class MemoryQueues {
       const detail = "Cannot commit: the item was acknowledged, cancelled or redelivered";
       throw refusal(409, "delivery_lost", detail, { ok: false, failedAcks });
     }
-    /** The `id` of each live job, by queue and job ID. */
-    const live = new Map<string, Map<unknown, string>>();
-    const enqueued = { ids: [] as string[], jobIds: [] as string[], added: [] as boolean[] };
-    const enqueue = (mutation: QueueMutation<"enqueue">): KeyMutation[] => {
-      const prefix = `${mutation.queue}/`;
-      const { id, jobId, write } = this.#newItem(prefix, mutation);
-      if (mutation.jobId !== undefined && !live.has(prefix)) {
-        live.set(prefix, this.#liveIds(prefix));
-      }
-      const holder = live.get(prefix)?.get(jobId);
-      const existing = acks.some((one) => keyOf(one) === prefix + holder) ? undefined : holder;
-      live.get(prefix)?.set(jobId, existing ?? id);
-      enqueued.ids.push(existing ?? id);
-      enqueued.jobIds.push(jobId);
-      enqueued.added.push(!existing);
-      return existing ? [] : [write];
+    const plan: Plan = {
+      live: new Map(),
+      reruns: new Map(),
+      jobs: [],
+      cancelled: [],
+      failedCancels: [],
     };
-    const writes = mutations.flatMap((mutation): KeyMutation[] => {
+    for (
+      const queue of new Set(
+        mutations.flatMap((one) => isOfQueue(one) && "jobId" in one ? one.queue : []),
+      )
+    ) {
+      // An expired delivery can still be acknowledged.
+      if (!acks.some((one) => one.queue === queue)) this.#expireLastAttempts(`${queue}/`);
+    }
+    const ended = acks.flatMap((one) => this.#planAck(plan, one));
+    const writes = mutations.flatMap((mutation, at): KeyMutation[] => {
       if (!isOfQueue(mutation)) return [mutation];
       switch (mutation.op) {
         case "enqueue":
-          return enqueue(mutation);
+          return this.#planEnqueue(plan, mutation);
+        case "cancel":
+          return this.#planCancel(plan, mutation, at);
         case "ack":
-          return [{ op: "delete", key: keyOf(mutation) }];
+          return [];
       }
     });
-    return { writes, ...enqueued.ids.length > 0 && { enqueued } };
+    return {
+      writes: [...ended, ...writes],
+      failedCancels: plan.failedCancels,
+      onCommit: () => {
+        for (const [serial, rerun] of plan.reruns) this.#reruns.set(serial, rerun);
+        return resultOf(plan);
+      },
+    };
+  }
+
+  /** Returns the acknowledgment that deleting a key stands for, if its job is to run once more. */
+  ackOf(key: string): QueueMutation<"ack"> | undefined {
+    const [item] = itemsOf([key]);
+    if (!item || !this.#reruns.has(item.serial) || !this.#store.values.has(key)) return undefined;
+    return { op: "ack", queue: key.slice(0, key.lastIndexOf("/")), id: idOf(item) };
   }
 
   /** Returns a function that tells whether a request is a take that still has to wait for an item. */
@@ -118,10 +150,19 @@ export class MemoryQueues {
     if (rest.startsWith("jobs/")) {
       const { item, state } = this.#job(prefix, decodeURIComponent(rest.slice("jobs/".length)));
       if (method === "DELETE") {
+        if (query.state !== undefined && !isWaiting(state)) {
+          throw refusal(409, "job_not_waiting", `Cannot cancel the job: it is ${state}`, { state });
+        }
         return { cancelled: true, state, versionstamp: this.#delete([item]) };
       }
       const id = item.key.slice(prefix.length);
-      return { ...this.#shown(item), id, state, due: timeOf(item.due) };
+      return {
+        ...this.#shown(item),
+        id,
+        state,
+        due: timeOf(item.due),
+        rerun: this.#reruns.has(item.serial),
+      };
     }
     if (method === "GET") return this.#stats(prefix, query);
     if (rest === "take") return this.#take(prefix, query);
@@ -131,10 +172,81 @@ export class MemoryQueues {
     return rest === "redrive" ? this.#redrive(prefix, query) : undefined;
   }
 
+  #planAck(plan: Plan, { queue, id }: QueueMutation<"ack">): KeyMutation[] {
+    const prefix = `${queue}/`;
+    const item = this.#held(prefix + id);
+    const live = this.#liveIn(plan, prefix);
+    const next = this.#successorOf(prefix, item);
+    if (next) live.set(this.#jobIdOf(item), idOf(next));
+    else live.delete(this.#jobIdOf(item));
+    return [{ op: "delete", key: item.key }, ...next ? [next.write] : []];
+  }
+
+  #planCancel(plan: Plan, cancel: QueueMutation<"cancel">, at: number): KeyMutation[] {
+    const [prefix, jobId] = [`${cancel.queue}/`, jobIdOf(cancel.jobId)];
+    if (plan.jobs.some((job) => job.prefix === prefix && job.jobId === jobId)) {
+      throw refusal(400, "invalid_request", "Cannot cancel a job that this transaction enqueues");
+    }
+    const live = this.#liveIn(plan, prefix);
+    const holder = itemsOf([prefix + live.get(jobId)]).at(0);
+    const item = holder ??
+      this.#items(prefix + dead).findLast((one) => this.#jobIdOf(one) === jobId);
+    const state = holder ? this.#stateOf(holder) : item ? "dead" : null;
+    if (cancel.state !== undefined && !isWaiting(state)) plan.failedCancels.push(at);
+    plan.cancelled.push(state);
+    live.delete(jobId);
+    return item ? [{ op: "delete", key: item.key }] : [];
+  }
+
+  #planEnqueue(plan: Plan, { replace, ...enqueue }: QueueMutation<"enqueue">): KeyMutation[] {
+    if (replace !== undefined && (replace !== true || enqueue.jobId === undefined)) {
+      throw refusal(400, "invalid_request", "Cannot replace: it needs the value true and a job ID");
+    }
+    const prefix = `${enqueue.queue}/`;
+    const item = this.#newItem(prefix, enqueue);
+    const jobId = this.#jobIdOf(item);
+    const live = enqueue.jobId === undefined ? undefined : this.#liveIn(plan, prefix);
+    const holder = itemsOf([prefix + live?.get(jobId)]).at(0);
+    const note = (current: Item, outcome?: AddedJob["outcome"]): void => {
+      live?.set(jobId, idOf(current));
+      plan.jobs.push({
+        prefix,
+        id: idOf(current),
+        jobId,
+        added: !holder,
+        ...replace && { outcome },
+      });
+    };
+    if (!holder || !replace) {
+      note(holder ?? item, "added");
+      return holder ? [] : [item.write];
+    }
+    if (this.#terms.get(holder.serial)?.isLeased) {
+      note(holder, "rerun");
+      plan.reruns.set(holder.serial, item);
+      return [{ ...item.write, key: holder.key }];
+    }
+    const keepsPlace = holder.tries === 0 && Math.max(holder.due, item.due) <= this.#now();
+    const next = keepsPlace ? dueAt(prefix, item, holder.due) : item;
+    note(next, "replaced");
+    return [{ op: "delete", key: holder.key }, next.write];
+  }
+
+  #liveIn({ live }: Plan, prefix: string): Map<unknown, string> {
+    if (!live.has(prefix)) live.set(prefix, this.#liveIds(prefix));
+    return live.get(prefix) as Map<unknown, string>;
+  }
+
+  /** Returns the item that a replaced job becomes when its delivery ends. */
+  #successorOf(prefix: string, { serial }: Item): NewItem | undefined {
+    const rerun = this.#reruns.get(serial);
+    return rerun && dueAt(prefix, rerun, Math.max(rerun.due, this.#now()));
+  }
+
   #newItem(
     prefix: string,
     enqueue: QueueMutation<"enqueue">,
-  ): { id: string; jobId: string; write: KeyMutation } {
+  ): NewItem {
     const { queue: _, jobId: givenId, delay = "0s", attempts = 6, backoff, ...value } = enqueue;
     const given = backoff === undefined
       ? pausesMsDefault
@@ -150,10 +262,20 @@ export class MemoryQueues {
     const id = idOf({ due, serial, tries: 0 });
     const jobId = givenId === undefined ? id : jobIdOf(givenId);
     this.#terms.set(serial, { pausesMs, prefix, jobId });
-    return { id, jobId, write: { ...value, op: "set", key: prefix + id } };
+    return {
+      key: prefix + id,
+      due,
+      serial,
+      tries: 0,
+      write: { ...value, op: "set", key: prefix + id },
+    };
   }
 
   #take(prefix: string, query: Fields): Fields {
+    for (const item of this.#reruns.size > 0 ? this.#items(prefix) : []) {
+      const next = this.#successorOf(prefix, item);
+      if (next && item.due <= this.#now()) this.#move(item, next.key);
+    }
     const now = this.#now();
     const until = now + msOf(query.for ?? "30s") * 1_000;
     const ready = this.#items(prefix).filter(({ due }) => due <= now);
@@ -180,6 +302,11 @@ export class MemoryQueues {
   #release(prefix: string, release: Fields): Fields {
     const { id: held, reason, delay, dead: givesUp, interrupted } = release;
     const item = this.#held(prefix + held);
+    const next = this.#successorOf(prefix, item);
+    if (next) {
+      this.#move(item, next.key);
+      return { id: idOf(next), dead: false, due: timeOf(next.due) };
+    }
     const isDead = !interrupted && (givesUp === true || this.#isLastAttempt(prefix, item));
     const backoffMs = interrupted ? 0 : this.#pausesOf(prefix, item)[item.tries - 1] ?? 0;
     const pauseMs = delay === undefined ? backoffMs : msOf(delay, 30 * dayMs);
@@ -259,7 +386,6 @@ export class MemoryQueues {
 
   /** Returns the `id` of each waiting or running job, by job ID. */
   #liveIds(prefix: string): Map<unknown, string> {
-    this.#expireLastAttempts(prefix);
     return new Map(this.#items(prefix).map((item) => [this.#jobIdOf(item), idOf(item)]));
   }
 
@@ -273,7 +399,7 @@ export class MemoryQueues {
   }
 
   #isLastAttempt(prefix: string, item: Item): boolean {
-    return item.tries > this.#pausesOf(prefix, item).length;
+    return !this.#reruns.has(item.serial) && item.tries > this.#pausesOf(prefix, item).length;
   }
 
   #shown(item: Item): Fields {
@@ -316,6 +442,27 @@ export class MemoryQueues {
   #now(): number {
     return this.#lastMicros = Math.max(Date.now() * 1_000, this.#lastMicros + 1);
   }
+}
+
+function resultOf({ jobs, cancelled }: Plan): Fields {
+  return {
+    ...cancelled.length > 0 && { cancelled },
+    ...jobs.length > 0 && {
+      ids: jobs.map(({ id }) => id),
+      jobIds: jobs.map(({ jobId }) => jobId),
+      added: jobs.map(({ added }) => added),
+      outcomes: jobs.map(({ outcome }) => outcome ?? null),
+    },
+  };
+}
+
+function isWaiting(state: JobState | null): boolean {
+  return state === "ready" || state === "delayed";
+}
+
+function dueAt(prefix: string, item: NewItem, due: number): NewItem {
+  const key = prefix + idOf({ ...item, due });
+  return { ...item, key, due, write: { ...item.write, key } };
 }
 
 function itemsOf(keys: readonly string[]): Item[] {

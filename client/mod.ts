@@ -68,6 +68,8 @@ export type {
   ArithmeticOptions,
   Atomic,
   Call,
+  Cancelling,
+  Cancels,
   Change,
   Child,
   Client,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Duration, Key } from "./key_types.ts";
-import type { Enqueuing } from "./queue_types.ts";
+import type { Cancelling, Enqueuing } from "./queue_types.ts";
 import type { Appending, ArithmeticOptions, Merging, Storing } from "./write_types.ts";
 
 /** A value as the HTTP API shows it. */
@@ -39,6 +39,7 @@ interface KeyOperations {
 /** The same for each write of a queue. */
 interface QueueOperations {
   enqueue: { options: Enqueuing; argument: Body };
+  cancel: { options: Cancelling; argument: { readonly jobId: string } };
   ack: { options: None; argument: { readonly id: string } };
 }
 

@@ -147,10 +147,17 @@ const keyOperations: { readonly [Name in KeyOp]: KeyRow<Name> } = {
 /** Evaluating these needs a queue's state, so `MemoryQueues.expand` does it, in an exhaustive switch. */
 const queueOperations: { readonly [Name in QueueOp]: Row<Name> } = {
   enqueue: {
-    options: { jobId: checkedJobId, delay: asGiven, attempts: asGiven, backoff: asGiven },
+    options: {
+      jobId: checkedJobId,
+      replace: asGiven,
+      delay: asGiven,
+      attempts: asGiven,
+      backoff: asGiven,
+    },
     argument: "body",
     schema: "value",
   },
+  cancel: { options: { state: asGiven }, argument: "jobId", schema: "none" },
   ack: { options: {}, argument: "id", schema: "none" },
 };
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { checkedQueueName } from "./identifiers.ts";
+import { checkedJobId, checkedQueueName } from "./identifiers.ts";
 import type { Write } from "./operation_types.ts";
 import { optionNamesOf } from "./operations.ts";
 import { jsonOf } from "./schema_writes.ts";
@@ -17,6 +17,7 @@ import { reasonOf } from "./queue_job.ts";
 import { startWorker } from "./queue_worker.ts";
 import type {
   Call,
+  Cancelling,
   Enqueuing,
   Key,
   LeasedItem,
@@ -98,7 +99,9 @@ export function queueOf(
       during(["extend"], options, () => deliveryOf(requests, item).extend(lease, options)),
     job: (jobId, options = {}) => during(["job"], options, () => requests.job(jobId, options)),
     cancel: (jobId, options = {}) =>
-      during(["cancel"], options, () => requests.cancel(jobId, options)),
+      connection.during(async () =>
+        await requests.cancel(jobId, checkedCancel(options, ["signal", "timeout", "onCut"]))
+      ),
     peek: (options = {}) =>
       during(
         ["peek", "limit"],
@@ -137,6 +140,16 @@ export function enqueueOf(
   return operationOf(key, value, { defaults, options });
 }
 
+/** Returns the mutation behind a commit's `cancel`. @throws {AnkyloError} `invalid`. */
+export function cancelOf(
+  target: Key | Queue<unknown, never>,
+  jobId: string,
+  options: Cancelling = {},
+): Write<"cancel"> {
+  const key = origins.get(target as object)?.key ?? target as Key;
+  return writeOf({ op: "cancel", key, given: checkedJobId(jobId) }, checkedCancel(options, []));
+}
+
 /** Returns the delivery behind the arguments of a commit's `ack`. @throws {AnkyloError} `invalid`. */
 export function ackOf(target: object, item?: Named): Delivery {
   const requests = origins.get(target)?.requests;
@@ -159,6 +172,20 @@ function deliveryOf(requests: QueueCalls, item: Named): Delivery {
   return delivery;
 }
 
+/** Ignoring a condition would cancel a running job. */
+function checkedCancel<Options extends Cancelling>(
+  options: Options,
+  others: readonly string[],
+): Options {
+  // `ids.map(queue.cancel)` passes an index.
+  const isValid = typeof options === "number" || (typeof options === "object" && options !== null &&
+    Object.entries(options).every(([name, value]) =>
+      value === undefined || others.includes(name) || (name === "state" && value === "waiting")
+    ));
+  if (isValid) return options;
+  throw new AnkyloError("invalid", 'Cannot cancel: the only condition is { state: "waiting" }');
+}
+
 /** Ignoring an option would delete other jobs than the caller meant. */
 function checkedPurge(options: Purging & Call): Purging & Call {
   const known = ["state", "limit", "signal", "timeout", "onCut"];
@@ -174,5 +201,7 @@ function operationOf(
   { defaults, options }: { readonly defaults: Retrying; readonly options: Enqueuing },
 ): Write<"enqueue"> {
   const { attempts = defaults.attempts, backoff = defaults.backoff } = options;
-  return writeOf({ op: "enqueue", key, given }, { ...options, attempts, backoff });
+  // Older servers reject the field, even when false.
+  const replace = options.replace === false ? undefined : options.replace;
+  return writeOf({ op: "enqueue", key, given }, { ...options, attempts, backoff, replace });
 }

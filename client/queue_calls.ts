@@ -10,6 +10,7 @@ import { checkedJobId } from "./identifiers.ts";
 import { millisecondsOf, now } from "./time.ts";
 import type {
   AddedJob,
+  Cancelling,
   Duration,
   JobState,
   JobStatus,
@@ -34,6 +35,7 @@ export interface Enqueued {
   readonly ids?: readonly string[];
   readonly jobIds?: readonly string[];
   readonly added?: readonly boolean[];
+  readonly outcomes?: readonly (AddedJob["outcome"] | null)[];
 }
 
 interface ShownItem extends Partial<Shown> {
@@ -65,8 +67,15 @@ const takePatienceMs = 4_000;
 const additions = new WeakMap<Connection, Map<string, Addition[]>>();
 
 /** Returns the result of each enqueue of a commit. */
-export function addedJobsOf({ ids = [], jobIds = [], added = [] }: Enqueued): AddedJob[] {
-  return ids.map((id, at) => ({ id, jobId: jobIds[at], added: added[at] ?? true }));
+export function addedJobsOf(
+  { ids = [], jobIds = [], added = [], outcomes = [] }: Enqueued,
+): AddedJob[] {
+  return ids.map((id, at) => ({
+    id,
+    jobId: jobIds[at],
+    added: added[at] ?? true,
+    ...outcomes[at] && { outcome: outcomes[at] },
+  }));
 }
 
 /** Sends the requests of a queue. */
@@ -177,17 +186,25 @@ export class QueueCalls {
   }
 
   async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
-    const found = await this.connection.send<ShownItem & { state: JobState; due: string }>({
+    const found = await this.connection.send<
+      ShownItem & { state: JobState; due: string; rerun?: true }
+    >({
       path: this.#pathOfJob(jobId),
       key: this.#key,
       options,
     }).catch(undefinedIfLost);
-    return found && { ...itemOf(found), state: found.state, due: new Date(found.due) };
+    return found &&
+      {
+        ...itemOf(found),
+        state: found.state,
+        due: new Date(found.due),
+        ...found.rerun && { rerun: true },
+      };
   }
 
-  async cancel(jobId: string, options: Timed): Promise<JobState | undefined> {
+  async cancel(jobId: string, options: Cancelling & Timed): Promise<JobState | undefined> {
     const cancelled = await this.connection.send<{ state: JobState }>({
-      path: this.#pathOfJob(jobId),
+      path: pathOf(this.#pathOfJob(jobId), { state: options.state }),
       method: "DELETE",
       key: this.#key,
       isWrite: true,

@@ -12,7 +12,7 @@ import type { KeyMutation, KeyOp, Write } from "./operation_types.ts";
 import { isBlind, mutated } from "./operations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
-import { ackOf, enqueueOf } from "./queue.ts";
+import { ackOf, cancelOf, enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
@@ -121,6 +121,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
       void request.write(enqueueOf(queue, value, { owner: "tx", options }));
       return tx;
     },
+    cancel(...given: Parameters<typeof cancelOf>) {
+      void request.write(cancelOf(...given));
+      return tx;
+    },
     ack(target: object, item?: Parameters<typeof ackOf>[1]) {
       request.ack(ackOf(target, item));
       return tx;
@@ -175,5 +179,5 @@ function isOwnFailure(error: unknown, ownCheckCount: number): boolean {
   const { code, failedChecks } = error.problem ?? { code: "" };
   return Array.isArray(failedChecks)
     ? failedChecks.length > 0 && failedChecks.every((at) => at < ownCheckCount)
-    : code === "patch_failed" || code === "key_not_found";
+    : code === "patch_failed" || code === "key_not_found" || code === "job_not_waiting";
 }

@@ -5,7 +5,7 @@
  */
 import type { Duration, Input, Key, Named, PlainRange, Range, Value } from "./key_types.ts";
 import type { Fence } from "./lock_types.ts";
-import type { Acknowledges, AddedJob, Enqueues } from "./queue_types.ts";
+import type { Acknowledges, AddedJob, Cancels, Enqueues, JobState } from "./queue_types.ts";
 import type {
   CurrentListing,
   Entry,
@@ -46,7 +46,7 @@ export interface Writes {
 }
 
 /** Writes that happen together or not at all. They apply in order, after checks and reads. */
-export interface Atomic extends Writes, Enqueues, Acknowledges {
+export interface Atomic extends Writes, Enqueues, Acknowledges, Cancels {
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
   check(key: Key, required: string | null | ValueRequirement): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
@@ -65,6 +65,8 @@ export interface Atomic extends Writes, Enqueues, Acknowledges {
     readonly reads: (Entry | undefined)[];
     /** The result of each `enqueue`, if there is any. */
     readonly jobs?: AddedJob[];
+    /** The state that the job of each `cancel` had; undefined if there was no such job. */
+    readonly cancelled?: (JobState | undefined)[];
   }>;
 }
 
@@ -74,7 +76,7 @@ export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> 
 };
 
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction extends Writes, Enqueues, Acknowledges {
+export interface Transaction extends Writes, Enqueues, Acknowledges, Cancels {
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;

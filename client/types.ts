@@ -85,6 +85,8 @@ export type {
 export type {
   Acknowledges,
   AddedJob,
+  Cancelling,
+  Cancels,
   Enqueues,
   Enqueuing,
   Job,

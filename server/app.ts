@@ -39,6 +39,8 @@ import { linkRoutes } from "./routes/admin/links.ts";
 import { overviewRoutes } from "./routes/monitoring/overview.ts";
 import { partitionRoutes } from "./routes/admin/partitions.ts";
 import { queueRoutes } from "./routes/keys/queue.ts";
+import { QueueGauges } from "./routes/keys/queue_gauges.ts";
+import { QueueLines } from "./routes/keys/queue_take.ts";
 import { quotaRoutes } from "./routes/admin/quotas.ts";
 import { rangeRoutes } from "./routes/keys/range.ts";
 import { retentionRoutes } from "./routes/admin/retention.ts";
@@ -72,6 +74,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
   const { timeouts, proxy } = server;
   const jobs = new Jobs(context);
   const archivers = new Archivers(proxy);
+  const lines = new QueueLines(server.queues);
   const built = [
     ...keyRoutes,
     ...patchRoutes,
@@ -81,7 +84,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...historyRoutes,
     ...conflictRoutes,
     ...watchRoutes(context, timeouts),
-    ...queueRoutes(server.queues),
+    ...queueRoutes(context, lines),
     ...leaseRoutes,
     ...retentionRoutes,
     ...quotaRoutes(server.quotas),
@@ -103,7 +106,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...hotRoutes(server),
     ...requestRoutes(server),
     ...overviewRoutes(server),
-    ...statusRoutes(server),
+    ...statusRoutes(server, new QueueGauges(() => lines.prefixes())),
     ...healthRoutes,
     ...dashboardRoutes,
   ];

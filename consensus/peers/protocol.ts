@@ -139,6 +139,10 @@ export const protocolSince = {
   writeSequences: 17,
   /** A cross-shard deletion may lock more keys than other transactions (`sharding/shard/model/lock_limit.ts`). */
   bulkDeletions: 17,
+  /** A running job can be marked to run once more (`server/queues/reruns.ts`). */
+  jobReruns: 17,
+  /** A node asks the others to vacuum the items of a queue (`server/routes/keys/queue_reclaimer.ts`). */
+  queueVacuum: 17,
   /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */
   standbyHistory: 17,
   /** A promotion continues its parent timeline, and clusters change roles (`sharding/cluster/state/cluster_role.ts`). */

@@ -236,6 +236,23 @@ groups:
           summary: "A prefix on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
           runbook: docs/runbooks/background_jobs.md#a-quota-is-exceeded
 
+      # Every data node reports all queues. Those without a label of their own are summed.
+      - alert: AnkyloQueueHasDeadJobs
+        expr: max by (queue) (ankylo_queue_dead_jobs) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: '{{ $value }} jobs of {{ or $labels.queue "some queues" }} have used all their attempts'
+          runbook: docs/runbooks/background_jobs.md#a-queue-is-late-or-has-dead-jobs
+
+      - alert: AnkyloQueueLate
+        expr: max by (queue) (ankylo_queue_oldest_age_seconds) > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'A job of {{ or $labels.queue "some queue" }} has waited {{ $value | humanizeDuration }} for a worker'
+          runbook: docs/runbooks/background_jobs.md#a-queue-is-late-or-has-dead-jobs
+
   # Only the archiving node exports these metrics. Without an archive, the alerts never fire.
   - name: ankylo_archive
     rules:

@@ -124,6 +124,8 @@ export class Exchange implements RequestView {
   answered: unknown;
   /** Set if a part of the request may be refused, though its status is 200. */
   isPartlyRefused = false;
+  /** The failed operations of a batch, whose own status is 200. */
+  failedOperations: { readonly status: number; readonly code: string }[] | undefined;
   /** The true status of a request whose answer begins before its work. Never rejects. */
   lateStatus: Promise<number> | undefined;
   /** From the node that the request was passed on to. */

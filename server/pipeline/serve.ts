@@ -273,6 +273,7 @@ export class RequestServer implements ExchangeHost {
       this.#log(exchange, { operation: route.operation, status, durationMs });
     }
     if (isSlow || isFailure(status)) this.#record(route, exchange, { status, durationMs, isSlow });
+    if (exchange.failedOperations !== undefined) this.#recordOperations(route, exchange);
     return response;
   }
 
@@ -458,6 +459,20 @@ export class RequestServer implements ExchangeHost {
       // An error that quotes much of the request needs response memory. The one that says it is full does not.
       if (refusal instanceof RequestError) return this.#refuse(route, exchange, refusal);
       throw refusal;
+    }
+  }
+
+  /** Counts the failed operations of a batch. A node that has forwarded it does not look into the response. */
+  #recordOperations({ operation }: Route, { failedOperations = [] }: Exchange): void {
+    const atMs = Math.floor(this.context.clock.wallMicros() / 1_000);
+    for (const [code, all] of Map.groupBy(failedOperations, ({ code }) => code)) {
+      this.requestLog.addFailure({
+        operation,
+        status: all[0].status,
+        code,
+        count: all.length,
+        atMs,
+      });
     }
   }
 

@@ -8,6 +8,7 @@ import type { CommandResult, RequestIdentity } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { type Job, type Reading, readJob } from "./jobs.ts";
 import { removalOf } from "./moves.ts";
+import { completionOf, contention, hasRerun, replanCountMax } from "./reruns.ts";
 import { attemptOf, type Committed, probeOf, type QueueStore, type Transaction } from "./store.ts";
 
 /** Reads the job whose item has a key. */
@@ -22,8 +23,8 @@ export function readItem(
 
 /**
  * Returns the transaction that acknowledges an item with a record; undefined if deleting its key is enough. Both have
- * that key first, so a retry finds the result of either. After a failed check, delete the key: it was either gone or
- * patched.
+ * that key first, so a retry finds the result of either. After a failed check, call
+ * {@linkcode acknowledgeChanged}.
  */
 export async function planAcknowledgement(
   store: QueueStore,
@@ -35,9 +36,23 @@ export async function planAcknowledgement(
   return {
     kind: "transaction",
     checks: [{ key, version: job.entry.version }],
-    mutations: removalOf(job),
+    mutations: await completionOf(store, job),
+    ...hasRerun(job) && { isMove: true },
     reads: [recordKey(job.prefix, job.terms.jobId, job.serial)],
   };
+}
+
+/** Acknowledges an item that was patched or replaced after a plan. Returns undefined if deleting its key is enough. */
+export async function acknowledgeChanged(
+  store: QueueStore,
+  key: string,
+): Promise<CommandResult | undefined> {
+  for (let count = 0; count < replanCountMax; count++) {
+    const command = await planAcknowledgement(store, key, { deadlineMs: store.deadlineMs });
+    const result = command && await store.submit(command, { purpose: "write" });
+    if (result?.outcome !== "check_failed") return result;
+  }
+  throw contention();
 }
 
 /** Returns whether either form of an acknowledgement has deleted its item. A transaction says so by having a read. */
@@ -60,7 +75,7 @@ export async function acknowledgeTogether(
   const reading = { deadlineMs: store.deadlineMs };
   const read = await Promise.all(keys.map((key) => readItem(store, key, reading)));
   const jobs = read.filter((job): job is Job => job?.terms.jobId !== undefined);
-  if (jobs.length < keys.length) return undefined;
+  if (jobs.length < keys.length || jobs.some(hasRerun)) return undefined;
   coverageMark("shared acknowledgement");
   return await runTogether(store, request, {
     kind: "transaction",

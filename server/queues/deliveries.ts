@@ -13,11 +13,13 @@ import {
   inOwnShard,
   mayMoveWrapped,
   move,
+  type Moved,
   type Target,
   trackedIdOf,
 } from "./moves.ts";
 import { requireLocal } from "./ownership.ts";
-import { attemptOf, type Committed, probeOf, type QueueStore } from "./store.ts";
+import { contention, hasRerun, replanCountMax, rerunTarget } from "./reruns.ts";
+import { attemptOf, probeOf, type QueueStore } from "./store.ts";
 import { presentVersion } from "./time.ts";
 
 /** A job that a worker has for some time. */
@@ -55,6 +57,13 @@ export interface Release {
 /** A move of a held job, and the version that its worker is told. */
 type Plan = Target & { readonly told: number };
 
+/** The result of such a move. */
+interface MovedItem {
+  readonly id: string;
+  readonly version: number;
+  readonly told: number;
+}
+
 /** Extends a lease, which changes the ID. Returns undefined if the job is not the worker's any more. */
 export async function extend(
   store: QueueStore,
@@ -85,6 +94,10 @@ export async function release(
 ): Promise<{ readonly id: string; readonly version: number; readonly due: number } | undefined> {
   const { prefix } = held;
   const moved = await moveHeld(store, held, (job, now) => {
+    if (hasRerun(job)) {
+      const rerun = rerunTarget(store, job, now);
+      return { ...rerun, told: rerun.due };
+    }
     const isFiled = job.prefix !== prefix;
     const reason = given?.slice(0, queueReasonLengthMax) ??
       (isInterrupted ? job.terms.reason : undefined);
@@ -120,15 +133,33 @@ export async function giveBack(
   );
 }
 
+/** Moves the job that a worker names, also if it is replaced between the read and the commit. */
+async function moveHeld(
+  store: QueueStore,
+  held: HeldItem,
+  plan: (job: Job, now: number) => Plan,
+): Promise<MovedItem | undefined> {
+  for (let count = 0; count < replanCountMax; count++) {
+    // A move may use two identities.
+    const moved = await tryMove(
+      store,
+      { ...held, request: attemptOf(held.request, 2 * count) },
+      plan,
+    );
+    if (moved !== "changed") return moved;
+  }
+  throw contention();
+}
+
 /**
- * Moves the job that a worker names. A retry with the same identity no longer finds its key, so the remembered result
+ * Plans and submits a move. A retry with the same identity no longer finds its key, so the remembered result
  * carries the numbers of the response.
  */
-async function moveHeld(
+async function tryMove(
   store: QueueStore,
   { prefix, id: given, request }: HeldItem,
   plan: (job: Job, now: number) => Plan,
-): Promise<{ readonly id: string; readonly version: number; readonly told: number } | undefined> {
+): Promise<MovedItem | "changed" | undefined> {
   // Releases up to 0.2.0 store a last attempt in the dead-letter queue.
   const isFiled = given.startsWith(deadFolder);
   const id = isFiled ? given.slice(deadFolder.length) : given;
@@ -142,7 +173,7 @@ async function moveHeld(
   );
   // Such a last attempt has no job ID. This job is dead, and another one may have its ID by now.
   if (isFiled && found?.terms.jobId !== undefined) return undefined;
-  let result: Committed | undefined;
+  let result: Moved | undefined;
   let numbers: readonly number[] = [];
   if (found !== undefined) {
     requireLocal(store, found.entry);
@@ -153,12 +184,14 @@ async function moveHeld(
     const now = await presentVersion(store, { prefix, ...reading });
     const target = plan({ ...job, terms: { ...job.terms, jobId } }, now);
     numbers = [target.due, Number(target.prefix !== prefix), target.told, target.tryCount];
-    const moved = await move(store, job, target, { request, numbers });
-    result = moved.outcome === "committed" ? moved : undefined;
+    result = await move(store, job, target, { request, numbers });
   } else if (request !== undefined) {
     result = await recall(store, prefix + given, request);
   }
   if (result === undefined) return undefined;
+  if (result.outcome === "check_failed") {
+    return result.failedChecks.includes(1) ? undefined : "changed";
+  }
   const [due, isDead, told, tryCount = name.tryCount] = result.numbers?.map(Number) ?? numbers;
   const { serial } = name;
   const movedId = isDead
@@ -172,15 +205,16 @@ async function recall(
   store: QueueStore,
   key: string,
   request: RequestIdentity,
-): Promise<Committed | undefined> {
-  const probe = probeOf(key);
+): Promise<Moved> {
+  // Its second check tells its own failure from that of a move whose item had changed.
+  const single = probeOf(key);
+  const probe = { ...single, checks: [...single.checks, ...single.checks] };
   let result = await store.submit(probe, { request, purpose: "move" });
   if (mayMoveWrapped(result)) {
     result = await store.submit(probe, { request: attemptOf(request, 1), purpose: "move" });
   }
-  if (result.outcome === "check_failed") return undefined;
-  if (result.outcome !== "committed") throw store.errorOf(result, key);
-  return result;
+  if (result.outcome === "committed" || result.outcome === "check_failed") return result;
+  throw store.errorOf(result, key);
 }
 
 /** Returns the deadline of a read that belongs to a move. */

@@ -38,7 +38,14 @@ export interface NewJob {
   readonly retry: RetryPolicy | undefined;
   /** Given by the caller. */
   readonly jobId: string | undefined;
+  /** It takes the place of a job with its ID. Only `runWithJobs` can enqueue it. */
+  readonly isReplacing?: boolean;
+  /** Set once it has taken the place of a running job. */
+  readonly rerunDue?: number;
 }
+
+/** `replaced` is for a waiting job, and `rerun` for a running one. */
+export type EnqueueOutcome = "added" | "duplicate" | "replaced" | "rerun";
 
 /** What an enqueue has done. */
 export interface Enqueued {
@@ -48,6 +55,8 @@ export interface Enqueued {
   readonly jobId: string | undefined;
   /** False if a job with that ID was waiting or running. */
   readonly isAdded: boolean;
+  /** Set if the job was to replace another. */
+  readonly outcome?: EnqueueOutcome;
 }
 
 /** The transaction of one enqueue. */
@@ -79,8 +88,8 @@ export const serialStride = 128;
 const lastDues = new WeakMap<QueueDatabase, number>();
 
 /** Returns a new job as it is stored. */
-export function storedJob({ value, retry, jobId }: NewJob, hasIds: boolean): NewValue {
-  const terms = jobId === undefined ? termsOf(retry) : { ...termsOf(retry), jobId };
+export function storedJob({ value, retry, jobId, rerunDue }: NewJob, hasIds: boolean): NewValue {
+  const terms = jobId === undefined ? termsOf(retry) : { ...termsOf(retry), jobId, rerunDue };
   const stored = storedItem(value, terms);
   return stored === value || !hasIds ? stored : withParameter(value, terms) ?? stored;
 }

@@ -66,7 +66,7 @@ export function jobIdOf({ terms, id }: Job): string {
 
 /** Returns whether a job has used all its attempts. */
 export function isExhausted({ tryCount, terms }: Pick<Job, "tryCount" | "terms">): boolean {
-  return tryCount > pausesOf(terms).length;
+  return terms.rerunDue === undefined && tryCount > pausesOf(terms).length;
 }
 
 /**
@@ -175,7 +175,8 @@ export async function recordedJob(
   return id === undefined ? undefined : await readJob(store, { prefix, id }, reading);
 }
 
-async function lastDead(
+/** Reads the last job with an ID in a dead-letter queue. */
+export async function lastDead(
   store: QueueStore,
   { prefix, jobId }: { readonly prefix: string; readonly jobId: string },
   reading: Reading,

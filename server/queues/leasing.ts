@@ -22,6 +22,7 @@ import {
   type Target,
   trackedIdOf,
 } from "./moves.ts";
+import { hasRerun, rerunTarget } from "./reruns.ts";
 import type { QueueStore } from "./store.ts";
 
 /** The terms of a take. */
@@ -90,6 +91,8 @@ function grantOf(
     readonly place: number;
   },
 ): Grant {
+  // Its lease has expired. The next look at the queue finds it as a new job.
+  if (hasRerun(job)) return { job, place, target: rerunTarget(store, job, now), checks: [] };
   const { prefix, serial, tryCount } = job;
   const terms = { ...job.terms, jobId };
   const pausesMs = pausesOf(terms);
@@ -110,7 +113,7 @@ function groupsOf({ shardMap }: QueueStore, grants: readonly Grant[]): Grant[][]
   const open = new Map<number, { readonly grants: Grant[]; sizeBytes: number }>();
   for (const grant of grants) {
     const { entry, terms } = grant.job;
-    if (grants.length === 1 || terms.jobId !== undefined || isExhausted(grant.job)) {
+    if (grants.length === 1 || terms.jobId !== undefined || grant.target.tryCount === 0) {
       groups.push([grant]);
       continue;
     }
@@ -162,7 +165,7 @@ async function leaseOne(
     grant = { ...grant, target: { ...grant.target, terms: { ...grant.target.terms, reason } } };
     result = await move(store, job, grant.target);
   }
-  if (result?.outcome === "committed" && !isExhausted(job)) onGrant(grant, result.version);
+  if (result?.outcome === "committed" && grant.target.tryCount > 0) onGrant(grant, result.version);
 }
 
 function deliveryOf(

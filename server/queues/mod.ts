@@ -5,6 +5,7 @@
  * @module
  */
 export {
+  acknowledgeChanged,
   acknowledgeTogether,
   isAcknowledged,
   planAcknowledgement,
@@ -27,10 +28,11 @@ export {
   serialStride,
   storedJob,
 } from "./enqueue.ts";
-export { findJob, type Job, jobIdOf } from "./jobs.ts";
+export { findJob, type Job, jobIdOf, type JobState, stateOf } from "./jobs.ts";
 export { QueueLine, type Taker } from "./line.ts";
 export { readWithOwner, requireLocal } from "./ownership.ts";
-export { cancel, purge } from "./removal.ts";
+export { cancel, type Cancellation, isCancellable, purge } from "./removal.ts";
+export { hasRerun } from "./reruns.ts";
 export { findQueues, queueOf } from "./search.ts";
 export { anchorOf, type Committed, type QueueStore, type Transaction } from "./store.ts";
 export { itemsOf, presentVersion } from "./time.ts";

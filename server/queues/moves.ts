@@ -174,7 +174,13 @@ function checksOf(
   return [{ key, version }, { key: newKey, version: null }];
 }
 
-function renaming(store: QueueStore, job: Job, target: Target, isWrapped: boolean): Mutation[] {
+/** Returns the mutations of a move. */
+export function renaming(
+  store: QueueStore,
+  job: Job,
+  target: Target,
+  isWrapped: boolean,
+): Mutation[] {
   const { prefix, due, tryCount, terms } = target;
   const id = itemName({ due, serial: job.serial, tryCount });
   const { value, jobId } = fitted(store, job.value, { terms, isWrapped });

@@ -23,8 +23,16 @@ export interface PurgeOptions {
   readonly before?: number;
 }
 
+/** Which job to cancel. */
+export interface Cancellation {
+  readonly prefix: string;
+  readonly jobId: string;
+  /** Spares a job that is neither ready nor delayed. */
+  readonly isIfWaiting: boolean;
+}
+
 /** A result remembers the state of a cancelled job by its place here. */
-const stateCodes: readonly (JobState | undefined)[] = [
+export const stateCodes: readonly (JobState | undefined)[] = [
   undefined,
   "ready",
   "delayed",
@@ -36,26 +44,36 @@ const sweptCountMax = 200;
 /** An import or a link may write a record before its item. */
 const settledMicros = 60_000_000;
 
-/** Deletes a job in any state. Returns undefined if there is none with that ID. */
+/** Returns whether the condition of a cancellation holds for a job's state, which is undefined without a job. */
+export function isCancellable({ isIfWaiting }: Cancellation, state: JobState | undefined): boolean {
+  return !isIfWaiting || state === "ready" || state === "delayed";
+}
+
+/** Deletes a job if {@linkcode isCancellable} holds for the returned state. Returns undefined if there is no job. */
 export async function cancel(
   store: QueueStore,
-  { prefix, jobId, request }: {
-    readonly prefix: string;
-    readonly jobId: string;
-    readonly request: RequestIdentity | undefined;
-  },
+  cancellation: Cancellation,
+  request: RequestIdentity | undefined,
 ): Promise<{ readonly state: JobState; readonly version: number } | undefined> {
+  const { prefix, jobId, isIfWaiting } = cancellation;
   await buryAround(store, prefix);
   for (let attempt = 0;; attempt++) {
     const found = await findJob(store, { prefix, jobId });
     if (found === undefined && request === undefined) return undefined;
-    const code = stateCodes.indexOf(found?.state);
+    // By a clock that is ahead, a lease seems to have expired.
+    const isRunning = isIfWaiting && found?.state === "ready" &&
+      isLeased(
+        prefix,
+        found.job,
+        await presentVersion(store, { prefix, deadlineMs: store.deadlineMs }),
+      );
+    const code = stateCodes.indexOf(isRunning ? "running" : found?.state);
     const entry = found?.job.entry;
     if (entry !== undefined) requireLocal(store, entry);
     const checks: Check[] = entry === undefined ? [] : [{ key: entry.key, version: entry.version }];
     const mutations: Mutation[] = [
       ...request === undefined ? [] : remembering(anchorOf(prefix, request), [code]),
-      ...found === undefined ? [] : removalOf(found.job),
+      ...found && isCancellable(cancellation, stateCodes[code]) ? removalOf(found.job) : [],
     ];
     const result = await store.submit({ kind: "transaction", checks, mutations, reads: [] }, {
       request: attemptOf(request, attempt),

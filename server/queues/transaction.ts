@@ -1,13 +1,13 @@
 /**
- * Enqueues and acknowledgements within a caller's transaction.
+ * Acknowledgements, cancellations and enqueues within a caller's transaction.
  *
  * ```
- * checks:     the caller's | two per acknowledgement | those of the enqueues
- * mutations:  the caller's | the acknowledged jobs' keys | remembered numbers | the new jobs' keys
+ * checks:     the caller's | two per acknowledgement | one per cancellation | those of the plan
+ * mutations:  the caller's | the acknowledged jobs' keys | remembered numbers | the other jobs' keys
  * ```
  *
  * A plan depends on reads: of the acknowledged jobs, and of the IDs that are taken. If one is outdated at the commit, a
- * check fails, and the transaction is planned again (`attemptOf`). The first key and the positions of the first two
+ * check fails, and the transaction is planned again (`attemptOf`). The first key and the positions of the first three
  * groups of checks are the same in every plan, so any plan can interpret a remembered result.
  *
  * @module
@@ -25,19 +25,21 @@ import { versionNever } from "../wire/times.ts";
 import { readItem } from "./acknowledgement.ts";
 import {
   type Enqueued,
+  type EnqueueOutcome,
   firstSerialOf,
-  insertionOf,
   newItemName,
   type NewJob,
   nextDue,
   serialAt,
   serialShiftOf,
   serialStride,
-  vacancyOf,
 } from "./enqueue.ts";
-import { type Holder, type Job, readHolder } from "./jobs.ts";
+import { IdChanges } from "./id_changes.ts";
+import type { Job, JobState } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
-import { firstInShard, removalOf } from "./moves.ts";
+import { firstInShard } from "./moves.ts";
+import { type Cancellation, isCancellable, stateCodes } from "./removal.ts";
+import { completionOf, hasRerun } from "./reruns.ts";
 import {
   anchorOf,
   attemptOf,
@@ -52,6 +54,7 @@ export interface QueueTransaction {
   readonly transaction: Transaction;
   /** The keys of the items to acknowledge. */
   readonly acks: readonly string[];
+  readonly cancels: readonly Cancellation[];
   readonly jobs: readonly NewJob[];
   /** Returns whether the jobs of a queue have IDs. */
   hasIds(prefix: string): boolean;
@@ -63,73 +66,105 @@ export interface QueueTransaction {
 
 /** The result, with the numbers and failed checks of the caller's part only. */
 export type QueueResult =
-  | Committed & { readonly enqueued: readonly Enqueued[]; readonly command: Transaction }
+  | Committed & {
+    readonly enqueued: readonly Enqueued[];
+    readonly cancelled: readonly (JobState | undefined)[];
+    readonly command: Transaction;
+  }
   | Exclude<CommandResult, Committed>
   /** Indexes in `acks`. */
   | { readonly outcome: "delivery_lost"; readonly failedAcks: readonly number[] }
+  /** Indexes in `cancels`. */
+  | { readonly outcome: "job_not_waiting"; readonly failedCancels: readonly number[] }
   /** Another item has the name that a new one drew. */
   | { readonly outcome: "name_taken"; readonly failedChecks: readonly number[] };
 
 /** The enqueues of one attempt. */
 interface Insertions {
-  readonly checks: readonly Check[];
-  readonly mutations: readonly Mutation[];
   /**
    * The time of the enqueues, and for each given ID 0 if it is taken, or else the shift of its serial plus 1. If
-   * no ID is given, every job may have such a shift.
+   * no ID is given, every job may have such a shift. A replacing job adds its outcome in multiples of `outcomeUnit`.
    */
   readonly numbers: readonly number[];
   /** By job: the item of another job that has its ID. */
   readonly holderIds: readonly (string | undefined)[];
 }
 
-const readCountAtOnce = 256;
+/** Remembered with requests: never reorder. */
+const outcomeCodes: readonly EnqueueOutcome[] = ["added", "replaced", "rerun"];
+const outcomeUnit = 65_536;
 /** More jobs than this spread over the shards: that costs little per job, and their shifts would all be remembered. */
 const colocatedCountMax = 16;
 
-/** Runs a transaction that enqueues or acknowledges. */
+/** Runs a transaction that changes jobs. */
 export async function runWithJobs(
   store: QueueStore,
   given: QueueTransaction,
 ): Promise<QueueResult> {
-  const { transaction, acks, jobs, request, label } = given;
+  const { transaction, acks, cancels, jobs, request, label } = given;
   const reading = { deadlineMs: store.deadlineMs };
   const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
   const first = firstSerialOf(request);
   const serials = jobs.map((_, at) => serialAt(first, hasGivenIds ? at * serialStride : at));
   const callerCount = transaction.checks.length;
+  const named = [...jobs, ...cancels];
+  const isById = hasGivenIds || cancels.length > 0;
   for (let attempt = 0;; attempt++) {
-    const [items, plan] = await Promise.all([
+    const changes = new IdChanges(store);
+    const [items, now] = await Promise.all([
       Promise.all(acks.map((key) => readItem(store, key, reading))),
-      planInsertions(store, given, serials),
+      named.length === 0
+        ? 0
+        : nextDue(store, named.map(({ prefix }) => prefix), given.explainOutage),
+      changes.read(named),
     ]);
     // Only the cluster that runs a job knows whether a delivery is still current.
     for (const job of items) if (job !== undefined) requireLocal(store, job.entry);
-    const removals = items.flatMap((job, at): Mutation[] =>
-      job === undefined ? [{ op: "delete", key: acks[at] }] : removalOf(job)
-    );
-    const head = [...transaction.mutations, ...removals];
+    const head = [...transaction.mutations];
+    for (const [at, job] of items.entries()) {
+      const completion: Mutation[] = job === undefined
+        ? [{ op: "delete", key: acks[at] }]
+        : await completionOf(store, job);
+      if (job !== undefined) changes.acknowledge(job, completion);
+      head.push(...completion);
+    }
+    const states: (JobState | undefined)[] = [];
+    for (const one of cancels) states.push(await changes.cancel(one, now));
+    const plan = planInsertions(store, given, { changes, now, serials });
     const ackChecks = items.flatMap((job, at) => checksOf(acks[at], job));
-    const remembered = request === undefined || jobs.length === 0 ? [] : remembering(
-      head.length === 0 || hasGivenIds ? anchorOf(jobs[0].prefix, request) : plan.mutations[0].key,
-      plan.numbers,
+    const conditions = cancels.map((one, at) => conditionOf(one, states[at]));
+    const remembered = request === undefined || named.length === 0 ? [] : remembering(
+      head.length === 0 || isById ? anchorOf(named[0].prefix, request) : changes.mutations[0].key,
+      [...states.map((state) => stateCodes.indexOf(state)), ...plan.numbers],
     );
+    const isMove = transaction.mutations.length + jobs.length === 0 &&
+      items.some((job) => job && hasRerun(job));
     const command = {
       ...transaction,
-      checks: [...transaction.checks, ...ackChecks, ...plan.checks],
-      mutations: [...head, ...remembered, ...plan.mutations],
+      checks: [...transaction.checks, ...ackChecks, ...conditions, ...changes.checks],
+      mutations: [...head, ...remembered, ...changes.mutations],
+      ...isMove && { isMove },
     };
     const options = { request: attemptOf(request, attempt), label, purpose: "write" } as const;
     const result = await store.submit(command, options);
     if (result.outcome === "committed") {
       const numbers = [...result.numbers ?? []];
       const own = numbers.splice(transaction.mutations.filter(hasNumber).length).map(Number);
+      const cancelled = own.length === 0
+        ? states
+        : own.splice(0, cancels.length).map((code) => stateCodes[code]);
       const enqueued = enqueuedOf(
         given,
         { ...plan, ...own.length > 0 && { numbers: own } },
         serials,
       );
-      return { ...result, numbers: numbers.length > 0 ? numbers : undefined, enqueued, command };
+      return {
+        ...result,
+        numbers: numbers.length > 0 ? numbers : undefined,
+        enqueued,
+        cancelled,
+        command,
+      };
     }
     if (result.outcome !== "check_failed") return result;
     const failedChecks = result.failedChecks.filter((at) => at < callerCount);
@@ -140,8 +175,10 @@ export async function runWithJobs(
     if (failedAcks.length > 0) return { outcome: "delivery_lost", failedAcks };
     if (acks.some((_, at) => failed.has(2 * at))) continue;
     if (failedChecks.length > 0) return { ...result, failedChecks };
+    const failedCancels = [...cancels.keys()].filter((at) => failed.has(ackChecks.length + at));
+    if (failedCancels.length === failed.size) return { outcome: "job_not_waiting", failedCancels };
     // An older release would report the first attempt's failure to a retry, although a later one has committed.
-    if (!hasGivenIds) return { outcome: "name_taken", failedChecks };
+    if (!isById) return { outcome: "name_taken", failedChecks };
   }
 }
 
@@ -151,51 +188,39 @@ function checksOf(key: string, job: Job | undefined): Check[] {
   return [{ key, version: version ?? versionNever }, { key, version: version ?? null }];
 }
 
-async function planInsertions(
+/** Returns a check, of a key that never exists, that fails if the job was read in a state that the cancellation spares. */
+function conditionOf(cancellation: Cancellation, state: JobState | undefined): Check {
+  const key = `${recordKey(cancellation.prefix, cancellation.jobId)}-`;
+  return { key, version: isCancellable(cancellation, state) ? null : versionNever };
+}
+
+function planInsertions(
   store: QueueStore,
   given: QueueTransaction,
-  serials: readonly number[],
-): Promise<Insertions> {
-  const { jobs, acks, hasIds, explainOutage } = given;
-  const [checks, mutations, holderIds]: [Check[], Mutation[], (string | undefined)[]] = [
-    [],
-    [],
-    [],
-  ];
-  if (jobs.length === 0) return { checks, mutations, numbers: [], holderIds };
-  const [now, holders] = await Promise.all([
-    nextDue(store, jobs.map(({ prefix }) => prefix), explainOutage),
-    readHolders(store, jobs),
-  ]);
+  { changes, now, serials }: {
+    readonly changes: IdChanges;
+    readonly now: number;
+    readonly serials: readonly number[];
+  },
+): Insertions {
   const shifts = colocatingShifts(store, given, { now, serials });
   const numbers = [now, ...shifts.map((shift) => shift + 1)];
-  const acknowledged = new Set(acks);
-  /** The item that has each ID after the jobs so far, by the key of its record. */
-  const taken = new Map<string, string>();
-  for (const [at, job] of jobs.entries()) {
-    const { prefix, jobId } = job;
+  const holderIds = given.jobs.map((job, at) => {
     const due = now + job.delayMicros;
     const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
     const id = newItemName(due, serials[at] + shift);
-    if (jobId !== undefined) {
-      const key = recordKey(prefix, jobId);
-      if (!taken.has(key)) {
-        const { job: holder, record } = holders.get(key) as Holder;
-        if (holder === undefined) checks.push(...vacancyOf(prefix, jobId, record?.version ?? null));
-        else if (!acknowledged.has(holder.entry.key)) {
-          checks.push({ key: holder.entry.key, version: holder.entry.version });
-          taken.set(key, holder.id);
-        }
-      }
-      holderIds[at] = taken.get(key);
-      numbers.push(taken.has(key) ? 0 : shift + 1);
-      if (taken.has(key)) continue;
-      taken.set(key, id);
+    const { outcome, holderId } = changes.enqueue(job, {
+      id,
+      now,
+      hasIds: given.hasIds(job.prefix),
+    });
+    const outcomeCode = job.isReplacing ? outcomeCodes.indexOf(outcome) * outcomeUnit : 0;
+    if (job.jobId !== undefined) {
+      numbers.push(outcomeCode + (holderId === undefined ? shift + 1 : 0));
     }
-    checks.push({ key: prefix + id, version: null });
-    mutations.push(...insertionOf(job, id, hasIds(prefix)));
-  }
-  return { checks, mutations, numbers, holderIds };
+    return holderId;
+  });
+  return { numbers, holderIds };
 }
 
 /**
@@ -227,25 +252,6 @@ function colocatingShifts(
   });
 }
 
-/** Returns what holds each given ID, by the key of its record. */
-async function readHolders(
-  store: QueueStore,
-  jobs: readonly NewJob[],
-): Promise<Map<string, Holder>> {
-  const reading = { deadlineMs: store.deadlineMs };
-  const holders = new Map<string, Holder>();
-  const named = jobs.flatMap(({ prefix, jobId }) => jobId === undefined ? [] : { prefix, jobId });
-  for (let at = 0; at < named.length; at += readCountAtOnce) {
-    if (at > 0) await store.clock.yield();
-    await Promise.all(
-      named.slice(at, at + readCountAtOnce).map(async (name) =>
-        holders.set(recordKey(name.prefix, name.jobId), await readHolder(store, name, reading))
-      ),
-    );
-  }
-  return holders;
-}
-
 function enqueuedOf(
   { jobs, hasIds }: QueueTransaction,
   { numbers: [now, ...codes], holderIds }: Insertions,
@@ -253,10 +259,19 @@ function enqueuedOf(
 ): Enqueued[] {
   const rest = codes.values();
   const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
-  return jobs.map(({ prefix, jobId, delayMicros }, at) => {
+  return jobs.map(({ prefix, jobId, delayMicros, isReplacing }, at) => {
     const givenCode = jobId === undefined ? 1 : rest.next().value ?? 0;
-    const code = hasGivenIds ? givenCode : codes.at(at) ?? 1;
+    const code = hasGivenIds ? givenCode % outcomeUnit : codes.at(at) ?? 1;
     const id = newItemName(now + delayMicros, serials[at] + Math.max(0, code - 1));
+    if (isReplacing) {
+      const outcome = outcomeCodes[Math.floor(givenCode / outcomeUnit)];
+      return {
+        id: code === 0 ? holderIds[at] ?? id : id,
+        jobId,
+        isAdded: outcome === "added",
+        outcome,
+      };
+    }
     if (code === 0) return { id: holderIds[at] ?? id, jobId, isAdded: false };
     return { id, jobId: jobId ?? (hasIds(prefix) ? id : undefined), isAdded: true };
   });

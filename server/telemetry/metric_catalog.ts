@@ -48,6 +48,9 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   quotas_exceeded: ["gauge", "Prefixes whose writes are refused because of their quota"],
   quota_used_ratio_max: ["gauge", "Highest ratio of usage to quota; above 1 when exceeded"],
 
+  queue_depth: ["gauge", "Ready, delayed and running jobs; at most 50 queues are named"],
+  queue_dead_jobs: ["gauge", "Jobs in the dead-letter queue"],
+  queue_oldest_age_seconds: ["gauge", "Time for which the first job has been ready"],
   queue_takes: ["counter", "Queue items leased to workers through this node"],
   queue_retakes: ["counter", "Leases of queue items after their first attempt"],
   queue_last_attempts: [
@@ -579,6 +582,9 @@ export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   build_info: ["version", "deno"],
   certificate_end_time: ["use"],
   encryption_bytes: ["key"],
+  queue_depth: ["queue", "state"],
+  queue_dead_jobs: ["queue"],
+  queue_oldest_age_seconds: ["queue"],
   http_requests: ["operation", "class"],
   http_request_duration: ["operation"],
   process_cpu_seconds: ["mode"],

@@ -124,7 +124,9 @@ function inSeconds(path: string, value: number): [string, number] {
 }
 
 function isHistogram(value: unknown): value is DurationStatistics {
-  return isObject(value) && "bucketCounts" in value;
+  // A queue may have that name too.
+  return isObject(value) && "bucketCounts" in value &&
+    Symbol.iterator in Object(value.bucketCounts);
 }
 
 function isObject(value: unknown): value is object {

@@ -84,6 +84,13 @@ export const problemKinds = {
     title: "Transaction check failed",
     description: "`failedChecks` lists the failed checks by index. Nothing was applied.",
   },
+  job_not_waiting: {
+    status: 409,
+    title: "Job not waiting",
+    description:
+      "A cancellation was limited to waiting jobs, and its job is running, dead or, in a transaction, " +
+      "gone. `failedCancels` lists a transaction's mutations by index. Nothing was applied.",
+  },
   delivery_lost: {
     status: 409,
     title: "Delivery lost",

@@ -68,7 +68,8 @@ export function jobCopyOf(item: ItemKey, stored: NewValue): JobCopy {
     ...item,
     jobId,
     isIdGiven: hasRecord && parseItemName(jobId)?.serial !== item.serial,
-    hasMarker: hasRecord && undelivered.length === 0 && item.tryCount > pausesOf(terms).length,
+    hasMarker: hasRecord && undelivered.length === 0 && terms.rerunDue === undefined &&
+      item.tryCount > pausesOf(terms).length,
     digest: createHash("sha256").update(value.bytes).digest("base64").slice(0, 16),
   };
 }

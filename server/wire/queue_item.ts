@@ -5,6 +5,7 @@
  * key:    QUEUE/DUE-SERIAL-TRIES    16 hex digits microseconds, 8 hex digits, 2 digits
  * value:  as it was put. A job's ID and retry policy follow its content type, so that queries see the payload:
  *             ;ankylo-job=[ID][![ATTEMPTS.BACKOFF.…][!d]]    ID as it is, or `~` and base64url; `d` if dead
+ *         `;ankylo-rerun=DUE` may precede that parameter, where release 0.3.0 takes it for a part of the type.
  *         With other terms, or before peer protocol 16, of the type `application/x-ankylo-item`:
  *             varint length, terms as JSON | the value
  * ```
@@ -59,6 +60,8 @@ export interface ItemTerms {
   readonly reason?: string;
   /** One character a byte. Set if the job has a record (`job_keys.ts`), which then keeps the reason. */
   readonly jobId?: string;
+  /** Set if a running job was replaced: the version before which it does not run again. */
+  readonly rerunDue?: number;
 }
 
 /** The payload of an item, and its terms. */
@@ -79,6 +82,7 @@ export const deadFolder = "dead/";
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
 const parameterName = ";ankylo-job=";
+const rerunPattern = /^(.+);ankylo-rerun=(\d{1,16})$/;
 const parameterPattern = /^([\w-]*|~[\w-]+)(?:!(\d{1,2}(?:\.\d{1,9})+)?(!d)?)?$/;
 /** Content type of an item with terms of its own. */
 export const itemType = "application/x-ankylo-item";
@@ -136,13 +140,13 @@ export function newSerial(): string {
 
 /** Returns a value as an item with terms of its own has it. */
 export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): NewValue {
-  const { pausesMs, retry, isDead } = terms;
+  const { pausesMs, retry, isDead, rerunDue } = terms;
   const reason = terms.reason && new TextEncoder().encode(terms.reason).toBase64();
   const undelivered = terms.undelivered.map((key) => latin1Bytes(key).toBase64());
   const out = new ByteWriter(bytes.length + 256);
   const jobId = terms.jobId && jobIdToken(terms.jobId);
   out.latin1Prefixed(
-    JSON.stringify({ contentType, pausesMs, undelivered, retry, isDead, reason, jobId }),
+    JSON.stringify({ contentType, pausesMs, undelivered, retry, isDead, reason, jobId, rerunDue }),
   );
   out.bytes(bytes);
   return { bytes: out.copy(), contentType: itemType };
@@ -151,12 +155,15 @@ export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): N
 /** Returns a value with terms in its content type, except the reason; undefined if they do not fit there. */
 export function withParameter(
   { bytes, contentType }: NewValue,
-  { pausesMs, undelivered, retry, isDead, jobId }: ItemTerms,
+  { pausesMs, undelivered, retry, isDead, jobId, rerunDue }: ItemTerms,
 ): NewValue | undefined {
   const hasOwnPauses = retry === undefined && !areDefault(pausesMs);
   if (undelivered.length > 0 || hasOwnPauses || contentType === itemType) return undefined;
   const policy = retry && `!${retry.attempts}.${retry.backoffMs.join(".")}${isDead ? "!d" : ""}`;
-  const type = contentType + parameterName + (jobId ? jobIdToken(jobId) : "") + (policy ?? "");
+  if (rerunPattern.test(contentType)) return undefined;
+  const rerun = rerunDue === undefined ? "" : `;ankylo-rerun=${rerunDue}`;
+  const type = contentType + rerun + parameterName + (jobId ? jobIdToken(jobId) : "") +
+    (policy ?? "");
   const isValid = contentType !== "" && type.length <= contentTypeLengthMax;
   return isValid ? { bytes, contentType: type } : undefined;
 }
@@ -196,9 +203,10 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
   if (contentType !== itemType) return openParameter(plain.value) ?? plain;
   try {
     const reader = new ByteReader(bytes);
-    const { contentType, pausesMs, undelivered, retry, isDead, reason, jobId } = JSON.parse(
-      reader.latin1Prefixed(),
-    );
+    const { contentType, pausesMs, undelivered, retry, isDead, reason, jobId, rerunDue } = JSON
+      .parse(
+        reader.latin1Prefixed(),
+      );
     if (typeof contentType !== "string" || parseType(contentType) === undefined) return plain;
     if (!Array.isArray(pausesMs) || pausesMs.length > queuePauseCountMax) return plain;
     if (undelivered.length > queueUndeliveredCountMax) return plain;
@@ -217,6 +225,7 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
         ...isDead === true && { isDead },
         ...reason && { reason: new TextDecoder().decode(Uint8Array.fromBase64(reason)) },
         ...jobId && { jobId: parseJobId(jobId) },
+        ...Number.isSafeInteger(rerunDue) && { rerunDue },
       },
     };
     return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
@@ -236,7 +245,8 @@ export function isPause(pauseMs: number): boolean {
 function openParameter({ bytes, contentType: type }: NewValue): OpenedItem | undefined {
   const at = type.lastIndexOf(parameterName);
   const match = at > 0 && parameterPattern.exec(type.slice(at + parameterName.length));
-  const contentType = match && type.slice(0, at);
+  const rerun = match && rerunPattern.exec(type.slice(0, at));
+  const contentType = rerun ? rerun[1] : match && type.slice(0, at);
   // The terms of such a payload were not checked against the permissions of its writer.
   if (!match || !contentType || contentType === itemType) return undefined;
   const [, token, policy, dead] = match;
@@ -245,7 +255,11 @@ function openParameter({ bytes, contentType: type }: NewValue): OpenedItem | und
   const jobId = token === "" ? undefined : parseJobId(token);
   if ((retry && !isRetryPolicy(retry)) || (token !== "" && jobId === undefined)) return undefined;
   const terms = dead ? { ...termsDefault, retry, isDead: true as const } : termsOf(retry);
-  return { value: { bytes, contentType }, terms: jobId ? { ...terms, jobId } : terms };
+  const named = jobId ? { ...terms, jobId } : terms;
+  return {
+    value: { bytes, contentType },
+    terms: rerun ? { ...named, rerunDue: Number(rerun[2]) } : named,
+  };
 }
 
 function parseJobId(token: string): string | undefined {

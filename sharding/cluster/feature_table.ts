@@ -191,6 +191,12 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which does not support the job IDs in this cluster's queues"),
     message: untilSupported("use job IDs"),
   },
+  jobReruns: {
+    policy: "all_then_none",
+    ...recorded("which would drop the jobs that are to run once more"),
+    message: untilSupported("replace jobs"),
+  },
+  queueVacuum: { policy: "reachable", uses: [] },
   holderChecks: {
     policy: "all_then_none",
     ...recorded("which does not support fenced writes"),

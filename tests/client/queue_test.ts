@@ -195,3 +195,71 @@ Deno.test("a queue refuses bad names and IDs without a request", async () => {
   throws(() => db.atomic().ack({ id: "a" } as never), { code: "invalid" });
   equal(asked.length, 0);
 });
+
+// Guarantee: QUE-7
+testBoth("an enqueue replaces a waiting job, or has a running one run once more", async (db) => {
+  const queue = db.queue("jobs", { attempts: 1 });
+  const replace = async (value: number, delay?: "1h"): Promise<unknown> =>
+    (await queue.addJob(value, { jobId: "a", replace: true, delay })).outcome;
+  deepEqual([await replace(1, "1h"), await replace(2)], ["added", "replaced"]);
+  await queue.add("later");
+  deepEqual(await Promise.all([replace(3), replace(4)]), ["replaced", "replaced"]);
+  let [item, later] = await queue.take({ limit: 9, lease: "1h" });
+  deepEqual([item.value, await queue.ack(later)], [4, true]);
+  const endings = [
+    () => queue.ack(item),
+    () => queue.release(item),
+    () => db.atomic().ack(item).enqueue(queue, "duplicate", { jobId: "a" }).commit(),
+    () => queue.extend(item, "1ms"),
+  ];
+  for (const [at, end] of endings.entries()) {
+    deepEqual([await replace(-1), await replace(at), await queue.take()], [
+      "rerun",
+      "rerun",
+      undefined,
+    ]);
+    deepEqual([(await queue.job("a"))?.rerun, await depthOf(queue)], [true, [0, 0, 1, 0]]);
+    ok(await end());
+    [item] = await queue.take({ limit: 9, lease: "1h", wait: "1m" });
+    deepEqual([item.value, item.tries], [at, 1]);
+  }
+  await rejects(
+    db.atomic().check("absent", { where: "a=1" }).enqueue(queue, 0, { jobId: "a", replace: true })
+      .commit(),
+    { code: "conflict" },
+  );
+  equal((await queue.job("a"))?.rerun, undefined);
+  await replace(5, "1h");
+  await queue.ack(item);
+  deepEqual([await queue.cancel("a"), await db.count({})], ["delayed", 0]);
+  await rejects(queue.add(1, { replace: true }), { code: "invalid" });
+});
+
+// Guarantee: QUE-8
+testBoth("a cancellation can be limited to waiting jobs, and be part of a commit", async (db) => {
+  const queue = db.queue("jobs");
+  const waiting = { state: "waiting" } as const;
+  for (const jobId of ["dead", "running", "ready", "other"]) await queue.add(1, { jobId });
+  await queue.release((await queue.take({ limit: 2, lease: "1h" }))[0], { dead: true });
+  let runCount = 0;
+  const cancel = (jobId: string): Promise<unknown> =>
+    db.transaction((tx) => tx.set("cancelled", ++runCount).cancel(queue, jobId, waiting));
+  for (const id of ["dead", "running"]) {
+    await rejects(queue.cancel(id, waiting), { code: "conflict" });
+  }
+  for (const id of ["dead", "running", "absent"]) await rejects(cancel(id), { code: "conflict" });
+  await rejects(queue.cancel("running", { ifWaiting: true } as object), { code: "invalid" });
+  await rejects(db.atomic().enqueue(queue, 1, { jobId: "b" }).cancel(queue, "b").commit(), {
+    code: "invalid",
+  });
+  deepEqual([await db.get("cancelled"), await depthOf(queue)], [undefined, [2, 0, 1, 1]]);
+  await cancel("ready");
+  deepEqual([await db.get("cancelled"), await queue.cancel("other", waiting)], [4, "ready"]);
+  const { cancelled, jobs, results } = await db.atomic().add("n", 7).cancel("jobs", "dead").cancel(
+    queue,
+    "absent",
+  )
+    .cancel(queue, "running").enqueue(queue, 2, { jobId: "running" }).execute();
+  deepEqual([cancelled, jobs?.[0].added, results], [["dead", undefined, "running"], true, [7]]);
+  deepEqual(await depthOf(queue), [1, 0, 0, 0]);
+});

@@ -242,6 +242,25 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloQuotaExceeded",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloQuotaAlmostUsed",instance="c"}' }
           - { value: 1, labels: '{alertname="AnkyloLinkDiffers",link="a"}' }
+  # Queues, which several nodes report.
+  - interval: 1m
+    input_series:
+      - series: 'ankylo_queue_dead_jobs{instance="a",queue="pay"}'
+        values: "2x30"
+      - series: 'ankylo_queue_dead_jobs{instance="b",queue="pay"}'
+        values: "2x30"
+      - series: 'ankylo_queue_dead_jobs{instance="a",queue="mail"}'
+        values: "0x30"
+      - series: 'ankylo_queue_oldest_age_seconds{instance="a",queue="pay"}'
+        values: "5x30"
+      - series: 'ankylo_queue_oldest_age_seconds{instance="a",queue="mail"}'
+        values: "1000x30"
+    promql_expr_test:
+      - expr: sum by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnkyloQueueHasDeadJobs",queue="pay"}' }
+          - { value: 1, labels: '{alertname="AnkyloQueueLate",queue="mail"}' }
   # A pod that is not ready, while no client request fails.
   - interval: 1m
     input_series:

@@ -69,8 +69,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a retried transaction that only enqueues enqueues again",
     file: "server/queues/transaction.ts",
-    find: "head.length === 0 || hasGivenIds",
-    replace: "hasGivenIds",
+    find: "head.length === 0 || isById",
+    replace: "isById",
     tests: ["tests/server/routes/keys/queue_enqueue_test.ts"],
   },
   {

@@ -56,6 +56,7 @@ export async function runInspect(
     ["job", job.jobId],
     ["state", job.state],
     ...job.cluster === undefined ? [] : [["cluster", job.cluster] as const],
+    ...job.rerun === true ? [["rerun", "runs once more, with this value"] as const] : [],
     ["id", job.id],
     ["tries", String(job.tries)],
     ["due", job.due],
@@ -69,9 +70,9 @@ export async function runInspect(
 export async function runCancel(
   io: CliIo,
   { queue, jobId }: JobName,
-  options: ServerVerbOptions,
+  options: ServerVerbOptions & { readonly state?: "waiting" },
 ): Promise<void> {
-  const path = actionPathOf(queue, "jobs", jobId);
+  const path = actionPathOf(queue, "jobs", jobId) + queryOf({ state: options.state });
   const cancelled = await clientOf(io, options).json(path, { method: "DELETE" });
   if (options.output === "json") return await printJson(io, cancelled);
   await io.write(`cancelled a ${cancelled.state} job\n`);

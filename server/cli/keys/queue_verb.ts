@@ -46,6 +46,7 @@ interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly interrupted?: boolean;
   readonly id?: string;
   readonly jobId?: string;
+  readonly replace?: boolean;
   readonly prefix?: string;
 }
 
@@ -68,19 +69,38 @@ export function addQueue(program: Command, io: CliIo): void {
   withValue(subcommand("add", "mail hello --delay 5m"))
     .description("enqueue a job and print its job ID")
     .option("--job-id <id>", "add nothing if a job with this ID is waiting or running", givenJobId)
+    .option(
+      "--replace",
+      "replace that job if it is waiting, or have it run once more if it is running",
+    )
     .option("--delay <duration>", "time before the item becomes available", duration)
     .option("--attempts <n>", "deliveries before it is dead-lettered (default 6)", wholeNumber(1))
     .option("--backoff <durations>", "delays between attempts, such as 1s,1m; the last repeats")
     .action(async (queue: string, value: string | undefined, options: QueueOptions) => {
+      if (options.replace && options.jobId === undefined) {
+        throw usageError("--replace requires --job-id");
+      }
       const { body, contentType } = await givenValue(io, value, options);
       const request = { method: "POST", headers: { "content-type": contentType }, body };
       const { delay, attempts, backoff, jobId } = options;
       const added = await clientOf(io, options).json(
-        pathOf(queue) + queryOf({ delay, attempts: attempts?.toString(), backoff, job_id: jobId }),
+        pathOf(queue) +
+          queryOf({
+            delay,
+            attempts: attempts?.toString(),
+            backoff,
+            job_id: jobId,
+            replace: options.replace?.toString(),
+          }),
         request,
       );
       if (options.output === "json") return await printJson(io, added);
-      if (added.added === false) io.writeError("not added: this job is waiting or running\n");
+      if (added.outcome === "replaced") io.writeError("replaced a waiting job\n");
+      else if (added.outcome === "rerun") {
+        io.writeError("this job is running, and will run once more\n");
+      } else if (added.added === false) {
+        io.writeError("not added: this job is waiting or running\n");
+      }
       await io.write(`${visible(String(added.jobId ?? added.id))}\n`);
     });
   subcommand("take", "mail --wait 10s --lease 1m")
@@ -146,6 +166,9 @@ export function addQueue(program: Command, io: CliIo): void {
   subcommand("cancel", "mail welcome-42")
     .description("delete a job in any state. A worker that runs it loses its lease")
     .argument("<job-id>", jobIdHelp, givenJobId)
+    .addOption(
+      new Option("--state <state>", "fail unless the job is ready or delayed").choices(["waiting"]),
+    )
     .action((queue: string, jobId: string, options: QueueOptions) =>
       runCancel(io, { queue, jobId }, options)
     );

@@ -10,7 +10,7 @@ import { encodeName } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { htm, useState } from "../core/view.js";
-import { many, unknown, visible } from "../core/words.js";
+import { date, many, unknown, visible } from "../core/words.js";
 import { Section } from "./heading.js";
 import { Listing, remark } from "./listing.js";
 import { figures } from "./table.js";
@@ -23,6 +23,11 @@ const columns = [
   { title: "Value", kind: "mono text", show: (job) => visible(preview(job, shownLengthMax)) },
   { title: "Reason", kind: "text broad", show: ({ reason }) => visible(reason ?? unknown) },
 ];
+const state = {
+  title: "State",
+  show: (job) => (job.state ?? unknown) + (job.rerun ? ", runs again" : ""),
+};
+const due = { title: "Due", show: (job) => date(job.due) };
 const tries = figures("Tries", (job) => job.tries, "wide");
 
 /** Repeats a redrive or a purge until it is complete, and returns the sum of a field of the responses. */
@@ -66,13 +71,15 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
     button(`Purge ${state}`, `Delete all ${state} jobs of ${shown}?`, async () => {
       return `${many(await inPages(`${path}/purge`, { state }, "purged"), "job")} deleted`;
     });
-  const cancel = figures(
-    "Action",
-    ({ jobId }) =>
-      jobId && button("Cancel", `Delete the job ${visible(jobId)}?`, async () => {
-        return `A ${(await ask(jobPath(jobId), { method: "DELETE" })).state} job was cancelled`;
-      }),
-  );
+  const cancel = figures("Action", ({ jobId, state }) => {
+    // A worker may take a waiting job before the click arrives.
+    const condition = state === "ready" || state === "delayed" ? "?state=waiting" : "";
+    const warning = state === "running" ? " It is running, and its worker's commit will fail." : "";
+    return jobId && button("Cancel", `Delete the job ${visible(jobId)}?${warning}`, async () => {
+      const cancelled = await ask(jobPath(jobId) + condition, { method: "DELETE" });
+      return `A ${cancelled.state} job was cancelled`;
+    });
+  });
   const list = (title, { value, problem }, end, ...rest) =>
     htm`<${Section} title=${`${title} of ${shown}`} end=${value?.items[0] && end}>
       <${Listing} problem=${problem} rows=${value?.items} columns=${[...columns, ...rest]}
@@ -88,17 +95,17 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
   </form>`;
   // A job that has ended must not stay on the screen as out of date.
   const isGone = found.problem?.status === 404;
-  const state = { title: "State", show: (one) => one.state };
   return htm`<${Section} title="Find a job" end=${form}>
       <${Listing} problem=${found.problem} rows=${!isGone && found.value && [found.value]}
-        columns=${[...columns, state, tries, cancel]} />
+        columns=${[...columns, state, due, tries, cancel]} />
     <//>
-    ${list("Jobs", next, purge("waiting"), tries, cancel)}
+    ${list("Jobs", next, purge("waiting"), state, due, tries, cancel)}
     ${
     list(
       "Dead items",
       dead,
       [redrive("Redrive all"), " ", purge("dead")],
+      { ...due, title: "Died" },
       figures("Action", ({ id }) => redrive("Redrive", id)),
     )
   }`;

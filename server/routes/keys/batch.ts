@@ -22,7 +22,8 @@ import {
 } from "../../../storage/env/mod.ts";
 import { refusals } from "../../access/audit_notes.ts";
 import { admitCommand, shownResult } from "../../access/gate.ts";
-import { problemBody, problemOf, RequestError } from "../../wire/errors.ts";
+import { isFailure } from "../../telemetry/request_log.ts";
+import { type ProblemBody, problemBody, problemOf, RequestError } from "../../wire/errors.ts";
 import { inDoubtHeader } from "../../forwarding/passed_requests.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -66,6 +67,7 @@ import {
 } from "./queue_batch.ts";
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
 import { type Enqueue, enqueueSchema, readEnqueue } from "./queue_enqueue.ts";
+import { outcome } from "./queue_requests.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { wellFormedJson } from "../../wire/portable_json.ts";
@@ -89,6 +91,7 @@ const result = {
       "id?": described("string", "ID of an enqueued item"),
       "jobId?": described("string", "ID of an enqueued job"),
       "added?": described("boolean", "False if a job with that ID is waiting or running"),
+      "outcome?": outcome,
       "touched?": described("boolean", "False if the key did not exist"),
       versionstamp,
     }),
@@ -231,6 +234,10 @@ function isOperation<One>(one: One | RequestError): one is One {
   return !(one instanceof RequestError);
 }
 
+function isProblem(shown: string | object): shown is ProblemBody {
+  return typeof shown !== "string" && "code" in shown;
+}
+
 function isMismatch(result: BatchOperationResult): boolean {
   return result.kind === "write" && result.result.outcome === "request_mismatch";
 }
@@ -302,7 +309,9 @@ function* buildResults(
   };
   const shown: ReturnType<typeof show>[] = [];
   for (const operation of asked) {
-    shown.push(show(operation));
+    const one = show(operation);
+    shown.push(one);
+    if (isProblem(one) && isFailure(one.status)) (exchange.failedOperations ??= []).push(one);
     if (meter.isDue()) yield;
   }
   exchange.touched = { asked, shown };

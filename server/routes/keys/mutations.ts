@@ -42,7 +42,7 @@ import { lease } from "../../wire/leases.ts";
 import { numberText } from "../../wire/numbers.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { parseConditionVersion } from "../../wire/times.ts";
-import { type Ack, type Enqueue, isEnqueue } from "./queue_enqueue.ts";
+import { type Ack, type Cancel, type Enqueue, isEnqueue } from "./queue_enqueue.ts";
 
 const fieldLengthMax = 512;
 
@@ -82,6 +82,7 @@ export const mutationFields = {
   op: opField(["set", "delete", "add", "min", "max", "append", "touch", "merge", "patch"], [
     "enqueue",
     "ack",
+    "cancel",
   ]),
   ...sharedFields,
 };
@@ -132,7 +133,9 @@ export function readOperation(given: unknown, where: string, sizeBytesMax: numbe
 }
 
 /** Returns the bytes of payload that parsing an operation has produced. */
-export function parsedSizeOf(operation: Mutation | BatchOperation | Enqueue | Ack): number {
+export function parsedSizeOf(
+  operation: Mutation | BatchOperation | Cancel | Enqueue | Ack,
+): number {
   return isEnqueue(operation) ? operation.value.bytes.length : payloadSizeOf(operation);
 }
 

@@ -15,6 +15,7 @@ import {
 import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
+  acknowledgeChanged,
   anchorOf,
   clearStaleRecord,
   type Committed,
@@ -37,24 +38,27 @@ import {
   enqueuedFields,
   isEnqueue,
   isOutOfSpace,
+  runEnqueue,
   versionAt,
 } from "./queue_enqueue.ts";
 import { enableJobIds, storeOf } from "./queue_store.ts";
 
 type Given = BatchOperation | Enqueue | RequestError;
 
-/** What is known about an operation that was planned here. An acknowledgement has neither field. */
+/** What is known about an operation that was planned here. An acknowledgement has no field. */
 interface Planned {
   readonly plan?: EnqueuePlan;
   /** Set if it could not be planned. It then only reads, so that the later operations keep their identities. */
   readonly error?: ShardError;
+  /** Runs an enqueue with `replace`, which may need several plans. In the batch itself, it only reads too. */
+  readonly replace?: () => ReturnType<typeof runEnqueue>;
 }
 
 /** An operation cannot hold these fields, because an HTTP worker sends it to a data thread as plain data. */
 const plans = new WeakMap<BatchOperation, Planned>();
 
-/** The result of an enqueue that had nothing to do. */
-type Unchanged = Committed & { readonly duplicate: Enqueued };
+/** The result of an enqueue that the batch itself has not written. */
+type Settled = Committed & { readonly enqueued: Enqueued };
 
 const readCountAtOnce = 256;
 
@@ -73,19 +77,26 @@ export async function planQueueOperations(
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (store.clock.monotonicMs() + exchange.deadlineMs) / 2;
   const enqueues = given.filter(isEnqueue);
-  const lastOnKey = new Map(given.map((one, at) => ["op" in one ? one.key : "", at]));
+  const lastOnKey = new Map(
+    given.map((one, at) => ["op" in one && !isAcknowledgement(one) ? one.key : "", at]),
+  );
   let planner: ReturnType<typeof enqueuePlanner> | undefined;
   const plan = async (one: Given, at: number): Promise<BatchOperation | RequestError> => {
     if (isEnqueue(one)) {
       planner ??= enqueuePlanner(exchange, store, { enqueues, request, deadlineMs });
       return await (await planner)(one, at);
     }
-    // After a failed check the delete runs last, so no later operation may have its key.
-    if (!isAcknowledgement(one) || lastOnKey.get(one.key) !== at) return one;
+    // After a failed check the delete runs last, so only acknowledgements may later have its key.
+    if (!isAcknowledgement(one) || (lastOnKey.get(one.key) ?? at) > at) return one;
     const { key } = one;
-    // A plain delete acknowledges too. The job's record is then swept later.
-    const command = await planAcknowledgement(store, key, { deadlineMs }).catch(ignoreOutage);
-    return command === undefined ? one : { op: "transaction", key, command };
+    try {
+      const command = await planAcknowledgement(store, key, { deadlineMs });
+      return command === undefined ? one : { op: "transaction", key, command };
+    } catch (error) {
+      // A plain delete would drop a job that is to run once more.
+      if (error instanceof ShardError) return placeholder(key, { error });
+      throw error;
+    }
   };
   const planned: (BatchOperation | RequestError)[] = [];
   for (let start = 0; start < given.length; start += readCountAtOnce) {
@@ -107,12 +118,30 @@ export function settleQueueResults(
   const isRefused = (one: BatchOperationResult): boolean =>
     one.kind === "failed" && isOutOfSpace(one.error);
   const isUnsettled = (one: BatchOperationResult, at: number): boolean =>
-    isFailed(one) || isRefused(one) || plans.get(operations[at])?.error !== undefined;
+    isFailed(one) || isRefused(one) || plans.get(operations[at])?.error !== undefined ||
+    plans.get(operations[at])?.replace !== undefined;
   if (!results.some(isUnsettled)) return results;
+  // Replacements run in their order. After an outage, none may overtake the one that the client will retry.
+  let replacing: Promise<unknown> = Promise.resolve();
   return Promise.all(results.map(async (one, at): Promise<BatchOperationResult> => {
     const { op, key } = operations[at];
-    const { plan, error } = plans.get(operations[at]) ?? {};
+    const { plan, error, replace } = plans.get(operations[at]) ?? {};
     if (error !== undefined) return { kind: "failed", error };
+    if (replace !== undefined) {
+      if (one.kind !== "write" || one.result.outcome !== "committed") return one;
+      const replaced = replacing.then(
+        replace,
+        (error) =>
+          error instanceof ShardError || error?.code === "no_leader"
+            ? Promise.reject(error)
+            : replace(),
+      );
+      replacing = replaced;
+      return await replaced.then(
+        (job) => settled(job, job.version),
+        (error) => ({ kind: "failed", error }),
+      );
+    }
     // The retry of an acknowledgement is a plain delete, and gets the result of the first attempt.
     const isOwn = op === "transaction" || isAcknowledgement(operations[at]);
     const isOpen = isFailed(one)
@@ -121,21 +150,15 @@ export function settleQueueResults(
     if (!isOpen) return one;
     try {
       if (plan === undefined) {
-        return { kind: "write", result: await submit(exchange, { kind: "delete", key }) };
+        const result = await acknowledgeChanged(storeOf(exchange), key) ??
+          await submit(exchange, { kind: "delete", key });
+        return { kind: "write", result };
       }
       const reading = { deadlineMs: exchange.deadlineMs };
       const duplicate =
         await (isRefused(one) ? plan.findDuplicate(reading) : plan.readDuplicate(reading));
       if (duplicate === undefined) return one;
-      const version = await versionAt(exchange, key);
-      const result: Unchanged = {
-        outcome: "committed",
-        version,
-        deletedCount: 0,
-        reads: [],
-        duplicate,
-      };
-      return { kind: "write", result };
+      return settled(duplicate, await versionAt(exchange, key));
     } catch (error) {
       return { kind: "failed", error };
     }
@@ -143,14 +166,17 @@ export function settleQueueResults(
 }
 
 /** Returns the fields of the response to an operation that was planned here. */
-export function queueResultOf(operation: BatchOperation, result: Committed | Unchanged): object {
+export function queueResultOf(operation: BatchOperation, result: Committed | Settled): object {
+  if ("enqueued" in result) return enqueuedFields(result.enqueued);
   const plan = plans.get(operation)?.plan;
   if (plan === undefined) return { deleted: isAcknowledged(result) };
-  return enqueuedFields("duplicate" in result ? result.duplicate : plan.outcomeOf(result));
+  return enqueuedFields(plan.outcomeOf(result));
 }
 
 /** Returns whether an operation is the unconditional delete of an item. */
-export function isAcknowledgement(given: Given): given is BatchOperation {
+export function isAcknowledgement(
+  given: Given,
+): given is BatchOperation & { readonly op: "delete" } {
   return "op" in given && traitsOf(given)?.writes === "tombstone" && isItemKey(given.key) &&
     !("condition" in given && given.condition !== undefined);
 }
@@ -177,12 +203,16 @@ async function enqueuePlanner(
   const hasIds = await enableJobIds(exchange, hasGivenIds);
   const first = firstSerialOf(request);
   return async (job, at) => {
+    if (job.isReplacing) {
+      const replace: Planned["replace"] = () =>
+        runEnqueue(exchange, job, request && identityAt(request, at));
+      return placeholder(job.key, { replace });
+    }
     try {
       await clearStaleRecord(store, job, { deadlineMs });
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
-      const command = { kind: "transaction", checks: [], mutations: [], reads: [job.key] } as const;
-      return withPlan({ op: "transaction", key: job.key, command }, { error });
+      return placeholder(job.key, { error });
     }
     const plan = planEnqueue(store, job, {
       now,
@@ -192,6 +222,24 @@ async function enqueuePlanner(
     });
     return withPlan({ op: "transaction", key: plan.key, command: plan.transaction }, { plan });
   };
+}
+
+/** Returns an identity with a serial and an anchor of its own. */
+function identityAt(request: RequestIdentity, at: number): RequestIdentity {
+  const id = new Uint8Array(request.id);
+  new DataView(id.buffer).setUint32(0, serialAt(firstSerialOf(request), at * serialStride));
+  id[4] ^= 1;
+  return { ...request, id };
+}
+
+function placeholder(key: string, planned: Planned): BatchOperation {
+  const command = { kind: "transaction", checks: [], mutations: [], reads: [key] } as const;
+  return withPlan({ op: "transaction", key, command }, planned);
+}
+
+function settled(enqueued: Enqueued, version: number): BatchOperationResult {
+  const result: Settled = { outcome: "committed", version, deletedCount: 0, reads: [], enqueued };
+  return { kind: "write", result };
 }
 
 function withPlan(operation: BatchOperation, planned: Planned): BatchOperation {

@@ -1,5 +1,5 @@
 /**
- * The `enqueue` and `ack` operations in requests, and their results.
+ * The `enqueue`, `ack` and `cancel` operations in requests, and their results.
  *
  * @module
  */
@@ -13,10 +13,12 @@ import {
 import { admitCommand } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
+  type Cancellation,
   clearStaleRecord,
   type Committed,
   type Enqueued,
   firstSerialOf,
+  type JobState,
   type NewJob,
   nextDue,
   planEnqueue,
@@ -28,7 +30,9 @@ import { readValue, valueFields } from "../../wire/entries.ts";
 import { durationText } from "../../wire/durations.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
+  boolean,
   type Field,
+  flag,
   integer,
   integerText,
   type JsonSchema,
@@ -41,8 +45,8 @@ import {
   type ValuesOf,
   word,
 } from "../../wire/fields.ts";
-import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
-import { keyText, plainBytes } from "../../wire/keys.ts";
+import { recordKey, trackedPrefixLengthMax } from "../../wire/job_keys.ts";
+import { keyShown, keyText, plainBytes } from "../../wire/keys.ts";
 import {
   jobIdSizeBytesMax,
   queueAttemptCountMax,
@@ -68,13 +72,22 @@ export interface Ack {
   readonly key: string;
 }
 
-/** A transaction as a client sent it. */
-export interface EnqueuingTransaction extends Omit<Transaction, "mutations"> {
-  readonly mutations: readonly (Mutation | Enqueue | Ack)[];
+/** The cancellation of a job. Its `key` is the prefix of the queue. */
+export interface Cancel extends Cancellation {
+  readonly op: "cancel";
+  readonly key: string;
 }
 
-/** A committed transaction, with the jobs that it enqueued. */
-export type CommittedWithJobs = Committed & { readonly enqueued?: readonly Enqueued[] };
+/** A transaction as a client sent it. */
+export interface EnqueuingTransaction extends Omit<Transaction, "mutations"> {
+  readonly mutations: readonly (Mutation | Enqueue | Ack | Cancel)[];
+}
+
+/** A committed transaction, with the jobs that it enqueued and cancelled. */
+export type CommittedWithJobs = Committed & {
+  readonly enqueued?: readonly Enqueued[];
+  readonly cancelled?: readonly (JobState | undefined)[];
+};
 
 interface RunOptions {
   readonly request?: RequestIdentity;
@@ -112,6 +125,7 @@ export const itemFields = {
   ...optionFields,
   attempts: integerText(1, queueAttemptCountMax),
   job_id: { ...jobId, parse: (given: unknown) => checkedJobId(text.parse(given)) },
+  replace: flag,
 };
 
 const enqueueFields = {
@@ -121,9 +135,20 @@ const enqueueFields = {
   ...optionFields,
   attempts: integer(1, queueAttemptCountMax),
   jobId,
+  replace: boolean,
 };
 
 const ackFields = { op: required(word("ack")), queue: required(plainBytes), id: required(text) };
+
+const cancelFields = {
+  op: required(word("cancel")),
+  queue: required(plainBytes),
+  jobId: required(jobId),
+  state: word("waiting"),
+};
+
+/** Schema of a cancellation in a transaction. */
+export const cancelSchema: JsonSchema = schemaOf(cancelFields);
 
 /** Schema of an enqueue in a transaction or a batch. */
 export const enqueueSchema: JsonSchema = schemaOf(enqueueFields);
@@ -135,20 +160,35 @@ export const ackSchema: JsonSchema = schemaOf(ackFields);
 export function newJob(
   exchange: Exchange,
   { prefix, value }: { readonly prefix: string; readonly value: NewValue },
-  { delay: delayMs = 0, attempts, backoff, jobId }: Omit<
+  { delay: delayMs = 0, attempts, backoff, jobId, replace: isReplacing }: Omit<
     ValuesOf<typeof enqueueFields>,
     "op" | "queue"
   >,
 ): Enqueue {
   if (jobId !== undefined) checkQueueOfId(prefix);
+  else if (isReplacing) {
+    throw new RequestError("invalid_request", "Cannot replace a job without a job ID");
+  }
   const retry = attempts === undefined && backoff === undefined ? undefined : {
     attempts: attempts ?? termsDefault.pausesMs.length + 1,
     backoffMs: backoff ?? termsDefault.pausesMs,
   };
   const delayMicros = delayMs * 1_000;
-  const job: Enqueue = { op: "enqueue", key: prefix, prefix, value, delayMicros, retry, jobId };
+  const job: Enqueue = {
+    op: "enqueue",
+    key: prefix,
+    prefix,
+    value,
+    delayMicros,
+    retry,
+    jobId,
+    isReplacing,
+  };
   // The larger of its two forms, which it may need at any move.
-  const stored = storedJob(job, false);
+  const stored = storedJob(
+    isReplacing ? { ...job, rerunDue: Number.MAX_SAFE_INTEGER } : job,
+    false,
+  );
   admitCommand(exchange, { kind: "put", key: prefix, value: stored });
   const limit = exchange.context.config.valueSizeBytesMax;
   if (stored.bytes.length <= limit) return job;
@@ -184,6 +224,15 @@ export function readAck(exchange: Exchange, given: unknown, where: string): Ack 
   return { op: "ack", key: prefixOf(exchange, queue) + id };
 }
 
+/** Reads a mutation if it is a cancellation. @throws {RequestError} if it is invalid or forbidden. */
+export function readCancel(exchange: Exchange, given: unknown, where: string): Cancel | undefined {
+  if ((given as { op?: unknown } | null)?.op !== "cancel") return undefined;
+  const { queue, jobId, state } = readFields(cancelFields, given, where);
+  const prefix = prefixOf(exchange, queue);
+  checkTracked(prefix);
+  return { op: "cancel", key: prefix, prefix, jobId, isIfWaiting: state !== undefined };
+}
+
 /** Tells an enqueue from other operations. */
 export function isEnqueue(operation: object): operation is Enqueue {
   return "op" in operation && operation.op === "enqueue";
@@ -195,6 +244,11 @@ export async function runEnqueue(
   job: Enqueue,
   request: RequestIdentity | undefined,
 ): Promise<Enqueued & { readonly version: number }> {
+  if (job.isReplacing) {
+    const alone = { kind: "transaction", checks: [], mutations: [job], reads: [] } as const;
+    const { enqueued = [], version } = await runOnQueues(exchange, alone, { request });
+    return { ...enqueued[0], version };
+  }
   const { prefix } = job;
   const store = storeOf(exchange);
   const hasIds = await enableJobIds(exchange, job.jobId !== undefined);
@@ -245,8 +299,13 @@ export function runEnqueuing(
 }
 
 /** Returns the fields of the response to an enqueue. */
-export function enqueuedFields({ id, jobId, isAdded }: Enqueued): object {
-  return { id, ...jobId !== undefined && { jobId: jobIdText(jobId) }, added: isAdded };
+export function enqueuedFields({ id, jobId, isAdded, outcome }: Enqueued): object {
+  return {
+    id,
+    ...jobId !== undefined && { jobId: jobIdText(jobId) },
+    added: isAdded,
+    ...outcome && { outcome },
+  };
 }
 
 /** Returns the fields of the response to a transaction with enqueues. */
@@ -256,6 +315,8 @@ export function enqueuedLists(enqueued: readonly Enqueued[]): object {
     ids: enqueued.map(({ id }) => id),
     ...jobIds.some((jobId) => jobId !== null) && { jobIds },
     added: enqueued.map(({ isAdded }) => isAdded),
+    ...enqueued.some(({ outcome }) => outcome) &&
+      { outcomes: enqueued.map(({ outcome }) => outcome ?? null) },
   };
 }
 
@@ -272,17 +333,26 @@ async function runOnQueues(
   const transaction = { ...given, mutations: given.mutations.filter(isPlain) };
   const jobs = given.mutations.filter(isEnqueue);
   const acks = given.mutations.filter(isAck).map(({ key }) => key);
+  const cancels = given.mutations.filter(isCancel);
+  if (cancels.length > 0) checkCancelsComeFirst(given);
+  if (jobs.some(({ isReplacing }) => isReplacing)) {
+    await exchange.context.cluster.features.enable("jobReruns", exchange.deadlineMs);
+  }
   const hasIds = jobs.length === 0
     ? () => false
     : await enableJobIds(exchange, jobs.some(({ jobId }) => jobId !== undefined));
   const result = await runWithJobs(storeOf(exchange), {
-    ...{ transaction, acks, jobs, request, label },
+    ...{ transaction, acks, cancels, jobs, request, label },
     hasIds,
     explainOutage: (prefix) => explainOutage(exchange, prefix),
   });
   if (result.outcome === "committed") {
     exchange.sawVersion(result.version, result.command);
-    return jobs.length > 0 ? result : { ...result, enqueued: undefined };
+    return {
+      ...result,
+      enqueued: jobs.length > 0 ? result.enqueued : undefined,
+      cancelled: cancels.length > 0 ? result.cancelled : undefined,
+    };
   }
   if (result.outcome === "delivery_lost") {
     const indexes = given.mutations.flatMap((one, at) => isAck(one) ? at : []);
@@ -290,6 +360,13 @@ async function runOnQueues(
       "lease was extended under a new id; nothing was written";
     const failedAcks = result.failedAcks.map((at) => indexes[at]);
     throw new RequestError("delivery_lost", message, { ok: false, failedAcks });
+  }
+  if (result.outcome === "job_not_waiting") {
+    const indexes = given.mutations.flatMap((one, at) => isCancel(one) ? at : []);
+    const message = `Cannot cancel the job ${keyShown(cancels[result.failedCancels[0]].jobId)}: ` +
+      "it is running, dead or gone; nothing was written";
+    const failedCancels = result.failedCancels.map((at) => indexes[at]);
+    throw new RequestError("job_not_waiting", message, { ok: false, failedCancels });
   }
   if (result.outcome !== "name_taken") throw refusalOf(result, { command: transaction });
   const message = "Cannot enqueue: another item has drawn the same ID; nothing was written, " +
@@ -301,8 +378,26 @@ function isAck(operation: { readonly op: string }): operation is Ack {
   return operation.op === "ack";
 }
 
-function isPlain(operation: Mutation | Enqueue | Ack): operation is Mutation {
-  return !isEnqueue(operation) && !isAck(operation);
+function isCancel(operation: { readonly op: string }): operation is Cancel {
+  return operation.op === "cancel";
+}
+
+/** Cancellations apply before enqueues, so the opposite order would keep a job that it seems to cancel. */
+function checkCancelsComeFirst({ mutations }: EnqueuingTransaction): void {
+  const enqueued = new Set<string>();
+  for (const [at, one] of mutations.entries()) {
+    if (isEnqueue(one) && one.jobId !== undefined) enqueued.add(recordKey(one.prefix, one.jobId));
+    if (isCancel(one) && enqueued.has(recordKey(one.prefix, one.jobId))) {
+      throw unreadable(
+        { field: `mutations[${at}]` },
+        "it cancels a job that this transaction enqueues",
+      );
+    }
+  }
+}
+
+function isPlain(operation: Mutation | Enqueue | Ack | Cancel): operation is Mutation {
+  return !isEnqueue(operation) && !isAck(operation) && !isCancel(operation);
 }
 
 /** A URL cannot carry the segments `.` and `..`. */
@@ -317,6 +412,10 @@ function checkQueueOfId(prefix: string): void {
     const message = "Cannot give an ID to a job that is enqueued to a dead-letter queue";
     throw new RequestError("invalid_request", message);
   }
+  checkTracked(prefix);
+}
+
+function checkTracked(prefix: string): void {
   if (prefix.length <= trackedPrefixLengthMax) return;
   const limit = trackedPrefixLengthMax - 1;
   const message = `Cannot use job IDs in a queue whose name has over ${limit} bytes`;

@@ -1,5 +1,5 @@
 /**
- * `/v1/queues/{queue}/…`: inspecting, cancelling and purging jobs.
+ * `/v1/queues/{queue}/…`: inspecting, cancelling, purging and redriving jobs.
  *
  * @module
  */
@@ -7,9 +7,10 @@ import type { RightLevel } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, readProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import { cancel, findJob, purge } from "../../queues/mod.ts";
+import { cancel, findJob, hasRerun, isCancellable, purge, redrive } from "../../queues/mod.ts";
+import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { flag, integerText, moment, word } from "../../wire/fields.ts";
+import { flag, integerText, moment, text, word } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { jobIdSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
@@ -19,13 +20,20 @@ import { percentDecode } from "../../wire/url.ts";
 import { identityOf } from "./commands.ts";
 import { warnOfRemoteJobs } from "./queue_links.ts";
 import { explainOutage } from "./queue_outage.ts";
-import { answerItem, cluster, itemProperties, jobIdText, prefixInPath } from "./queue_requests.ts";
+import {
+  answerItem,
+  cluster,
+  itemProperties,
+  jobIdText,
+  prefixInPath,
+  rerun,
+  state,
+} from "./queue_requests.ts";
 import { buryForRead } from "./queue_stats.ts";
 import { storeOf } from "./queue_store.ts";
 
 const jobPath = "/v1/queues/{queue}/jobs/{jobId}";
 const jobParameters = { jobId: "ID of the job, percent-encoded" };
-const state = { enum: ["ready", "delayed", "running", "dead"] };
 
 /** Routes of jobs. */
 export const queueJobRoutes: readonly Route[] = [
@@ -44,6 +52,7 @@ export const queueJobRoutes: readonly Route[] = [
       state,
       tries: described("integer", "Delivery attempts so far"),
       due: described("string", "When the job becomes available, unless it is acknowledged"),
+      "rerun?": rerun,
       "cluster?": cluster,
     }),
     problems: [...readProblems, "not_found", "key_too_large"],
@@ -62,6 +71,7 @@ export const queueJobRoutes: readonly Route[] = [
         tries: tryCount,
         due: timeText(due),
         reason,
+        rerun: hasRerun(found.job) || undefined,
         cluster: entry.owner,
       };
       const id = entry.key.slice(name.prefix.length);
@@ -75,25 +85,37 @@ export const queueJobRoutes: readonly Route[] = [
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    summary: "Cancel a job in any state",
-    parameters: jobParameters,
+    summary: "Cancel a job",
+    parameters: {
+      ...jobParameters,
+      state: "waiting, to cancel the job only if it is ready or delayed",
+    },
+    query: { state: word("waiting") },
     headers: ["Idempotency-Key"],
     answer: objectSchema("CancelledJob", {
       cancelled: { const: true },
       state: described(state, "The state that the job had"),
       versionstamp,
     }),
-    problems: [...keyWriteProblems, "not_found", "key_too_large"],
-    async handle(exchange) {
+    problems: [...keyWriteProblems, "not_found", "key_too_large", "job_not_waiting"],
+    async handle(exchange, { state: wanted }) {
       const { prefix, jobId } = jobInPath(exchange, "write");
       const request = identityOf(
         exchange,
-        () => ({ scope: ["DELETE", jobPath, prefix, jobId], content: [] }),
+        () => ({
+          scope: ["DELETE", jobPath, prefix, jobId],
+          content: wanted === undefined ? [] : [wanted],
+        }),
       );
-      const cancelled = await cancel(storeOf(exchange), { prefix, jobId, request })
+      const cancellation = { prefix, jobId, isIfWaiting: wanted !== undefined };
+      const cancelled = await cancel(storeOf(exchange), cancellation, request)
         .catch(explainOutage(exchange, prefix));
       if (cancelled === undefined) throw noSuchJob("cancel", jobId);
       const { state, version } = cancelled;
+      if (!isCancellable(cancellation, state)) {
+        const message = `Cannot cancel the job ${keyShown(jobId)}: it is ${state}`;
+        throw new RequestError("job_not_waiting", message, { state });
+      }
       exchange.wroteKey(version, prefix);
       const versionstamp = versionstampText(version);
       return exchange.answerObject({ cancelled: true, state, versionstamp });
@@ -138,6 +160,49 @@ export const queueJobRoutes: readonly Route[] = [
     },
   }),
 ];
+
+/** Returns the route of redrives. */
+export function redriveRoute(counts: QueueCounts): Route {
+  return route({
+    method: "POST",
+    path: "/v1/queues/{queue}/redrive",
+    operation: "redriveItems",
+    traits: traits.dataWrite,
+    workload: "batch",
+    access: "token",
+    summary: "Move items from the dead-letter queue back to their queue",
+    parameters: {
+      limit: `Most items to move, oldest first; ${queueItemCountMax} by default`,
+      id: "Move only this item of the dead-letter queue",
+      before: "Move only items that were dead by then",
+    },
+    query: { limit: integerText(1, queueItemCountMax), id: text, before: moment },
+    answer: objectSchema("Redriven", {
+      redriven: "integer",
+      skipped: described("integer", "Jobs left dead because their ID is waiting or running"),
+      more: described("boolean", "True if further dead items match"),
+      before: described(versionstamp, "Pass it back, to leave out items that fail again"),
+    }),
+    problems: [...keyWriteProblems, "not_found", "key_too_large"],
+    async handle(exchange, { limit = queueItemCountMax, id, before }) {
+      const prefix = prefixInPath(exchange, { ending: "/redrive" });
+      const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, counts })
+        .catch(explainOutage(exchange, prefix));
+      exchange.resources.chargeOperations(moved.count);
+      if (moved.count === 0) warnOfRemoteJobs(exchange, prefix, moved.remoteOwner);
+      if (moved.count > 0) exchange.sawVersion(moved.version, prefix);
+      if (id !== undefined && moved.count + moved.skippedCount === 0) {
+        throw new RequestError("not_found", "Cannot redrive: no dead item has this ID");
+      }
+      return exchange.answerObject({
+        redriven: moved.count,
+        skipped: moved.skippedCount,
+        more: moved.hasMore,
+        before: versionstampText(moved.before),
+      });
+    },
+  });
+}
 
 /** Returns the queue and the ID in a path. The ID follows the last `/jobs/`. */
 function jobInPath(

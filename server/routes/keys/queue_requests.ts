@@ -21,14 +21,32 @@ export interface ShownItem {
   readonly id: string;
   readonly value: NewValue;
   /** Those that are undefined are left out. */
-  readonly fields: Readonly<Record<string, string | number | undefined>>;
+  readonly fields: Readonly<Record<string, string | number | boolean | undefined>>;
 }
+
+/** How the paths of enqueues and deliveries begin. */
+export const pathPrefix = "/v1/queue/";
+
+/** The default job lease. */
+export const holdMsDefault = 30_000;
 
 /** Schema of an item's ID. */
 export const id: JsonSchema = described("string", "Item ID; changes with each lease");
 
 /** Schema of a job's ID. */
 export const jobId: JsonSchema = described("string", "Job ID; stays the same in every state");
+
+/** Schema of a job's state. */
+export const state: JsonSchema = { enum: ["ready", "delayed", "running", "dead"] };
+
+/** Schema of what an enqueue with `replace` has done. */
+export const outcome: JsonSchema = described(
+  { enum: ["added", "replaced", "rerun"] },
+  "With replace: whether the ID was free, a waiting job was replaced, or a running one runs once more",
+);
+
+/** Schema of the mark of a replaced, running job. */
+export const rerun: JsonSchema = described("boolean", "True if it runs once more, with this value");
 
 /** Schema of the owner of a remote job. */
 export const cluster: JsonSchema = described("string", "The linked cluster that runs the job");

@@ -12,12 +12,14 @@ import { traits } from "../../middleware/route_traits.ts";
 import {
   buryAround,
   findQueues,
+  hasRerun,
   jobIdOf,
   oldestAgeMs,
   peek,
   QueueDepths,
   queueOf,
   type QueueStore,
+  stateOf,
 } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, text } from "../../wire/fields.ts";
@@ -34,7 +36,9 @@ import {
   itemProperties,
   jobIdText,
   prefixInPath,
+  rerun,
   type ShownItem,
+  state,
 } from "./queue_requests.ts";
 import { storeOf } from "./queue_store.ts";
 
@@ -57,6 +61,8 @@ const listedItem = objectSchema("QueueItem", {
   ...itemProperties,
   tries: described("integer", "Delivery attempts so far"),
   due: described("string", "When the item becomes available"),
+  state,
+  "rerun?": rerun,
   "cluster?": cluster,
 });
 
@@ -167,7 +173,15 @@ async function shownItems(exchange: Exchange, prefix: string, limit: number): Pr
     return {
       id,
       value,
-      fields: { jobId, tries, due: timeText(due), reason: terms.reason, cluster: job.entry.owner },
+      fields: {
+        jobId,
+        tries,
+        due: timeText(due),
+        reason: terms.reason,
+        state: stateOf(job, exchange.context.database.versionNow),
+        rerun: hasRerun(job) || undefined,
+        cluster: job.entry.owner,
+      },
     };
   });
 }

@@ -46,14 +46,17 @@ import { warnOfBrokenJson } from "./append_warnings.ts";
 import { identityInSteps } from "./commands.ts";
 import {
   ackSchema,
+  cancelSchema,
   type CommittedWithJobs,
   enqueuedLists,
   enqueueSchema,
   type EnqueuingTransaction,
   readAck,
+  readCancel,
   readEnqueue,
   runEnqueuing,
 } from "./queue_enqueue.ts";
+import { outcome, state } from "./queue_requests.ts";
 import { warnOfInvalidBytes } from "./json_warnings.ts";
 import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { explainUnreadable, withStrictChecks } from "./strict_checks.ts";
@@ -78,7 +81,7 @@ const labelField: Field<string> = {
 const transactionFields = {
   checks: list(schemaOf(checkFields), transactionCheckCountMax),
   mutations: list(
-    { anyOf: [schemaOf(mutationFields), enqueueSchema, ackSchema] },
+    { anyOf: [schemaOf(mutationFields), enqueueSchema, ackSchema, cancelSchema] },
     transactionMutationCountMax,
   ),
   reads: list(readSchema, transactionReadCountMax),
@@ -117,6 +120,11 @@ export const transactionRoutes: readonly Route[] = [route({
       listSchema({ type: "boolean" }),
       "For each of them, false if a job with that ID was waiting or running",
     ),
+    "outcomes?": described(listSchema(nullable(outcome)), "For each of them; null without replace"),
+    "cancelled?": described(
+      listSchema(nullable(state)),
+      "The state that each cancelled job had; null if there was none",
+    ),
   }),
   problems: [
     ...keyWriteProblems,
@@ -124,6 +132,7 @@ export const transactionRoutes: readonly Route[] = [route({
     "key_too_large",
     "check_failed",
     "delivery_lost",
+    "job_not_waiting",
     "lock_lost",
     "not_unique",
     "value_too_large",
@@ -178,7 +187,7 @@ export const transactionRoutes: readonly Route[] = [route({
 function answerCommitted(
   exchange: Exchange,
   command: Transaction,
-  { version, reads, numbers, enqueued }: CommittedWithJobs,
+  { version, reads, numbers, enqueued, cancelled }: CommittedWithJobs,
   shape: EntryShape,
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
@@ -186,7 +195,11 @@ function answerCommitted(
   const results = numbers &&
     resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);
-  const rest = { ...results && { results }, ...enqueued && enqueuedLists(enqueued) };
+  const rest = {
+    ...results && { results },
+    ...enqueued && enqueuedLists(enqueued),
+    ...cancelled && { cancelled: cancelled.map((state) => state ?? null) },
+  };
   const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
   function* build(isLarge: boolean): Steps<Response> {
     if (exchange.form === "msgpack") {
@@ -204,7 +217,7 @@ function answerCommitted(
       texts: reads.values().map((found, at) =>
         found ? entryJson(command.reads[at], found, shape) : "null"
       ),
-      tail: results || enqueued ? `],${JSON.stringify(rest).slice(1)}` : "]}",
+      tail: results || enqueued || cancelled ? `],${JSON.stringify(rest).slice(1)}` : "]}",
     });
   }
   const isRead = command.mutations.length === 0;
@@ -236,6 +249,7 @@ function* readTransaction(
       (given, index) =>
         readEnqueue(exchange, given, `mutations[${index}]`) ??
           readAck(exchange, given, `mutations[${index}]`) ??
+          readCancel(exchange, given, `mutations[${index}]`) ??
           readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
       parsedSizeOf,
     ),

@@ -15,6 +15,7 @@ import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
+import type { QueueGauges } from "../keys/queue_gauges.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";
@@ -31,7 +32,7 @@ const viewMsMax = 500;
 const sharedMs = 1_000;
 
 /** Routes that show the node. */
-export function statusRoutes(server: RequestServer): readonly Route[] {
+export function statusRoutes(server: RequestServer, queues: QueueGauges): readonly Route[] {
   const { clock, closing } = server.context;
   const startedAt = new Date(clock.wallMicros() / 1_000).toISOString();
   const startedAtMs = clock.monotonicMs();
@@ -168,11 +169,15 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       async handle(exchange) {
         const { tokens, isMetricsOpen } = exchange.context.config;
         if (tokens.length === 0 || !isMetricsOpen) {
-          return exchange.answer(200, metricsContentType, await readMetrics(server, sampler));
+          return exchange.answer(
+            200,
+            metricsContentType,
+            await readMetrics(server, sampler, queues.statistics(exchange)),
+          );
         }
         const nowMs = clock.monotonicMs();
         if (shared === undefined || nowMs - shared.madeAtMs >= sharedMs) {
-          const body = readMetrics(server, sampler)
+          const body = readMetrics(server, sampler, queues.statistics(exchange))
             .then((text) => new SharedBody("metrics", { contentType: metricsContentType, text }));
           shared = { madeAtMs: nowMs, body };
         }
@@ -182,13 +187,18 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
   ]);
 }
 
-async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
+async function readMetrics(
+  server: RequestServer,
+  sampler: ProcessSampler,
+  queues: Promise<object>,
+): Promise<string> {
   const { node, config, clock } = server.context;
-  const [{ encryption, lagMs, jobs }, cluster, links, load] = await Promise.all([
+  const [{ encryption, lagMs, jobs }, cluster, links, load, gauges] = await Promise.all([
     machineState(server.context),
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
     machineLoad(server),
+    queues,
   ]);
   const [[, statistics], ...further] = load.statistics;
   const { delayMs, excessLagMs } = standbyFigures(node) ?? {};
@@ -208,7 +218,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     admission: server.admissionStatus(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),
-    queue: server.queues,
+    queue: { ...server.queues, ...gauges },
     forwarding: server.proxy.counts,
     archive: archiveStatistics(node.archives),
     process: { ...sampler.statistics(), coreCount: load.cores.count },

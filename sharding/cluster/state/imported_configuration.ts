@@ -19,7 +19,7 @@ export interface Configuration {
 }
 
 /** The gated features that a cluster takes over with the data of an archive (`feature_table.ts`). */
-export const inheritedFeatures = ["leases", "patches", "jobs"] as const;
+export const inheritedFeatures = ["leases", "patches", "jobs", "jobReruns"] as const;
 
 /** The result of all imports so far. */
 export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {

@@ -13,6 +13,7 @@ import { leaseMsMin } from "../shards/queue_history.ts";
 import { leftCountMin, queueAnomalies } from "../shards/queue_history_ids.ts";
 import type { Delivery } from "../shards/queue_history_types.ts";
 import { type ClusterStage, sleep, think } from "./cluster_clients.ts";
+import { QueueEdits } from "./queue_edits.ts";
 import { emptyQueue, type Queue, QueueLedger } from "./queue_ledger.ts";
 import { QueueOperator } from "./queue_operator.ts";
 import { QueueProducers } from "./queue_producers.ts";
@@ -38,6 +39,7 @@ export class QueueClients {
   readonly #producers: QueueProducers;
   readonly #operator: QueueOperator;
   readonly #workers: QueueWorkers;
+  readonly #edits: QueueEdits;
   #burstCount = 0;
 
   constructor(stage: ClusterStage) {
@@ -45,6 +47,7 @@ export class QueueClients {
     this.#producers = new QueueProducers(this.#ledger);
     this.#operator = new QueueOperator(this.#ledger);
     this.#workers = new QueueWorkers(this.#ledger, this.#operator);
+    this.#edits = new QueueEdits(this.#ledger);
   }
 
   /** Deliveries that are checked. */
@@ -56,7 +59,14 @@ export class QueueClients {
   async run(): Promise<void> {
     const { stage } = this.#ledger;
     const bursts = { step: () => this.#burst() };
-    const clients = [this.#producers, this.#workers, this.#workers, this.#operator, bursts];
+    const clients = [
+      this.#producers,
+      this.#workers,
+      this.#workers,
+      this.#operator,
+      this.#edits,
+      bursts,
+    ];
     await Promise.all(clients.map(async (client) => {
       while (!stage.isOver) {
         await think(stage, 1 + stage.random.below(2 * stage.kind.durationMs / stepCount));
@@ -77,6 +87,7 @@ export class QueueClients {
       this.#abandonJob(),
     ]);
     await this.#producers.judge();
+    await this.#edits.judge();
     // A job that was gone when its queue was counted has its effect by now, or never will.
     const effects = await requests.list<number>(effectPrefix);
     for (const commit of this.#deliveries().flatMap(({ commits }) => commits)) {

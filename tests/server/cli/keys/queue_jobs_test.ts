@@ -68,3 +68,21 @@ Deno.test("queue adopt follows pages", () =>
       deepEqual(sent.map(({ path }) => path), [path, `${path}&after=5`]);
     },
   ));
+
+Deno.test(
+  "queue add replaces a job, and queue cancel spares a running one",
+  { ignore: !isLongRun },
+  () =>
+    withNode(async (run) => {
+      const add = ["queue", "add", "q", "pay", "--replace", "--job-id", "a"];
+      const cancel = ["queue", "cancel", "q", "a", "--state", "waiting"];
+      equal((await run(add.slice(0, -2))).exitCode, 2);
+      equal((await run(add)).stderr, "");
+      match((await run(add)).stderr, /replaced/);
+      const [id] = (await run(["queue", "take", "q", "--lease", "1h"])).stdout.split("\n");
+      match((await run(add)).stderr, /once more/);
+      equal((await run(cancel)).exitCode, 1);
+      await run(["queue", "ack", "q", id]);
+      match((await run(cancel)).stdout, /ready/);
+    }),
+);

@@ -1,0 +1,168 @@
+/**
+ * `POST /v1/queue/{queue}/take`: workers wait in line for jobs.
+ *
+ * @module
+ */
+import {
+  type Delivery,
+  giveBack,
+  QueueLine,
+  type QueueStore,
+  type Taker,
+} from "../../queues/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import type { QueueCounts } from "../../telemetry/queue_counts.ts";
+import { flag, integerText, time } from "../../wire/fields.ts";
+import { queueHoldMsMax, queueItemCountMax, waitMsMax } from "../../wire/limits.ts";
+import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+import { inTime } from "./key_wait.ts";
+import { warnOfRemoteJobs } from "./queue_links.ts";
+import { explainOutage, lateError } from "./queue_outage.ts";
+import {
+  answerItem,
+  answerItems,
+  holdMsDefault,
+  itemProperties,
+  jobIdText,
+  prefixInPath,
+} from "./queue_requests.ts";
+import { storeOf } from "./queue_store.ts";
+import type { QueueReclaimer } from "./queue_reclaimer.ts";
+
+interface Take {
+  readonly line: QueueLine;
+  readonly store: QueueStore;
+  readonly prefix: string;
+  readonly holdMs: number;
+  readonly waitMs: number;
+  readonly countMax: number;
+}
+
+const lineCountMax = 1_000;
+
+const taken = objectSchema("Taken", {
+  ...itemProperties,
+  tries: described("integer", "Delivery attempts, including this one"),
+  until: described("string", "When the lease expires"),
+});
+
+/** The lines of the queues that workers have used on this node. */
+export class QueueLines {
+  readonly #lines = new Map<string, QueueLine>();
+  readonly counts: QueueCounts;
+
+  constructor(counts: QueueCounts) {
+    this.counts = counts;
+  }
+
+  prefixes(): Iterable<string> {
+    return this.#lines.keys();
+  }
+
+  of(store: QueueStore, prefix: string): QueueLine {
+    const lines = this.#lines;
+    let line = lines.get(prefix);
+    if (line !== undefined) return line;
+    lines.set(prefix, line = new QueueLine(store, prefix, this.counts));
+    for (const [oldest, { isIdle }] of lines) {
+      if (lines.size <= lineCountMax) break;
+      if (isIdle) lines.delete(oldest);
+    }
+    return line;
+  }
+}
+
+/** Returns the route of takes. */
+export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
+  return route({
+    method: "POST",
+    path: "/v1/queue/{queue}/take",
+    operation: "takeItem",
+    traits: { ...traits.dataWrite, isLongPoll: true },
+    workload: "queue",
+    access: "token",
+    summary: "Lease the next available items",
+    parameters: {
+      wait: "Long-poll up to this long for an item",
+      limit: "Most items to lease; the response is then a list",
+    },
+    query: {
+      for: time(1, queueHoldMsMax),
+      wait: time(0, waitMsMax),
+      limit: integerText(1, queueItemCountMax),
+      exact: flag,
+    },
+    answer: { anyOf: [taken, objectSchema("TakenItems", { items: listSchema(taken) })] },
+    others: { 204: "No item is available" },
+    problems: [...keyWriteProblems, "key_too_large"],
+    async handle(exchange, query) {
+      const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, exact: isExact } = query;
+      exchange.resources.admitAnswer();
+      const prefix = prefixInPath(exchange, { ending: "/take" });
+      const countMax = limit ?? 1;
+      const store = storeOf(exchange);
+      const line = lines.of(store, prefix);
+      const taking = takeInLine(exchange, { line, store, prefix, holdMs, waitMs, countMax });
+      const items = await reclaimer.observe(prefix, taking).catch(explainOutage(exchange, prefix));
+      exchange.resources.chargeOperations(items.length);
+      if (items.length === 0) {
+        warnOfRemoteJobs(exchange, prefix, line.remoteOwner);
+        return exchange.response.empty(204);
+      }
+      const shown = items.map(({ id, jobId, value, version, tryCount, until, reason }) => {
+        exchange.sawVersion(version, prefix + id);
+        const fields = {
+          jobId: jobIdText(jobId),
+          tries: tryCount,
+          until: timeText(until),
+          reason,
+        };
+        return { id, value, fields };
+      });
+      return limit === undefined
+        ? answerItem(exchange, shown[0], { isExact })
+        : answerItems(exchange, shown, { isExact });
+    },
+  });
+}
+
+async function takeInLine(
+  exchange: Exchange,
+  { line, store, prefix, holdMs, waitMs, countMax }: Take,
+): Promise<readonly Delivery[]> {
+  const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();
+  const heldMicros = holdMs * 1_000;
+  const isPatient = waitMs > 0;
+  const taker: Taker = {
+    ...{ heldMicros, countMax, store, isPatient, resolve, reject },
+    startedAtMs: exchange.startedAtMs,
+    expire: () => reject(lateError(exchange, prefix)),
+  };
+  const take = () => {
+    line.join(taker);
+    return promise;
+  };
+  return await (waitMs === 0
+    ? line.untilDeadline(taker, take())
+    : exchange.resources.wait(async () => {
+      const endsAtMs = exchange.startedAtMs + waitMs;
+      const failure = await inTime(exchange, endsAtMs, take()).then(
+        () => {},
+        (error) => ({ error }),
+      );
+      line.leave(taker);
+      // It may have got an item just now.
+      const items = await promise;
+      if (failure === undefined && !exchange.request.signal.aborted) {
+        return items;
+      }
+      await giveBack(store, prefix, items);
+      if (failure !== undefined) {
+        throw failure.error;
+      }
+      return [];
+    }));
+}
