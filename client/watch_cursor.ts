@@ -5,7 +5,8 @@
  * After the last event of a commit, the cursor is its versionstamp. Elsewhere it is `VERSIONSTAMP.cCOUNT.HASH`, or
  * `VERSIONSTAMP.iCOUNT.HASH` within the initial entries. Programs save cursors, so these forms must stay readable.
  *
- * Nodes need not order the events of a commit alike. If the hash of the first COUNT events differs, none is skipped.
+ * The server's order within a commit depends on its shards and changes with a switchover, so the events are sorted by
+ * key. If the hash of the first COUNT events differs all the same, none is skipped.
  *
  * @module
  */
@@ -49,10 +50,33 @@ export function withCursors<Event extends RawEvent>(
   { id, events }: { readonly id: string; readonly events: readonly Event[] },
   { isInitial, after }: { readonly isInitial: boolean; readonly after?: WatchPosition },
 ): (Event & { readonly cursor: string })[] {
+  const sorted = numbered(isInitial ? events : sortedByName(events), { id, isInitial });
+  if (after?.version !== id || after.isInitial !== isInitial) return sorted;
+  // Cursors of release 0.3.0 count in the server's order.
+  const matching = [sorted, numbered(events, { id, isInitial })]
+    .find((ordered) => ordered[after.count - 1]?.cursor.endsWith(`.${after.hash}`));
+  return matching?.slice(after.count) ?? sorted;
+}
+
+function sortedByName<Event extends RawEvent>(events: readonly Event[]): readonly Event[] {
+  if (events.length < 2) return events;
+  return events.map((event) => ({ event, name: nameOf(event) }))
+    .sort((left, right) => left.name < right.name ? -1 : Number(left.name > right.name))
+    .map(({ event }) => event);
+}
+
+function nameOf({ data }: RawEvent): string {
+  return namePattern.exec(data)?.[0] ?? data;
+}
+
+function numbered<Event extends RawEvent>(
+  events: readonly Event[],
+  { id, isInitial }: { readonly id: string; readonly isInitial: boolean },
+): (Event & { readonly cursor: string })[] {
   let [high, low] = [0x811c9dc5, 0x9e3779b9];
-  const positioned = events.map((event, at) => {
+  return events.map((event, at) => {
     if (at === events.length - 1) return { ...event, cursor: id };
-    const name = event.type + (namePattern.exec(event.data)?.[0] ?? event.data);
+    const name = event.type + nameOf(event);
     for (let index = 0; index < name.length; index++) {
       high = Math.imul(high ^ name.charCodeAt(index), 0x01000193);
       low = Math.imul(low ^ name.charCodeAt(index), 0x85ebca6b);
@@ -60,9 +84,6 @@ export function withCursors<Event extends RawEvent>(
     }
     return { ...event, cursor: `${id}.${isInitial ? "i" : "c"}${at + 1}.${hex(high)}${hex(low)}` };
   });
-  if (after?.version !== id || after.isInitial !== isInitial) return positioned;
-  const isSameOrder = positioned[after.count - 1]?.cursor.endsWith(`.${after.hash}`);
-  return isSameOrder ? positioned.slice(after.count) : positioned;
 }
 
 function hex(word: number): string {

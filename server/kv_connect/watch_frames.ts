@@ -27,6 +27,8 @@ const pingMs = 5_000;
 const pauseMs = 100;
 /** Time for which a failing read is retried before the stream ends. */
 const retryMsMax = 8_000;
+/** After these, the client has to reconnect to another node or cluster. */
+const finalCodes: ReadonlySet<string> = new Set(["stopped", "read_only", "standby"]);
 
 /** Parts that the streams of an application share. */
 export interface WatchParts {
@@ -169,7 +171,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       const { isOurs } = problemOf(error);
       if (error instanceof InvariantError) onFatal(error);
       if (isOurs) logger.log("error", "watch_failed", { error: String(error) });
-      if (!(error instanceof ShardError) || error.code === "stopped") return this.#finish();
+      if (!(error instanceof ShardError) || finalCodes.has(error.code)) return this.#finish();
       if (clock.monotonicMs() >= retryEndMs) return this.#finish();
       this.#isStale = true;
       await clock.sleep(pauseMs);

@@ -97,10 +97,12 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
  * Reads a token.
  *
  * @param restoredAt As for `encodeCursor`.
+ * @param inheritedThrough The position of a switchover. The checksum of a cursor up to this version is not verified,
+ * because it depends on the restores of the previous primary.
  * @throws {RequestError} `version_abandoned` for one of the cluster before the restore; `invalid_request` for any
  * other text.
  */
-export function decodeCursor(text: string, restoredAt = 0): CursorToken {
+export function decodeCursor(text: string, restoredAt = 0, inheritedThrough = -1): CursorToken {
   const bytes = tokenBytes(text);
   const reader = new ByteReader(bytes);
   try {
@@ -116,7 +118,7 @@ export function decodeCursor(text: string, restoredAt = 0): CursorToken {
     const query = (flags & flagQuery) === 0 ? undefined : readQuery(reader, flags);
     const covered = bytes.subarray(0, reader.position);
     const checksum = reader.u32();
-    if (checksum !== crc32(covered, restoredAt >>> 0)) {
+    if (version > inheritedThrough && checksum !== crc32(covered, restoredAt >>> 0)) {
       throw checksum === crc32(covered) ? abandoned() : malformed();
     }
     reader.expectEnd();

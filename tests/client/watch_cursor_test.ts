@@ -51,7 +51,7 @@ Deno.test("a cursor resumes in the same way in memory", async () => {
   await checkResumption(db);
 });
 
-Deno.test("a commit whose events come in another order is repeated, so that none is lost", () => {
+Deno.test("a cursor resumes within a commit whose events come in another order", () => {
   const id = "00000000000000030000";
   const commit = (keys: string) => ({
     id,
@@ -62,5 +62,12 @@ Deno.test("a commit whose events come in another order is repeated, so that none
   const rest = (keys: string) =>
     withCursors(commit(keys), { isInitial: false, after: watchPositionOf(second.cursor) })
       .map(({ key }) => key).join("");
-  deepEqual([rest("abcd"), rest("abdc"), rest("cbad"), rest("c")], ["cd", "dc", "cbad", "c"]);
+  deepEqual([rest("abcd"), rest("abdc"), rest("cbad"), rest("c")], ["cd", "cd", "cd", "c"]);
+  // Initial entries are not sorted, so this is the cursor that release 0.3.0 returned.
+  const released = withCursors(commit("dbca"), { isInitial: true })[1].cursor.replace(".i", ".c");
+  const resumed = withCursors(commit("dbca"), {
+    isInitial: false,
+    after: watchPositionOf(released),
+  });
+  deepEqual(resumed.map(({ key }) => key), ["c", "a"]);
 });

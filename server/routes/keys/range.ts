@@ -255,9 +255,11 @@ export function rangeRoutes(
           return await answerCount(exchange, request);
         }
         exchange.resources.admitAnswer();
-        const token = cursor === undefined
-          ? undefined
-          : readToken(query, request, decodeCursor(cursor, restoredAt(exchange)));
+        const token = cursor === undefined ? undefined : readToken(
+          query,
+          request,
+          decodeCursor(cursor, restoredAt(exchange), takenOverAt(exchange)),
+        );
         const next = token === undefined ? request : nextPage(request, token);
         if (next.isCount && hasQuery(next)) {
           throw unreadable({ parameter: "cursor" }, "it belongs to a different query");
@@ -535,8 +537,13 @@ function cutCursor(
 }
 
 /** Returns the first version of the cluster if it was restored, else 0. */
-function restoredAt({ context: { database } }: Exchange): number {
-  return database.abandoned?.before ?? 0;
+function restoredAt(exchange: Exchange): number {
+  return takenOverAt(exchange) === undefined ? exchange.context.database.abandoned?.before ?? 0 : 0;
+}
+
+/** Returns the position of the last promotion, if that has abandoned no version. */
+function takenOverAt({ context: { database: { abandoned } } }: Exchange): number | undefined {
+  return abandoned && abandoned.before === abandoned.after + 1 ? abandoned.after : undefined;
 }
 
 function nextPage(

@@ -54,6 +54,8 @@ Deno.test("decodeCursor() refuses in a restored cluster what a list of another o
     throws(() => decodeCursor(encodeCursor(token), restoredAt), { code: "version_abandoned" });
     throws(() => decodeCursor(encodeCursor(token, restoredAt)), { code: "invalid_request" });
     const other = encodeCursor(token, restoredAt + 1);
+    deepEqual(decodeCursor(other, 0, token.version), token);
+    throws(() => decodeCursor(other, 0, token.version - 1), { code: "invalid_request" });
     throws(() => decodeCursor(other, restoredAt), { code: "invalid_request" });
   }));
 });

@@ -29,6 +29,7 @@ export interface SiteOptions {
   readonly nodeCount?: number;
   readonly shardCount?: number;
   readonly replicaCount?: number;
+  readonly segmentSizeBytes?: number;
   readonly protocolVersion?: number;
   /** Set for a standby. */
   readonly delayMs?: number;
@@ -144,7 +145,7 @@ export class Site {
     const member = await SimMember.open(own, name, this.#images.get(name), {
       ...options,
       founders: foundersOf(this.names),
-      segmentSizeBytes: 262_144,
+      segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive] : [],
       standby: {
         openArchive: (url) => Promise.resolve({ store: this.#sites.storeOf(url) }),
