@@ -122,7 +122,7 @@ export class Site {
   }
 
   /** Starts a node, on its disk if it has one. */
-  async start(name: string): Promise<void> {
+  async start(name: string, changed: SiteOptions = {}): Promise<void> {
     const { world } = this.#sites;
     const {
       nodeCount: _,
@@ -131,7 +131,7 @@ export class Site {
       archive: target = archiveUrl,
       follow = archiveUrl,
       ...options
-    } = this.#options;
+    } = { ...this.#options, ...changed };
     const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
     const archive = {
       target,
