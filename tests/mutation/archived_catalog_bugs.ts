@@ -125,7 +125,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "while (shards.some(isBuilding))",
     replace: "while (false)",
     tests: follower,
-    filter: "brings drops",
+    filter: "ends a restore",
   },
   {
     name: "behind a gap a standby keeps an index that was dropped",

@@ -17,9 +17,31 @@ const follower = {
   file: "server/backup/standby/archive_follower.ts",
   tests: ["tests/server/backup/standby/archive_follower_test.ts"],
 };
+const continuity = ["tests/server/backup/switchover/replayed_history_test.ts"];
 
 /** Every one of them. */
 export const standbyBugs: readonly PlantedBug[] = [
+  {
+    ...follower,
+    name: "a watch that resumes on the successor skips the replayed commits",
+    find: "await replayed?.add(write);",
+    replace: "",
+    tests: continuity,
+  },
+  {
+    ...follower,
+    name: "the successor accepts a duplicate of a replayed value",
+    find: "claimWrites(enforced, write)",
+    replace: "claimWrites([], write)",
+    tests: continuity,
+  },
+  {
+    ...importing,
+    name: "a watch crosses what a standby has replayed before its upgrade",
+    find: "Math.min(historyFrom, position)",
+    replace: "0",
+    tests: continuity,
+  },
   {
     ...importing,
     name: "an import that comes twice brings back what was deleted since",
@@ -79,7 +101,7 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "keys that were deleted in a gap stay in a standby",
-    find: "for await (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);",
+    find: "for await (const key of own?.before(treeKey) ?? []) await bury(key);",
     replace: "for await (const _ of own?.before(treeKey) ?? []);",
   },
   {
@@ -98,8 +120,8 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "a promotion that a new worker meets is taken for keys of clients",
-    find: "{ span: span ?? nothing,",
-    replace: "{ span: nothing,",
+    find: "span: span ?? nothing,",
+    replace: "span: nothing,",
   },
   {
     ...follower,
@@ -111,7 +133,7 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     name: "a repeated step leaves holes in the history",
     file: "server/backup/standby/archive_follower.ts",
-    find: "isBegun: target > from",
+    find: "isBegun: target > position",
     replace: "isBegun: false",
     tests: ["tests/server/backup/standby/archive_follower_test.ts"],
   },

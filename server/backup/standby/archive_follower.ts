@@ -519,6 +519,13 @@ export class ArchiveFollower {
       this.#beginStep({ from, to: reached });
     }
     if (note !== undefined) await this.#setRules(note.rules, isWhole);
+    const abandoned = Math.min(this.#config.standby()?.branch?.abandonedThrough ?? 0, reached);
+    // A watch from before a failover may have seen lost writes, so a later switchover must not revive it.
+    if (this.#historyFrom !== undefined && abandoned > this.#historyFrom) {
+      await this.#end("none");
+      this.#historyFrom = abandoned;
+      this.#beginStep({ from, to: reached });
+    }
     await this.#end("step");
     this.#config.onStep();
   }

@@ -69,7 +69,15 @@ export async function branchesOf(
   });
   return all.flatMap(({ name, parent }) =>
     parent?.timeline === timeline
-      ? [{ parent, next: { from, timeline: name, version: parent.version } }]
+      ? [{
+        parent,
+        next: {
+          from,
+          timeline: name,
+          version: parent.version,
+          ...parent.cause === "failover" && { abandonedThrough: parent.promotedAt },
+        },
+      }]
       : []
   );
 }

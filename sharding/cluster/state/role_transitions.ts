@@ -27,6 +27,8 @@ export interface NextTimeline {
   readonly timeline: string;
   /** The version at which it branches off. */
   readonly version: number;
+  /** Set after a failover, which has abandoned the versions from the branch up to this one at most. */
+  readonly abandonedThrough?: number;
 }
 
 /** A command of the meta group that concerns the role. */
@@ -219,11 +221,12 @@ function followTimeline(
   const { standby } = state;
   if (standby?.past !== parent || roleOf(state).role !== "standby") return { set: {} };
   const { pendingLog: _, imported, ...kept } = standby;
+  const { abandonedThrough } = next;
   const moved: StandbyState = {
     ...kept,
     from: next.from,
     past: next.timeline,
-    branch: { version: next.version, position },
+    branch: { version: next.version, position, ...abandonedThrough && { abandonedThrough } },
     // The first snapshot of the new timeline may be older than the last one of its parent.
     ...imported && { imported: { ...imported, version: 0, tokenVersion: 0 } },
   };

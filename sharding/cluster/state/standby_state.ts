@@ -50,7 +50,12 @@ export interface StandbyState extends FollowRequest {
   /** Set on a former primary. */
   readonly demotion?: Demotion;
   /** The version at which the timeline branches off, and the position at which the standby left the parent. */
-  readonly branch?: { readonly version: number; readonly position: number };
+  readonly branch?: {
+    readonly version: number;
+    readonly position: number;
+    /** See `NextTimeline`. */
+    readonly abandonedThrough?: number;
+  };
   /** Set at the end of a promotion. */
   readonly parent?: TimelineParent;
 }

@@ -115,3 +115,11 @@ Deno.test("listPast() takes a listing of any length", async () => {
   ) => [...Array(200_000).fill({ name: "", sizeBytes: 0 }), ...await list(prefix)];
   deepEqual((await listPast(store, folder)).pieces, pieces);
 });
+
+Deno.test("planRoute() prefers the log to a backup only within logBytesMax", async () => {
+  const { archive: { store }, newer, logs } = await archiveOfFour();
+  const names = async (logBytesMax: number): Promise<string[]> =>
+    (await planRoute({ store, folder, from: 4, to: 9, logBytesMax })).steps.map(pieceName);
+  deepEqual(await names(1e6), logs.map(pieceName));
+  deepEqual(await names(1), [newer, ...logs.slice(1)].map(pieceName));
+});

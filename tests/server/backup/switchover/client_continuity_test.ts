@@ -21,7 +21,7 @@ function portOf({ members }: Site): Port {
   });
 }
 
-// Guarantee: BAK-20
+// Guarantee: BAK-10
 Deno.test("a lock, a lease, a running job, cursors and a quiet watch continue there and back", async () => {
   const sites = new Sites(1);
   const clients = new SiteClients(sites);

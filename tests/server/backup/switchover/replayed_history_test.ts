@@ -63,10 +63,10 @@ async function interruptReplay({ clock, random }: Sites, standby: Site): Promise
   await standby.restart(random.below(2_000), [name]);
 }
 
-// Guarantee: BAK-20
+// Guarantee: BAK-10
 Deno.test(
   "a successor has the events and indexes of its predecessor, also after crashes and switching back",
-  withShare({ few: 1, sweep: 10 }, async (share) => {
+  withShare({ few: 2, sweep: 10 }, async (share) => {
     for (const seed of share.of(numbersTo(40))) {
       const sites = new Sites(seed);
       const { random, clock } = sites;
@@ -114,15 +114,17 @@ Deno.test("an upgraded standby builds its indexes, and has the events since its 
   const sites = new Sites(1);
   await sites.run(async () => {
     const { east, west, start } = await openPair(sites, {
-      west: { shardCount: 2, protocolVersion: 16 },
+      west: { nodeCount: 3, shardCount: 2, protocolVersion: 16 },
     });
     await commit(east, createIndex("u/", "mail", true));
     await commit(east, putJson("u/1", { mail: 1 }));
     await sites.clock.sleep(5_000);
     const { indexes } = await west.insist(({ database }, options) => database.catalog(options));
     deepEqual(indexes.map(({ wholeVersion }) => wholeVersion), [0]);
-    west.kill("west0");
-    await west.start("west0", { protocolVersion: undefined });
+    for (const name of west.names) {
+      west.kill(name);
+      await west.start(name, { protocolVersion: undefined });
+    }
     await checkIndexes(sites, west, ["mail"]);
     const end = await commit(east, putJson("u/2", { mail: 2 }));
     await switchOver(sites, east, west);
@@ -169,3 +171,25 @@ Deno.test(
     });
   },
 );
+
+Deno.test("a watch that a failover has ended stays ended after a switchover to another standby", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const { east, west } = await openPair(sites);
+    const north = await sites.open("north", { delayMs: 0 });
+    await sites.clock.sleep(3_000);
+    sites.store.isAway = true;
+    const lost = await commit(east, putJson("lost", 1));
+    east.kill("east0");
+    await sites.clock.sleep(100);
+    sites.store.isAway = false;
+    await west.insist(async ({ standby }, options) =>
+      ok((await standby?.promote(options))?.isDone)
+    );
+    const end = await commit(west, putJson("new", 1));
+    await sites.until(async () => (await north.contents()).has("new"));
+    await switchOver(sites, west, north);
+    deepEqual(await eventsOf(north, lost, end), ["vacuumed"]);
+    equal((await eventsOf(north, end - 1, end)).length, 1);
+  });
+});
