@@ -14,6 +14,7 @@ import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import { CommitEncoder } from "./schema_patches.ts";
+import { type Encoded, formOf, presenceCheckOf, switchForms } from "./schema_upserts.ts";
 import type { Writes } from "./transaction_types.ts";
 import type { Atomic, Checked, Conditional, JobState, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
@@ -44,7 +45,7 @@ interface Extras {
 export class CommitRequest {
   readonly checks: Check[] = [];
   readonly #connection: Connection;
-  readonly #mutations: (Promise<string> | Delivery)[] = [];
+  readonly #mutations: (Promise<Encoded> | Delivery)[] = [];
   /** The position of each acknowledgment among the mutations. */
   #acks: Map<Delivery, number> | undefined;
   #firstWritten: Key | undefined;
@@ -61,7 +62,7 @@ export class CommitRequest {
   }
 
   /** Adds a mutation, and returns its JSON. */
-  write(operation: Write): Promise<string> {
+  write(operation: Write): Promise<Encoded> {
     const mutation = (this.#encoder ??= new CommitEncoder(this.#connection)).encode(operation);
     // The commit reports a failure.
     mutation.catch(() => {});
@@ -96,20 +97,28 @@ export class CommitRequest {
 
   async #send(
     options: Timed & { readonly label?: string },
-    { reads = [], moreChecks = [], failed }: Extras,
+    extras: Extras,
   ): Promise<Committed> {
+    const { reads = [], moreChecks = [], failed } = extras;
     const parts = await Promise.all(this.#mutations.map(mutationJson));
-    const checks = [...this.checks, ...moreChecks];
+    const upserts = parts.filter((part) => typeof part !== "string");
+    const checks = [...this.checks, ...moreChecks, ...upserts.map(presenceCheckOf)];
+    const timed = { ...options, endsAt: this.#connection.endOf(options) };
     const rest = JSON.stringify({ checks, reads, label: options.label });
     const committed = await this.#connection.send<Committed>({
       path: "/v1/txn",
-      body: `{"mutations":[${parts}],${rest.slice(1)}`,
+      body: `{"mutations":[${parts.map((part) => formOf(part))}],${rest.slice(1)}`,
       // The leader of the first key coordinates the transaction.
       key: nameOf(this.#firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),
       isWrite: parts.length > 0,
       options,
       failed,
-    }).catch((error) => Promise.reject(asConflict(error)));
+    }).catch((cause) => {
+      const error = asConflict(cause);
+      const mayRepeat = switchForms(error, upserts, checks.length - upserts.length);
+      return mayRepeat ? undefined : Promise.reject(error);
+    });
+    if (committed === undefined) return await this.#send(timed, extras);
     if (this.#unchecked) {
       const keys = [...this.#unchecked.values()];
       await Promise.all(keys.map((key) => checkStored(this.#connection, key)));
@@ -147,13 +156,16 @@ export function atomicOver(connection: Connection): Atomic {
       request.ack(ackOf(target, item));
       return atomic;
     },
-    read(key) {
+    read(key: Key, options?: unknown) {
+      if (typeof options === "object") checkOnly("atomic().read", options, []);
       reads.push(key);
       return atomic;
     },
     commit(options = {}) {
-      checkOptions("commit", options, ["label"]);
-      return connection.during(async () => (await request.send(options)).versionstamp);
+      return connection.during(async () => {
+        checkOptions("commit", options, ["label"]);
+        return (await request.send(options)).versionstamp;
+      });
     },
     execute: (options = {}) =>
       connection.during(async () => {
@@ -184,10 +196,6 @@ export function writesTo<Builder>(
 ): { [Name in KeyOp]: (...given: Parameters<Writes[Name]>) => Builder } {
   return forEachKeyOp((op) => {
     const method = (key: Key, given?: unknown, options?: object): Builder => {
-      // Ignoring a condition would write where the caller meant not to.
-      if ((options as Conditional | undefined)?.where !== undefined) {
-        throw new AnkyloError("invalid", `Cannot use where in ${owner}.${op}(): add a check()`);
-      }
       checkOnly(`${owner}.${op}`, options, optionNamesOf(op));
       return write(writeOf({ op, key, given }, options ?? {}));
     };
@@ -227,7 +235,7 @@ export function rangeCheckOf(range: Range, unchangedSince: string): Check {
   return { ...isBounded ? bounds : { prefix: "" }, unchangedSince };
 }
 
-function mutationJson(mutation: Promise<string> | Delivery): Promise<string> | string {
+function mutationJson(mutation: Promise<Encoded> | Delivery): Promise<Encoded> | string {
   if (!(mutation instanceof Delivery)) return mutation;
   const ack: QueueMutation<"ack"> = { op: "ack", queue: mutation.calls.name, id: mutation.id };
   return JSON.stringify(ack);

@@ -6,11 +6,12 @@
 import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import { BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError } from "./errors.ts";
+import { AnkyloError, isConflict } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import type { Operation } from "./operation_types.ts";
 import type { Routes } from "./routing.ts";
 import { isTypedPatch, patchJsonOf } from "./schema_patches.ts";
+import { batchFormsOf, type Encoded } from "./schema_upserts.ts";
 import { jsonOf } from "./schema_writes.ts";
 import { now } from "./time.ts";
 import { nameOf, type Shown } from "./wire.ts";
@@ -46,6 +47,8 @@ interface KeyCall {
   readonly slackMs: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
   json?: string;
+  /** Set for a call that may be sent again in another form, so later calls of its key wait for its result. */
+  hasOtherForm?: boolean;
   /** The routes from which `leader` was computed. */
   routes: Routes | undefined;
   leader: string | undefined;
@@ -116,8 +119,8 @@ export class CallQueue {
       giveUp = () => reject(signal?.reason);
       if (signal) addAbortListener(signal, giveUp);
       if (!encoding) return this.#plan();
-      encoding.then((json) => {
-        call.json = json;
+      encoding.then((encoded) => {
+        this.#setForms(call, batchFormsOf(encoded));
         this.#plan();
       }, (error) => {
         call.endsAt = 0;
@@ -134,7 +137,7 @@ export class CallQueue {
   }
 
   /** Returns an operation as JSON, once its key's schema has been applied. */
-  #encode(operation: Operation, options: Timed): Promise<string> {
+  #encode(operation: Operation, options: Timed): Promise<Encoded> {
     const connection = this.#connection;
     if (!isTypedPatch(operation)) return jsonOf(operation, connection);
     const read = async () => {
@@ -142,6 +145,24 @@ export class CallQueue {
       return found.status === 200 ? found : undefined;
     };
     return patchJsonOf(operation, { connection, read });
+  }
+
+  /** Gives a call its JSON. If the condition of the first form fails, the other takes its place in the queue. */
+  #setForms(call: KeyCall, [json, other]: readonly [string, string?]): void {
+    call.json = json;
+    if (other === undefined) return;
+    const { reject } = call;
+    let isReplaced = false;
+    call.hasOtherForm = true;
+    call.reject = (error) => {
+      if (isReplaced) return;
+      if (!isConflict(error) || error.problem?.code !== "precondition_failed") return reject(error);
+      isReplaced = true;
+      const next = { ...call, isDequeued: false, reject };
+      this.#setForms(next, [other, json]);
+      this.#waiting.unshift(next);
+      this.#plan();
+    };
   }
 
   /** Sends what waits once this turn's calls are all there. */
@@ -231,7 +252,7 @@ export class CallQueue {
         continue;
       }
       if (!batch) batches.set(call.leader, batch = { calls: [], length: 0 });
-      previous.set(key, batch);
+      previous.set(key, call.hasOtherForm ? null : batch);
       batch.calls.push(call);
       batch.length += json.length;
     }

@@ -12,6 +12,7 @@ import { exactJson } from "./mutations.ts";
 import type { KeyOp, Write } from "./operation_types.ts";
 import { forEachKeyOp, mutated, operations, optionNamesOf } from "./operations.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
+import { formOf } from "./schema_upserts.ts";
 import type { Call, Client, Conditional, Entry, Getting, Key } from "./types.ts";
 import { checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, pathOf, type Shown } from "./wire.ts";
@@ -37,7 +38,7 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
     checkOptions(method, options, getOptions);
     const { at, maxStaleness } = options;
     if (at !== undefined) return await connection.during(() => entryAt(connection, key, options));
-    const path = maxStaleness && pathOf(batchPath, { maxStaleness });
+    const path = maxStaleness === undefined ? batchPath : pathOf(batchPath, { maxStaleness });
     const found = await queue.add({ op: "get", key }, options, path);
     return found.status === 200 ? entryOf(key, found) : undefined;
   };
@@ -112,7 +113,10 @@ async function commit(
   }
   try {
     // A transaction reads the document from before its patch.
-    const after = mutated(before ?? undefined, connection.json.parse(await mutation));
+    const after = mutated(
+      before ?? undefined,
+      connection.json.parse(formOf(await mutation, !!before)),
+    );
     const shown = connection.json.parse<Shown>(exactJson.stringify({ ...after, versionstamp }));
     return { versionstamp, entry: await entryOf(key, { ...shown, key: nameOf(key) }) };
   } catch (cause) {

@@ -9,6 +9,7 @@ import { elapsedMs, graceMsOf, instant, Renewal } from "./renewal.ts";
 import { RenewalSlots } from "./renewal_slots.ts";
 import { millisecondsOf } from "./time.ts";
 import type { Call, Duration, Lease, LeaseOptions } from "./types.ts";
+import { checkOptions } from "./warnings.ts";
 
 /** The response to a grant or a renewal. */
 interface Granted {
@@ -67,6 +68,7 @@ export async function holdLease(
   let isRevoked = false;
   const revoke = (options: Call = {}) =>
     connection.during(async () => {
+      checkOptions("lease.revoke", options);
       renewal.lose(new AnkyloError("gone", "The lease was revoked", { code: "lease_not_found" }));
       if (isRevoked) return;
       await connection.send({ path: pathOf(id), method: "DELETE", isWrite: true, options })

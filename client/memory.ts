@@ -102,6 +102,7 @@ class MemoryStore {
     const query = Object.fromEntries(searchParams);
     const name = headers.get("idempotency-key");
     const warnings = this.#warnings = new MemoryWarnings();
+    warnings.ofRequest(query, body);
     this.#expire();
     try {
       if (pathname === "/v1/watch") return this.#watch(query, signal);
@@ -216,6 +217,7 @@ class MemoryStore {
     const { revertTo, ttl, keepLease } = JSON.parse(body);
     const earlier = this.#log.valuesAt(versionAt(revertTo)).get(key);
     if (earlier === undefined) throw missing();
+    const replaced = this.#values.get(key);
     const ifMatch = headers.get("if-match")?.replaceAll('"', "");
     const ifNoneMatch = headers.get("if-none-match") ?? undefined;
     const { status, code, detail, ...facts } = this.#operate({
@@ -228,7 +230,7 @@ class MemoryStore {
       ifNoneMatch,
     });
     if (status !== 200) throw refusal(Number(status), String(code), String(detail), facts);
-    this.#warnings.ofRevert(earlier, { ttl, keepLease });
+    this.#warnings.ofRevert(earlier, replaced, { ttl, keepLease });
     return facts;
   }
 

@@ -7,8 +7,8 @@ import { refusal } from "./errors.ts";
 import type { Change, Stored } from "./memory_log.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "./operation_types.ts";
 import { isOfQueue } from "./operations.ts";
-import { now as monotonicMs, parseDuration } from "./time.ts";
 import type { AddedJob, JobState } from "./types.ts";
+import { now as monotonicMs, parseDuration, parseDurationOrSeconds } from "./time.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -487,7 +487,7 @@ function timeOf(micros: number): string {
 }
 
 function msOf(duration: unknown, msMax = dayMs): number {
-  const durationMs = parseDuration(String(duration));
+  const durationMs = parseDurationOrSeconds(duration);
   if (durationMs <= msMax) return durationMs;
   throw invalid(`the duration ${duration}`);
 }

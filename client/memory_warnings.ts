@@ -4,9 +4,11 @@
  * @module
  */
 import { isNumber, isObject, namesOf } from "./documents.ts";
+import { pathWarningsOf } from "./merge_paths.ts";
 import { documentOf, fieldPathOf } from "./mutations.ts";
 import type { Content, KeyMutation } from "./operation_types.ts";
 import { find } from "./patches.ts";
+import { isBareNumber } from "./time.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -15,6 +17,7 @@ const warningCountMax = 4;
 const quotedLengthMax = 60;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
 const fieldPattern = /^(!?)((?:"(?:[^"\\]|\\.)*"|[^=<>:!^"])*)(!=)?/;
+const durationNames = ["ttl", "window", "delay", "backoff", "for"];
 const position = /^(?:0|[1-9]\d*)$/;
 
 /** The warnings of one response. */
@@ -25,6 +28,19 @@ export class MemoryWarnings {
 
   get headers(): [string, string][] {
     return Array.from(this.#lines, (line) => ["ankylo-warning", line]);
+  }
+
+  /** Examines the durations in a request. */
+  ofRequest(query: Fields, body: string): void {
+    const fields = body.startsWith("{") ? JSON.parse(body) : {};
+    for (const part of [query, fields, ...fields.operations ?? fields.mutations ?? []]) {
+      for (const name of durationNames) {
+        const bare = [part[name]].flat().find((one) => isBareNumber(one) && Number(one) > 0);
+        if (bare === undefined) continue;
+        const text = `${name} has no unit, so ${bare} means seconds; write ${bare}s or ${bare}ms`;
+        this.#add("duration_without_unit", text);
+      }
+    }
   }
 
   /** Examines a mutation. Its warning waits for `endCommit`. */
@@ -40,6 +56,11 @@ export class MemoryWarnings {
         "merge_replaces_document",
         `${cause} not an object, so the patch has replaced ${subject} entirely`,
       ]);
+    }
+    if (op === "merge") {
+      for (
+        const { code, message } of pathWarningsOf(mutation.value, before && documentOf(before))
+      ) this.#pending.push([code, message]);
     }
     if (!after || !documentType.test(after.contentType ?? "") || documentOf(after) !== undefined) {
       return;
@@ -60,7 +81,10 @@ export class MemoryWarnings {
   }
 
   /** Examines a revert that has committed. */
-  ofRevert(earlier: Content, { ttl, keepLease }: Fields): void {
+  ofRevert(earlier: Content, replaced: Content | undefined, { ttl, keepLease }: Fields): void {
+    if (earlier.lease === undefined && replaced?.lease !== undefined && keepLease !== false) {
+      this.#add("lease_detached", `the key is now detached from its lease, ${replaced.lease}`);
+    }
     if (earlier.lease !== undefined && keepLease === undefined) {
       this.#add(
         "lease_detached",

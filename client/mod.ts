@@ -16,6 +16,7 @@
  */
 import { atomicOver } from "./atomic.ts";
 import { CallQueue } from "./call_queue.ts";
+import { refuseConditions } from "./conditions.ts";
 import { abortWorkers } from "./queue_worker.ts";
 import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
@@ -156,16 +157,20 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return collectable(historyOf(connection, key, options)) as never;
     },
     revert(key, to, options = {}) {
-      checkOptions("revert", options, ["ttl", "ifVersion", "keepLease"]);
-      return connection.during(() => revert(connection, { key, to }, options));
+      return connection.during(async () => {
+        checkOptions("revert", options, ["ttl", "ifVersion", "keepLease"]);
+        return await revert(connection, { key, to }, options);
+      });
     },
     list(range: Range, options: Selecting = {}) {
       checkOptions("list", options, listing);
       return entriesOf(pagesOf(connection, range, options), range, options);
     },
     page(range: Range, options: Selecting = {}) {
-      checkOptions("page", options, [...listing, "cursor"]);
-      return connection.during(() => pageOf(connection, range, options));
+      return connection.during(async () => {
+        checkOptions("page", options, [...listing, "cursor"]);
+        return await pageOf(connection, range, options);
+      });
     },
     children(prefix, options = {}) {
       refuseWhere(options);
@@ -173,16 +178,18 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return collectable(childrenOf(connection, prefix, options));
     },
     count(range, options = {}) {
-      checkOptions("count", options, filtering);
-      return connection.during(async () => (await countOf(connection, range, options)).count);
+      return connection.during(async () => {
+        checkOptions("count", options, filtering);
+        return (await countOf(connection, range, options)).count;
+      });
     },
-    group(range: Range, group: string | readonly string[], options?: object) {
+    async group(range: Range, group: string | readonly string[], options?: object) {
       checkOptions("group", options, totaling);
-      return totalsOf<never>(connection, range, { ...options, group });
+      return await totalsOf<never>(connection, range, { ...options, group });
     },
-    totals(range, options) {
+    async totals(range, options) {
       checkOptions("totals", options, totaling);
-      return totalsOf(connection, range, options);
+      return await totalsOf(connection, range, options);
     },
     explain: (range, options = {}) =>
       connection.during(async () => {
@@ -193,6 +200,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         refuseWhere(range, options);
+        refuseConditions("deleteAll", range, ["prefix", "start", "end"]);
         checkRange(range);
         checkOptions("deleteAll", options);
         for (let count = 0;;) {
@@ -203,17 +211,23 @@ export function connect(urls: string | readonly string[], options: ConnectOption
         }
       }),
     indexes(options = {}) {
-      checkOptions("indexes", options);
-      return connection.during(() => indexesOf(connection, options));
+      return connection.during(async () => {
+        checkOptions("indexes", options);
+        return await indexesOf(connection, options);
+      });
     },
     createIndex(name, options = {}) {
-      checkOnly("createIndex", name, ["prefix", "fields", "unique"]);
-      checkOptions("createIndex", options, ["wait"]);
-      return connection.during(() => createIndex(connection, name, options));
+      return connection.during(async () => {
+        checkOnly("createIndex", name, ["prefix", "fields", "unique"]);
+        checkOptions("createIndex", options, ["wait"]);
+        return await createIndex(connection, name, options);
+      });
     },
     dropIndex(name, options = {}) {
-      checkOptions("dropIndex", options);
-      return connection.during(() => dropIndex(connection, name, options));
+      return connection.during(async () => {
+        checkOptions("dropIndex", options);
+        return await dropIndex(connection, name, options);
+      });
     },
     watch: (range: object, options?: Watching) => changesOf(connection, range, options),
     conflicts: (of = {}, options = {}) => conflictsOf(connection, of, options),
@@ -221,17 +235,22 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       connection.during(() => decide(connection, { id, take }, options)),
     mirror: (range: Range, options?: Call) =>
       mirrorOf(connection, range, options) as Promise<never>,
-    atomic: () => atomicOver(connection),
+    atomic(options?: unknown) {
+      checkOnly("atomic", options, []);
+      return atomicOver(connection);
+    },
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),
     queue: (name: Key, defaults?: object) =>
       queueOf({ connection, calls: queue }, name, defaults) as never,
     lease(ttl, options) {
-      checkOptions("lease", options, ["grace"]);
-      return connection.during(() => holdLease(connection, ttl, options));
+      return connection.during(async () => {
+        checkOptions("lease", options, ["grace"]);
+        return await holdLease(connection, ttl, options);
+      });
     },
-    lock(name, run, options) {
+    async lock(name, run, options) {
       checkOptions("lock", options, ["lease", "wait", "prefix", "holder", "grace"]);
-      return holdLock(db, connection, { name, run, options });
+      return await holdLock(db, connection, { name, run, options });
     },
     close: async () => await db[Symbol.asyncDispose](),
     async [Symbol.asyncDispose]() {

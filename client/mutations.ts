@@ -8,7 +8,7 @@ import { refusal } from "./errors.ts";
 import { decimalSum, JsonCodec } from "./numbers.ts";
 import type { Body, Content, KeyMutation } from "./operation_types.ts";
 import { find, merged, patcherOf, replaced } from "./patches.ts";
-import { parseDuration } from "./time.ts";
+import { parseDurationOrSeconds } from "./time.ts";
 import { base64Of, valueOf } from "./wire.ts";
 
 type Arithmetic = KeyMutation<"add" | "min" | "max">;
@@ -72,12 +72,15 @@ export function afterMerge(before: Content | undefined, mutation: KeyMutation<"m
   }
   const document = upsert && !before ? {} : targetOf(before, mutation);
   if (upsert && !isObject(document)) throw notJson(mutation);
-  return { ...editedBody(before, merged(document, value)), ...lifetimeAfter(before) };
+  return { ...editedBody(before, merged(document, value)), ...lifetimeAfter(before, mutation.ttl) };
 }
 
 export function afterPatch(before: Content | undefined, mutation: KeyMutation<"patch">): Content {
   const patch = patcherOf(mutation.value);
-  return { ...editedBody(before, patch(targetOf(before, mutation))), ...lifetimeAfter(before) };
+  return {
+    ...editedBody(before, patch(targetOf(before, mutation))),
+    ...lifetimeAfter(before, mutation.ttl),
+  };
 }
 
 /** Returns the path of the field that a mutation computes; undefined if it has none. */
@@ -204,7 +207,7 @@ function bodyOf(bytes: Uint8Array, contentType: string): Body {
 }
 
 function endOf(life: string): string {
-  const lifeMs = parseDuration(life);
+  const lifeMs = parseDurationOrSeconds(life);
   if (lifeMs >= 1) return new Date(Date.now() + lifeMs).toISOString();
   throw refusal(400, "invalid_request", `Cannot read ttl: it must be a duration: ${life}`);
 }

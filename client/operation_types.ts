@@ -5,7 +5,7 @@
  */
 import type { Duration, Key } from "./key_types.ts";
 import type { Cancelling, Enqueuing } from "./queue_types.ts";
-import type { Appending, ArithmeticOptions, Merging, Storing } from "./write_types.ts";
+import type { ArithmeticOptions, Expiring, Merging, Storing } from "./write_types.ts";
 
 /** A value as the HTTP API shows it. */
 export interface Body {
@@ -30,10 +30,10 @@ interface KeyOperations {
   add: { options: ArithmeticOptions; argument: Operand };
   min: { options: ArithmeticOptions; argument: Operand };
   max: { options: ArithmeticOptions; argument: Operand };
-  append: { options: Appending; argument: Body };
+  append: { options: Expiring; argument: Body };
   touch: { options: None; argument: { readonly ttl: Duration } };
   merge: { options: Merging; argument: Operand };
-  patch: { options: None; argument: Operand };
+  patch: { options: Expiring; argument: Operand };
 }
 
 /** The same for each write of a queue. */

@@ -123,7 +123,7 @@ const keyOperations: { readonly [Name in KeyOp]: KeyRow<Name> } = {
     evaluate: afterTouch,
   },
   merge: {
-    options: { upsert: ifTrue },
+    options: { upsert: ifTrue, ttl: asGiven },
     argument: "body",
     schema: "patch",
     callOptions: ["ifVersion", "returning"],
@@ -133,7 +133,7 @@ const keyOperations: { readonly [Name in KeyOp]: KeyRow<Name> } = {
     evaluate: afterMerge,
   },
   patch: {
-    options: {},
+    options: { ttl: asGiven },
     argument: "body",
     schema: "patch",
     callOptions: ["ifVersion", "returning"],

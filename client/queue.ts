@@ -53,10 +53,11 @@ export function queueOf(
     [method, ...known]: readonly string[],
     options: Call,
     call: () => Promise<Result>,
-  ) => {
-    checkOptions(`queue.${method}`, options, known);
-    return connection.during(async () => await call());
-  };
+  ) =>
+    connection.during(async () => {
+      checkOptions(`queue.${method}`, options, known);
+      return await call();
+    });
   const take = async (options: Taking & { readonly limit?: number }) => {
     const valid: LeasedItem[] = [];
     for (const item of await requests.take(options.limit ?? 1, options)) {

@@ -20,6 +20,7 @@ import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
 import { now, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, Releasing } from "./types.ts";
 import { parse } from "./schemas.ts";
+import { checkOnly } from "./warnings.ts";
 
 /** What the jobs of one worker share. */
 export interface JobContext {
@@ -162,7 +163,10 @@ export class JobRun implements DeliveryObserver {
         onRead();
         return signal;
       },
-      release: (options = {}) => void (this.#release = options),
+      release: (options = {}) => {
+        checkOnly("job.release", options, ["reason", "delay", "dead", "interrupted"]);
+        this.#release = options;
+      },
     };
     deliveries.set(job, this.#delivery);
     return job;

@@ -16,7 +16,7 @@ import { type JobContext, JobRun, reasonOf } from "./queue_job.ts";
 import { type Instant, instant } from "./renewal.ts";
 import { alarm, millisecondsOf, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, QueueWorker, WorkOptions } from "./types.ts";
-import { warn } from "./warnings.ts";
+import { checkOnly, warn } from "./warnings.ts";
 import { nameOf } from "./wire.ts";
 
 /** What a worker does. */
@@ -42,7 +42,10 @@ export function startWorker(calls: QueueCalls, work: Work): QueueWorker {
   const done = loop.run();
   // `onError` has heard of it.
   done.catch(() => {});
-  const stop = async ({ grace }: { readonly grace?: Duration } = {}) => {
+  const stop = async (options: { readonly grace?: Duration } = {}) => {
+    // As a signal handler, it receives the name of the signal.
+    if (typeof options !== "string") checkOnly("worker.stop", options, ["grace"]);
+    const { grace } = options;
     const late = alarm(grace ? millisecondsOf(grace) : Infinity);
     late.signal.onabort = () =>
       loop.abort(new AnkyloError("unavailable", "The worker is stopping", { code: "stopping" }));

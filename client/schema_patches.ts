@@ -3,17 +3,19 @@
  *
  * A schema validates only whole documents, so the client reads the document and predicts the result. It then replaces
  * the values in the patch with the schema's output for them. It adds no condition and no other field, so concurrent
- * patches still do not conflict, and the fields of other writers stay.
+ * patches still do not conflict, and the fields of other writers stay. `schema_upserts.ts` covers new documents.
  *
  * @module
  */
 import type { Connection } from "./connection.ts";
 import { isObject } from "./documents.ts";
 import { AnkyloError } from "./errors.ts";
+import { pathWarningsOf } from "./merge_paths.ts";
 import { documentOf } from "./mutations.ts";
 import type { Content, KeyMutation, Operation, Write } from "./operation_types.ts";
-import { isOfQueue, mutated, schemaUseOf } from "./operations.ts";
+import { isOfQueue, mutated, operations, schemaUseOf } from "./operations.ts";
 import { find } from "./patches.ts";
+import { creationJsonOf, type Encoded, formOf } from "./schema_upserts.ts";
 import { jsonOf, jsonWith, warnOfMismatch } from "./schema_writes.ts";
 import { isSameValue, outputOf, schemaError, schemaOf } from "./schemas.ts";
 import type { StandardSchemaV1 } from "./types.ts";
@@ -40,7 +42,7 @@ export function isTypedPatch(operation: Operation): operation is Write<"merge" |
 export async function patchJsonOf(
   operation: Write<"merge" | "patch">,
   context: PatchContext,
-): Promise<string> {
+): Promise<Encoded> {
   const { connection } = context;
   const schema = schemaOf(operation.key) as StandardSchemaV1;
   const json = uncheckedJsonOf(operation, connection.json);
@@ -56,42 +58,19 @@ export async function patchJsonOf(
     });
     return json;
   }
-  const resultOf = (json: string) => {
-    const after = predicted(before, connection.json.parse(json));
-    return after && documentOf(after);
-  };
-  const document = resultOf(json);
-  // The server reports why the patch does not apply.
-  if (document === undefined) return json;
-  const result = await schema["~standard"].validate(structuredClone(document));
-  if (!result.issues && isSameValue(result.value, document)) return json;
-  const earlier = before && await outputOf(schema, documentOf(before));
-  if (result.issues) {
-    if (context.isFollowed?.()) return json;
-    const error = schemaError(nameOf(operation.key), result.issues);
-    if (earlier || !before) throw error;
-    // An old document may need several patches before it is valid.
-    connection.warnings.report({ code: "schema_mismatch", message: error.message });
-    return json;
-  }
-  const { value: patch } = connection.json.parse<KeyMutation<"merge" | "patch">>(json);
-  const adapt = operation.op === "merge" ? adaptedMerge : adaptedPatch;
-  const adapted = jsonWith(operation, adapt(patch, result.value), connection);
-  const stored = adapted && resultOf(adapted);
-  const again = stored === undefined ? undefined : await outputOf(schema, stored);
-  const isSafe = adapted !== undefined && again && isSameValue(again.value, result.value);
-  if (!isSafe || !isSameValue(stored, result.value)) {
-    const cause = "a patch stores the schema's output only for the fields that it names; " +
-      "use set() to store all of it";
-    warnOfMismatch(connection, operation, cause);
-  }
-  return isSafe ? adapted : json;
+  const mayCreate = operation.op === "merge" && operation.upsert && !("ifMatch" in operation);
+  const create = mayCreate ? await creationJsonOf(operation, json, connection) : undefined;
+  const isCreated = create !== undefined && !before;
+  const update = await adaptedJsonOf(operation, { ...context, json, before, isCreated });
+  return create ? { key: nameOf(operation.key), create, update, exists: !!before } : update;
 }
 
 /** Encodes the writes of one commit. A typed patch takes the earlier writes of its key into account. */
 export class CommitEncoder {
   readonly #connection: Connection;
-  readonly #writes = new Map<string, Promise<string>[]>();
+  readonly #writes = new Map<string, Promise<Encoded>[]>();
+  /** The keys that the commit has deleted (false) or given a value (true) so far. */
+  readonly #presence = new Map<string, boolean>();
   /** For each key with a typed patch: its content before the latest one, and the number of writes before that. */
   #bases: Map<string, { content: Promise<Content | undefined>; count: number }> | undefined;
   /** Keys that are read next, together. */
@@ -102,29 +81,32 @@ export class CommitEncoder {
   }
 
   /** Returns the next write as JSON. */
-  encode(operation: Write): Promise<string> {
+  encode(operation: Write): Promise<Encoded> {
     const connection = this.#connection;
     if (isOfQueue(operation)) return jsonOf(operation, connection);
     const key = nameOf(operation.key);
     const writes = this.#writes.get(key) ?? [];
     const count = writes.length;
+    const exists = this.#presence.get(key);
+    const { result } = operations[operation.op];
+    if (result !== "touched") this.#presence.set(key, result !== "deleted");
     const json = isTypedPatch(operation)
       ? patchJsonOf(operation, {
         connection,
         read: () => this.#contentAfter(key, writes),
         isFollowed: () => writes.length > count + 1,
-      })
+      }).then((encoded) => exists === undefined ? encoded : formOf(encoded, exists))
       : jsonOf(operation, connection);
     if (writes.push(json) === 1) this.#writes.set(key, writes);
     return json;
   }
 
-  #contentAfter(key: string, writes: readonly Promise<string>[]): Promise<Content | undefined> {
+  #contentAfter(key: string, writes: readonly Promise<Encoded>[]): Promise<Content | undefined> {
     const base = (this.#bases ??= new Map()).get(key);
     const content = Promise.all([base?.content ?? this.#read(key), ...writes.slice(base?.count)])
       .then(([before, ...mutations]) =>
         mutations.reduce(
-          (content, json) => predicted(content, this.#connection.json.parse(json)),
+          (content, json) => predicted(content, this.#connection.json.parse(formOf(json))),
           before,
         )
       );
@@ -151,6 +133,54 @@ export class CommitEncoder {
     const at = keys.push(key) - 1;
     return (await found)[at] ?? undefined;
   }
+}
+
+/** Returns a patch with the schema's output for its values. `isCreated` says that a `set` stores the rest. */
+async function adaptedJsonOf(
+  operation: Write<"merge" | "patch">,
+  context: PatchContext & {
+    readonly json: string;
+    readonly before: Content | undefined;
+    readonly isCreated: boolean;
+  },
+): Promise<string> {
+  const { connection, json, before, isCreated } = context;
+  const schema = schemaOf(operation.key) as StandardSchemaV1;
+  const resultOf = (json: string) => {
+    const after = predicted(before, connection.json.parse(json));
+    return after && documentOf(after);
+  };
+  const document = resultOf(json);
+  // The server reports why the patch does not apply.
+  if (document === undefined) return json;
+  const result = await schema["~standard"].validate(structuredClone(document));
+  if (!result.issues && isSameValue(result.value, document)) return json;
+  const earlier = before && await outputOf(schema, documentOf(before));
+  if (result.issues) {
+    if (context.isFollowed?.()) return json;
+    const error = schemaError(nameOf(operation.key), result.issues);
+    if (earlier || !before) throw error;
+    // An old document may need several patches before it is valid.
+    connection.warnings.report({ code: "schema_mismatch", message: error.message });
+    return json;
+  }
+  const { value: patch } = connection.json.parse<KeyMutation<"merge" | "patch">>(json);
+  const adapt = operation.op === "merge" ? adaptedMerge : adaptedPatch;
+  const adapted = jsonWith(operation, adapt(patch, result.value), connection);
+  const stored = adapted && resultOf(adapted);
+  const again = stored === undefined ? undefined : await outputOf(schema, stored);
+  const isSafe = adapted !== undefined && again && isSameValue(again.value, result.value);
+  if (!isCreated && (!isSafe || !isSameValue(stored, result.value))) {
+    const cause = "a patch stores the schema's output only for the fields that it names; " +
+      "use set() to store all of it";
+    warnOfMismatch(connection, operation, cause);
+  }
+  if (operation.op === "merge" && (isCreated || (isSafe && adapted !== json))) {
+    // The server does not see the names that the schema has stripped.
+    const [warning] = pathWarningsOf(patch, before && documentOf(before));
+    if (warning) connection.warnings.report(warning);
+  }
+  return isSafe ? adapted : json;
 }
 
 function predicted(before: Content | undefined, mutation: KeyMutation): Content | undefined {

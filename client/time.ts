@@ -30,7 +30,20 @@ export function parseDuration(text: string): number {
 export function millisecondsOf(duration: Duration): number {
   const durationMs = parseDuration(duration);
   if (durationMs >= 0) return durationMs;
-  throw new AnkyloError("invalid", `Cannot read the time ${duration}`);
+  const advice = isBareNumber(duration)
+    ? `it needs a unit, as in "${duration}ms" or "${duration}s"`
+    : 'use a duration such as "30s"';
+  throw new AnkyloError("invalid", `Cannot read the time ${duration}: ${advice}`);
+}
+
+/** Returns true for a duration that lacks its unit. */
+export function isBareNumber(duration: unknown): boolean {
+  return /^\d+(\.\d+)?$/.test(String(duration));
+}
+
+/** As `parseDuration`, for the fields in which the server reads a number without a unit as seconds. */
+export function parseDurationOrSeconds(given: unknown): number {
+  return parseDuration(isBareNumber(given) ? `${given}s` : String(given));
 }
 
 /** Pauses before another try: longer each time, and not as long as others do. */

@@ -14,6 +14,7 @@ import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
 import { ackOf, cancelOf, enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
+import { formOf } from "./schema_upserts.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
 import type { Committing, Fence, Key, Range, Transaction } from "./types.ts";
@@ -90,7 +91,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     const compute = async () => {
       const [stored, mutation] = await Promise.all([before?.(), json]);
       try {
-        const after = mutated(stored, connection.json.parse<KeyMutation>(mutation));
+        const after = mutated(
+          stored,
+          connection.json.parse<KeyMutation>(formOf(mutation, !!stored)),
+        );
         // Numbers are read as if the server had sent them.
         return after &&
           connection.json.parse<Shown>(exactJson.stringify({ ...after, key, versionstamp: null }));

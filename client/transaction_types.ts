@@ -16,9 +16,9 @@ import type {
   Selection,
 } from "./read_types.ts";
 import type {
-  Appending,
   ArithmeticOptions,
   Committing,
+  Expiring,
   MergePatch,
   Merging,
   PatchOperation,
@@ -39,10 +39,10 @@ export interface Writes {
   add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
   min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
   max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
-  append(key: Key, value: string | Uint8Array, options?: Appending): this;
+  append(key: Key, value: string | Uint8Array, options?: Expiring): this;
   touch(key: Key, ttl: Duration): this;
   merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
-  patch(key: Key, operations: readonly PatchOperation[]): this;
+  patch(key: Key, operations: readonly PatchOperation[], options?: Expiring): this;
 }
 
 /** Writes that happen together or not at all. They apply in order, after checks and reads. */

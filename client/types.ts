@@ -49,9 +49,9 @@ import type {
 import type { Atomic, Transaction } from "./transaction_types.ts";
 import type {
   AddOptions,
-  Appending,
   Committing,
   Conditional,
+  Expiring,
   MergePatch,
   Merging,
   Patching,
@@ -168,11 +168,11 @@ export interface Client extends AsyncDisposable {
   append(
     key: Key,
     value: string | Uint8Array,
-    options?: Call & Conditional & Appending,
+    options?: Call & Conditional & Expiring,
   ): Promise<string>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
-  /** Changes fields of a document and keeps its TTL. A schema checks the result first. Returns the new entry. */
+  /** Changes fields of a document. A schema checks the result first. Returns the new entry. */
   merge<K extends Key>(
     key: K,
     patch: MergePatch<Input<K>>,
@@ -188,9 +188,13 @@ export interface Client extends AsyncDisposable {
   patch<K extends Key>(
     key: K,
     operations: readonly PatchOperation[],
-    options: Patching & { readonly returning: true },
+    options: Patching & Expiring & { readonly returning: true },
   ): Promise<Entry<Value<K>>>;
-  patch(key: Key, operations: readonly PatchOperation[], options?: Patching): Promise<string>;
+  patch(
+    key: Key,
+    operations: readonly PatchOperation[],
+    options?: Patching & Expiring,
+  ): Promise<string>;
   /** Lists the retained versions of a key, newest first. */
   history(
     key: Key,

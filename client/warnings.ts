@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { refuseConditions } from "./conditions.ts";
 import type { Warning } from "./types.ts";
 
 /** The options of every call. */
@@ -11,12 +12,9 @@ const callOptions: readonly string[] = ["signal", "timeout", "onCut"];
 /** Names from other clients and from the HTTP API, with the options that replace them. */
 const replacements: ReadonlyMap<string, string> = new Map([
   ...["expirein", "expiresin", "expirationttl", "ex", "px"].map((name) => [name, "ttl"] as const),
-  ["ifmatch", "ifVersion"],
-  ["versionstamp", "ifVersion"],
   ["consistency", "maxStaleness"],
   ["orderby", "order"],
   ["sort", "order"],
-  ["filter", "where"],
 ]);
 
 /** The client overwrites these when it turns a range into a query. The server rejects unknown names. */
@@ -24,6 +22,9 @@ const misplacedOptions: readonly string[] = [
   ...["limit", "reverse", "order", "select", "index", "cursor", "maxStaleness"],
   ...["from", "prev", "conflicts"],
 ];
+
+/** The durations that the client reads itself. It rejects every number but 0, which means their default. */
+const ownDurations: readonly string[] = ["timeout", "wait", "grace"];
 
 /** Each method and option that was reported. Bounded, because a caller may pass data as options. */
 const reported = new Set<string>();
@@ -33,17 +34,20 @@ const reportedCountMax = 1_000;
  * Calls `console.warn` once per process for each option that a method ignores.
  *
  * @param known The method's options, other than those of every call.
+ * @throws {AnkyloError} `invalid` if such an option is a condition.
  */
 export function checkOptions(
   method: string,
   options: unknown,
   known: readonly string[] = [],
 ): void {
+  warnOfZeros(method, options);
   if (hasUnknown(options, known, callOptions)) report(method, options, [...known, ...callOptions]);
 }
 
 /** As `checkOptions`, for a method that sends no request of its own. */
 export function checkOnly(method: string, options: unknown, known: readonly string[]): void {
+  warnOfZeros(method, options);
   if (hasUnknown(options, known, known)) report(method, options, known);
 }
 
@@ -75,6 +79,15 @@ export function warn(text: string): void {
   globalThis.console.warn(`ankylo: ${text}`);
 }
 
+function warnOfZeros(method: string, options: unknown): void {
+  for (const name of ownDurations) {
+    if ((options as Record<string, unknown>)?.[name] !== 0 || !isNew(`${method} ${name} 0`)) {
+      continue;
+    }
+    warn(`${method}() uses the default for ${name}: 0, which has no unit; for no time, write "0s"`);
+  }
+}
+
 function hasUnknown(options: unknown, known: readonly string[], more: readonly string[]): boolean {
   if (typeof options !== "object") return options !== undefined;
   for (const name in options) if (!known.includes(name) && !more.includes(name)) return true;
@@ -82,6 +95,7 @@ function hasUnknown(options: unknown, known: readonly string[], more: readonly s
 }
 
 function report(method: string, options: unknown, known: readonly string[]): void {
+  refuseConditions(method, options, known);
   if (typeof options !== "object") {
     if (!isNew(method)) return;
     return warn(`${method}() ignores a ${typeof options} given as its options`);

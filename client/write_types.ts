@@ -17,7 +17,7 @@ export interface Conditional {
 
 export type ValueRequirement = Conditional & Required<Pick<Conditional, "where">>;
 
-export interface Merging {
+export interface Merging extends Expiring {
   /** Creates the document if the key does not exist. */
   readonly upsert?: boolean;
 }
@@ -40,7 +40,8 @@ export interface Storing extends Lifetime {
   readonly contentType?: string;
 }
 
-export interface Appending {
+export interface Expiring {
+  /** Replaces the expiry, which otherwise stays. */
   readonly ttl?: Duration;
 }
 

@@ -137,6 +137,8 @@ export const protocolSince = {
   compareChecks: 17,
   /** A batch's writes to one key reach the leader in one call (`sharding/shard/replica/forwarding.ts`). */
   writeSequences: 17,
+  /** A merge or a patch can set a TTL (`sharding/shard/commands/edit.ts`). */
+  patchTtls: 17,
   /** A cross-shard deletion may lock more keys than other transactions (`sharding/shard/model/lock_limit.ts`). */
   bulkDeletions: 17,
   /** A running job can be marked to run once more (`server/queues/reruns.ts`). */

@@ -38,7 +38,7 @@ import { RequestHeaders } from "../wire/fast_request.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
-import { type WarningCode, Warnings } from "../wire/warnings.ts";
+import { type WarningCode, Warnings, warnOfMissingUnit } from "../wire/warnings.ts";
 import {
   type Message,
   parseMessage,
@@ -209,6 +209,7 @@ export class Exchange implements RequestView {
     if (timeout !== null) {
       this.hasDefaultTimeout = false;
       this.deadlineMs = this.startedAtMs + parseTimeout(timeout);
+      warnOfMissingUnit(this, "Ankylo-Timeout", timeout);
     }
   }
 

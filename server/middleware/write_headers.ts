@@ -15,11 +15,14 @@ export function checkWriteHeaders(route: Route, exchange: Exchange): void {
     throw unsupported("Content-Range", "partial writes are not supported; send the whole value");
   }
   if (route.headers?.includes("If-Match")) return;
-  if ((exchange.header("if-match") ?? "*") !== "*") {
-    throw unsupported("If-Match", "this route has no ETag; use the checks of /v1/txn");
+  const advice = "this route has no ETag; use the checks of /v1/txn";
+  const ifMatch = exchange.header("if-match");
+  // Deleting only what exists is the same as deleting.
+  if (ifMatch !== null && !(ifMatch === "*" && route.method === "DELETE")) {
+    throw unsupported("If-Match", advice);
   }
-  // A resource without a modification time ignores the date, but a deletion could destroy newer data.
-  const limit = route.method === "DELETE" ? modificationLimit(exchange) : undefined;
+  if (exchange.header("if-none-match") !== null) throw unsupported("If-None-Match", advice);
+  const limit = modificationLimit(exchange);
   if (limit !== undefined && limit <= exchange.context.clock.wallMicros()) {
     throw unsupported("If-Unmodified-Since", "only a single key has a modification time");
   }

@@ -555,7 +555,7 @@ function handle(route: Route, exchange: Exchange): Response | Promise<Response> 
     exchange.response.isNegotiated = route.method === "GET";
     exchange.form = negotiate(exchange.header("accept"), forms);
   }
-  return exchange.query === "" || query === "any"
-    ? route.handle(exchange, noQuery)
-    : route.handle(exchange, readQuery(query ?? noQuery, exchange.query, exchange.context.node));
+  if (exchange.query === "" || query === "any") return route.handle(exchange, noQuery);
+  const context = { times: exchange.context.node, warnings: exchange };
+  return route.handle(exchange, readQuery(query ?? noQuery, exchange.query, context));
 }

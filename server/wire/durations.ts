@@ -18,6 +18,7 @@ const unitsMs = new Map(units.flatMap(([ms, ...names]) => names.map((name) => [n
 const printedUnits = units.slice(1);
 
 const textLengthMax = 100;
+const barePattern = /^\d+(?:\.\d+)?$/;
 const simplePattern = /^(\d{1,15})(ms|s|m|h|d)$/;
 /** A form encoder writes a space as a plus sign. */
 const termPattern = /(\d+(?:\.\d+)?|\.\d+)[\s+]*([a-z]+)(?:[\s+]+(?=\d))?/giy;
@@ -38,7 +39,17 @@ export function parseDurationMs(text: string): number | undefined {
 
 /** Like {@linkcode parseDurationMs}, but a number without a unit means seconds. */
 export function parseDurationOrSecondsMs(text: string): number | undefined {
-  return parseDurationMs(/^\d+(?:\.\d+)?$/.test(text) ? `${text}s` : text);
+  return parseDurationMs(barePattern.test(text) ? `${text}s` : text);
+}
+
+/** Returns the warning for a duration that is a number without a unit; undefined for zero and for any other value. */
+export function missingUnitWarning(name: string, given: unknown): string | undefined {
+  const text = typeof given === "number" || typeof given === "string" ? String(given) : "";
+  if (!barePattern.test(text) || Number(text) === 0) return undefined;
+  const durationMs = Number(text) * 1_000;
+  const [unitMs, ...names] = printedUnits.find(([ms]) => durationMs >= 2 * ms) ?? [1];
+  const length = unitMs > 1_000 ? ` (${+(durationMs / unitMs).toFixed(1)} ${names.at(-1)})` : "";
+  return `${name} has no unit, so ${text} means seconds${length}; write ${text}s or ${text}ms`;
 }
 
 /** Returns a duration in whole numbers of the largest unit that fits, rounded to milliseconds. */

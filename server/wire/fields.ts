@@ -24,6 +24,7 @@ import { ttlMsMax, ttlMsMin } from "./limits.ts";
 import { momentHint, parseVersionstamp } from "./times.ts";
 import { percentDecode } from "./url.ts";
 import { isCommitTimeText, type TimeSource, versionOfMoment } from "./wall_times.ts";
+import { type WarningSink, warnOfMissingUnit } from "./warnings.ts";
 
 /** A JSON Schema, as OpenAPI 3.1 uses it. */
 export type JsonSchema = Readonly<Record<string, unknown>>;
@@ -39,6 +40,8 @@ export interface Field<Value = unknown> {
   otherLimitOf?(given: unknown): number | undefined;
   /** Returns the end of the error message for ambiguous text, or "". */
   hintOf?(given: string): string;
+  /** Set for a duration, or a list of them, in which a number without a unit means seconds. */
+  readonly takesSeconds?: true;
   readonly isRequired?: true;
   /** Set for a parameter that may come several times. `parse` gets the list of all. */
   readonly isRepeated?: true;
@@ -124,7 +127,7 @@ export function readFields<Shape extends Fields>(
 export function readQuery<Shape extends Fields>(
   shape: Shape,
   query: string,
-  times?: TimeSource,
+  { times, warnings }: { readonly times?: TimeSource; readonly warnings?: WarningSink } = {},
 ): ValuesOf<Shape> {
   const values: Record<string, unknown> = {};
   let repeated: Record<string, string[]> | undefined;
@@ -143,9 +146,18 @@ export function readQuery<Shape extends Fields>(
     all?.push(given);
     const value = shape[name].parse(all ?? given, times);
     if (value === undefined) throw ruleBroken(place, shape[name], given);
+    if (warnings && shape[name].takesSeconds) warnOfMissingUnit(warnings, name, given);
     values[name] = value;
   }
   return values as ValuesOf<Shape>;
+}
+
+/** Warns of each duration without a unit in an object of a body. */
+export function warnOfMissingUnits(warnings: WarningSink, shape: Fields, object: unknown): void {
+  if (typeof object !== "object" || Array.isArray(object) || object instanceof Uint8Array) return;
+  for (const name in object) {
+    if (shape[name]?.takesSeconds) warnOfMissingUnit(warnings, name, Reflect.get(object, name));
+  }
 }
 
 /** Suggests the name that differs only in case, separators or brackets, as `job_id` does from `jobId`. */
@@ -263,6 +275,7 @@ export function time(smallestMs: number, largestMs: number): Field<number> {
   return {
     rule: `${duration(smallestMs, largestMs).rule}, or a number of seconds`,
     schema: { type: ["string", "number"] },
+    takesSeconds: true,
     hintOf: (given) => parseDurationOrSecondsMs(given) === undefined ? durationHint(given) : "",
     parse: (given) =>
       typeof given === "object"

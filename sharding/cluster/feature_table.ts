@@ -207,6 +207,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which does not support upserts or strict conditions"),
     message: untilSupported("use upsert, orAbsent or conditions on plain numbers"),
   },
+  patchTtls: {
+    policy: "all_then_none",
+    ...recorded("which cannot apply a patch with a TTL"),
+    message: untilSupported("set a TTL in a merge or a patch"),
+  },
   arrayPaths: {
     policy: "all_then_none",
     // An archive keeps the indexes, but not the record of the feature.

@@ -18,6 +18,44 @@ async function expectWarnings(db: Client, codes: string[]): Promise<void> {
   await expect({}, () => db.merge("é", [1]), "merge_replaces_document");
   await expect([1], () => db.merge("é", { a: 1 }), "merge_replaces_document");
   await expect({}, () => db.atomic().merge("é", [1]).merge("absent", {}).commit());
+  const merges: [stored: object, patch: object, code?: string][] = [
+    [{ a: { b: 1 } }, { "a.b": 2 }, "merge_dotted_name"],
+    [{ a: { b: 1 } }, { "a.b": null }, "merge_dotted_name"],
+    [{}, { a: { "b.c": 2 } }, "merge_dotted_name"],
+    [shirt, { "sizes[1].stock": 4 }, "merge_dotted_name"],
+    [shirt, { sizes: { 1: { stock: 4 } } }, "merge_replaces_array"],
+    [{ shirt }, { shirt: { sizes: { 0: null } } }, "merge_replaces_array"],
+    [shirt, { sizes: [{ "a.b": 1 }] }],
+    [{ a: {}, "a.b": 1 }, { "a.b": null }],
+    [{ "a.org": 1 }, { "b.org": 1 }],
+    [{ years: {} }, { years: { 2026: 1 }, "ada@example.org": 1, "10.0.0.1": "a.b" }],
+  ];
+  for (const [stored, patch, code] of merges) {
+    await expect(stored, () => db.merge("é", patch), code);
+    await expect(stored, () => db.merge("é", patch, { upsert: true }), code);
+    await expect(stored, () => db.atomic().merge("é", {}).merge("é", patch).commit(), code);
+    await expect(1, () => db.atomic().set("é", stored).merge("é", patch).commit(), code);
+  }
+
+  const [bare, queue] = [60_000 as never, db.queue("jobs")];
+  await queue.add(1);
+  const [item] = await queue.take({ limit: 1, lease: "1h" });
+  const withoutUnit = [
+    () => db.set("é", 1, { ttl: bare }),
+    () => db.touch("é", bare),
+    () => db.merge("é", {}, { ttl: bare, returning: true }),
+    () => db.atomic().add("n", 1, { window: bare }).commit(),
+    () => db.revert("é", db.session, { ttl: bare }),
+    () => queue.add(1, { delay: bare }),
+    () => queue.add(1, { backoff: ["1s", 60 as never] }),
+    () => queue.take({ lease: bare }),
+    () => queue.extend(item, bare),
+    () => queue.release(item, { delay: bare }),
+  ];
+  for (const call of withoutUnit) await expect({}, call, "duration_without_unit");
+  await expect({}, () => queue.add(1, { delay: 0 as never }));
+  await rejects(db.lock("l", () => {}, { lease: bare }), /needs a unit/);
+
   await expect("a", () => db.append("é", "b"));
   await expect([1], () => db.append("é", "[2]"), "append_breaks_json");
   const asJson = { contentType: "application/json" };
@@ -36,6 +74,12 @@ async function expectWarnings(db: Client, codes: string[]): Promise<void> {
   await using lease = await db.lease("1m");
   const leased = await db.set("é", 1, { lease });
   await expect(2, () => db.revert("é", leased), "lease_detached");
+  const plain = await db.set("é", 1);
+  await expect(
+    2,
+    () => db.set("é", 3, { lease }).then(() => db.revert("é", plain)),
+    "lease_detached",
+  );
 }
 
 Deno.test("memory() warns of the same mistakes as a node", async () => {

@@ -66,8 +66,8 @@ Deno.test("every method warns once of an unknown option", async () => {
     await Promise.resolve(call()).catch(() => {});
   }
   deepEqual(
-    // Merging a number into a key also gets the database's own warning.
-    output.lines.filter((line) => !line.includes("merge_replaces_document")).map((line) =>
+    // A number as a merge patch or a TTL also gets the database's own warning.
+    output.lines.filter((line) => !/merge_replaces_document|without_unit/.test(line)).map((line) =>
       /^ankylo: (\S+)\(\) ignores the unknown option oddity;/.exec(line)?.[1]
     ),
     ["connect", ...Object.keys(calls)],
@@ -86,6 +86,8 @@ Deno.test("a warning names the likely option, and known or undefined options cau
   match(output.lines[0], /expireIn \(did you mean ttl\?\), keep_ttl \(did you mean keepTtl\?\)/);
   match(output.lines[1], /set\(\) ignores a number/);
   equal((await db.getEntry("k"))?.expiresAt, null);
+  await db.lock("l", () => {}, { wait: 0 as never });
+  match(output.lines[2], /lock\(\) uses the default for wait: 0/);
   throws(() => db.atomic().delete("k").set("k", 1, { where: ["a"] } as never), { code: "invalid" });
 });
 

@@ -15,7 +15,7 @@ import {
   clientOf,
   duration,
   type ServerVerbOptions,
-  ttl,
+  ttlReader,
   wholeNumber,
   withExamples,
   withServer,
@@ -80,7 +80,11 @@ export function addToken(program: Command, io: CliIo): void {
     create.option(`--${level} <prefix>`, help, (one, all: string[] = []) => [...all, one]);
   }
   create
-    .option("--ttl <duration>", "time until it expires, from 1m to 3650d (default: never)", ttl)
+    .option(
+      "--ttl <duration>",
+      "time until it expires, from 1m to 3650d (default: never)",
+      ttlReader(io),
+    )
     .option("--requests-per-second <count>", "rate limit, enforced per node", wholeNumber(1))
     .option("--key-base64", "the prefixes are base64-encoded")
     .action((name: string, options: CreateOptions) => runCreate(io, name, options));

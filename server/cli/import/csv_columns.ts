@@ -82,9 +82,10 @@ export async function inferColumns(
   const columns = evidence.map((one, index): Column => {
     const { type } = decisions[index];
     const name = names[index];
-    const decimal = conventions.decimal ?? ownDecimal(one) ?? shared;
     // Few prices have three decimals, so 1.250 € is ambiguous whatever the delimiter is.
     const isMoney = one.amount !== undefined && one.amount.unit !== "%";
+    // Money is formatted for a locale, while other columns, such as coordinates, often are not.
+    const decimal = conventions.decimal ?? ownDecimal(one) ?? (isMoney ? undefined : shared);
     const unclear = seen.has("comma") || usualDecimal === "comma" || isMoney
       ? one.ambiguousWithPoint
       : one.ambiguous;

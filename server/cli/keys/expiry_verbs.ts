@@ -9,7 +9,7 @@ import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { keyBytes, keyPath } from "../support/key_argument.ts";
 import { printJson, visible } from "../support/output.ts";
-import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
 
 interface ExpiryOptions extends KeyVerbOptions {
   readonly ttl?: string;
@@ -32,8 +32,8 @@ export function addExpiryVerbs(program: Command, io: CliIo): void {
     .action((key: string, options: ExpiryOptions) => runTtl(io, key, options));
   const touch = keyCommand("touch")
     .description("set a new time to live without changing the value. Prints the new versionstamp")
-    .argument("[ttl]", "time to live from now, such as 30m", ttl)
-    .option("--ttl <duration>", "same as the ttl argument", ttl);
+    .argument("[ttl]", "time to live from now, such as 30m", ttlReader(io))
+    .option("--ttl <duration>", "same as the ttl argument", ttlReader(io));
   withServer(touch, ["touch session/7 30m"])
     .action((key: string, given: string | undefined, options: ExpiryOptions) => {
       if ((given === undefined) === (options.ttl === undefined)) {

@@ -2,7 +2,7 @@
  * `ankylo incr`: adds to a number atomically.
  *
  * The server adds only to JSON numbers. An integer stored as text, as by `put n 5` or an import from Redis, is
- * updated by compare-and-set, and keeps its content type.
+ * updated by compare-and-set, and keeps its content type, expiry and lease.
  *
  * @module
  */
@@ -14,10 +14,11 @@ import type { CliIo } from "../cli_io.ts";
 import { withWhere, writeWhere } from "./conditional_write.ts";
 import type { FenceOptions } from "./fence_option.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
+import { replaceLeased } from "./leased_write.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
 
 interface IncrementOptions extends KeyVerbOptions, FenceOptions {
   readonly ttl?: string;
@@ -45,9 +46,11 @@ export function addIncrement(program: Command, io: CliIo): void {
     .argument("[amount]", "number to add, which may be negative", amountOf, "1")
     .option("--key-base64", "the key is base64-encoded")
     .option("--field <field>", "add to this field of a JSON document, such as stock or price.net")
-    .option("--ttl <duration>", "new time to live (default: keep the expiry)", ttl)
+    .option("--ttl <duration>", "new time to live (default: keep the expiry)", ttlReader(io))
     .addOption(
-      new Option("--window <duration>", "time to live if the key is created").argParser(ttl)
+      new Option("--window <duration>", "time to live if the key is created").argParser(
+        ttlReader(io),
+      )
         .conflicts("ttl"),
     );
   withServer(withWhere(command, io), [
@@ -108,14 +111,18 @@ async function increment(
       throw new CliError(String(added.code ?? "invalid_request"), String(added.detail));
     }
     const sum = String(BigInt(digits) + BigInt(amount));
+    const ifMatch = current.headers.get("etag")?.replace("W/", "") ?? "";
+    if (current.headers.has("ankylo-lease")) {
+      const bytes = new TextEncoder().encode(sum + lineEnd);
+      const versionstamp = await replaceLeased(client, { key, bytes, contentType, ifMatch, ttl });
+      if (versionstamp === undefined) continue;
+      return { value: exactNumber(sum), versionstamp };
+    }
     const written = await client.json(
       keyPath(key) + queryOf({ ttl: ttl ?? remainingTtl(current) }),
       {
         method: "PUT",
-        headers: {
-          "content-type": contentType,
-          "if-match": current.headers.get("etag")?.replace("W/", "") ?? "",
-        },
+        headers: { "content-type": contentType, "if-match": ifMatch },
         body: sum + lineEnd,
         accepted: [412],
       },

@@ -24,7 +24,7 @@ import {
   clientOf,
   type KeyVerbOptions,
   moment,
-  ttl,
+  ttlReader,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -69,7 +69,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded");
   withWhere(withValue(put), io)
-    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
+    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttlReader(io))
     .option("--keep-ttl", "keep the key's current expiry")
     .option("--lease <id>", "delete the key when this lease ends", givenLease)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")

@@ -13,7 +13,7 @@ import { ageText, printJson, printPairs, printTable } from "../support/output.ts
 import {
   clientOf,
   type ServerVerbOptions,
-  ttl,
+  ttlReader,
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
@@ -64,7 +64,7 @@ export function addLease(program: Command, io: CliIo): void {
     ]).description(description);
 
   subcommand("grant", "30s", "create a lease and print its ID")
-    .argument("<ttl>", "time for which it lasts without a renewal", leaseTtl)
+    .argument("<ttl>", "time for which it lasts without a renewal", ttlReader(io))
     .action(async (ttl: string, options: ServerVerbOptions) => {
       const lease = await clientOf(io, options).json(leasesPath, { method: "POST", json: { ttl } });
       await (options.output === "json" ? printJson(io, lease) : io.write(`${lease.id}\n`));
@@ -97,7 +97,12 @@ export function addLease(program: Command, io: CliIo): void {
       "exit code, and terminates the command and its children if the lease is lost",
   ))
     .argument("<command...>", "command to run, after --; it receives the ID in ANKYLO_LEASE")
-    .option("--ttl <duration>", "time for which the lease lasts without a renewal", leaseTtl, "10s")
+    .option(
+      "--ttl <duration>",
+      "time for which the lease lasts without a renewal",
+      ttlReader(io),
+      "10s",
+    )
     .option("--put <key=value>", "register this key under the lease; may be repeated", addPair)
     .option("--json", "store the values as JSON instead of text")
     .option(
@@ -105,11 +110,6 @@ export function addLease(program: Command, io: CliIo): void {
       "keep the command running while renewals fail, until the server reports that the lease has ended",
     )
     .action((command: string[], options: RunOptions) => runCommand(io, command, options));
-}
-
-/** Reads a TTL as `put` does, and gives a number of seconds its unit. */
-function leaseTtl(text: string): string {
-  return ttl(text).replace(/^\d+$/, "$&s");
 }
 
 function addPair(text: string, pairs: readonly Pair[] = []): readonly Pair[] {

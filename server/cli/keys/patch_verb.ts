@@ -11,7 +11,7 @@ import { CliError, usageError } from "../support/cli_error.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { clientOf, type KeyVerbOptions, withServer } from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
 import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
 import { printValue, quoted } from "./key_verbs.ts";
 
@@ -20,6 +20,7 @@ interface PatchOptions extends KeyVerbOptions, ConditionOptions {
   readonly type?: "merge" | "json";
   readonly print?: boolean;
   readonly upsert?: boolean;
+  readonly ttl?: string;
 }
 
 interface Patch {
@@ -33,7 +34,7 @@ export function addPatch(program: Command, io: CliIo): void {
   const command = program
     .command("patch")
     .description(
-      "change part of a JSON document atomically, keeping its expiry. Prints the new versionstamp",
+      "change part of a JSON document atomically. Prints the new versionstamp",
     )
     .argument("<key>", "the key, as text")
     .argument("[patch]", "a JSON Merge Patch object or a JSON Patch array; - reads stdin")
@@ -44,6 +45,7 @@ export function addPatch(program: Command, io: CliIo): void {
         .choices(["merge", "json"]),
     )
     .option("--upsert", "create the document if the key does not exist; for a merge patch only")
+    .option("--ttl <duration>", "new time to live (default: keep the expiry)", ttlReader(io))
     .option("--print", "print the new document instead, as `get` does");
   withWhere(command, io)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
@@ -102,7 +104,7 @@ async function readPatch(
 function patchKey(
   client: ServerCalls,
   { key, op, text }: Patch,
-  { ifMatch, idempotencyKey, print, upsert }: PatchOptions,
+  { ifMatch, idempotencyKey, print, upsert, ttl }: PatchOptions,
 ): Promise<Response | Record<string, unknown>> {
   const headers = {
     "content-type": op === "merge" ? mergeType : patchType,
@@ -111,7 +113,7 @@ function patchKey(
     ...print && { prefer: "return=representation" },
   };
   const request = { method: "PATCH", headers, body: text };
-  const path = keyPath(key) + queryOf({ upsert: upsert ? "true" : undefined });
+  const path = keyPath(key) + queryOf({ upsert: upsert ? "true" : undefined, ttl });
   return print ? client.send(path, request) : client.json(path, request);
 }
 
@@ -125,7 +127,7 @@ async function patchWhere(
   const valueBase64 = new TextEncoder().encode(text).toBase64();
   const answer = await writeWhere(
     client,
-    { op, key, valueBase64, upsert: options.upsert },
+    { op, key, valueBase64, upsert: options.upsert, ttl: options.ttl },
     options,
   );
   if (path === undefined) return answer;

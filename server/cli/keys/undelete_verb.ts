@@ -14,18 +14,26 @@
  */
 import type { Command } from "commander";
 import { latin1Decode } from "../../../storage/env/mod.ts";
+import { storedTypeHeader } from "../../wire/charset.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
 import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
+import { replaceLeased } from "./leased_write.ts";
 import { historyPages, historyPath } from "./history_verb.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { isLockResult } from "../support/lock_entry.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { clientOf, type KeyVerbOptions, moment, ttl, withServer } from "../support/verb_options.ts";
+import {
+  clientOf,
+  type KeyVerbOptions,
+  moment,
+  ttlReader,
+  withServer,
+} from "../support/verb_options.ts";
 
 interface UndeleteOptions extends KeyVerbOptions {
   readonly to?: string;
@@ -46,7 +54,7 @@ export function addUndelete(program: Command, io: CliIo): void {
     .option(
       "--ttl <duration>",
       "time to live, such as 30m (default: keep the lease of that version, and its expiry unless it has passed)",
-      ttl,
+      ttlReader(io),
     )
     .option("--no-ttl", "restore the value without an expiry or a lease");
   withServer(command, [
@@ -86,6 +94,15 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
   const hasExpired = old !== undefined && remainingMs(old) === 0;
   const ttl = old === undefined || hasExpired ? options.ttl || undefined : remainingTtl(old);
   const lease = old?.headers.get("ankylo-lease") ?? undefined;
+  const print = (answer: Record<string, unknown>): Promise<void> =>
+    options.output === "json"
+      ? printJson(io, { ...answer, revertedTo: revertTo })
+      : io.write(`${answer.versionstamp}\n`);
+  if (old?.ok && current?.lease !== undefined && current.lease !== lease) {
+    const versionstamp = await revertLeased(client, { key, revertTo, ifMatch: current.tag, ttl });
+    io.writeError(`the key stays attached to lease ${current.lease}\n`);
+    return await print({ versionstamp });
+  }
   const answer = await client.json(historyPath(key), {
     method: "POST",
     headers: {
@@ -107,8 +124,25 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
     io.writeError("the key is a job, which is back in its queue even if it had been completed\n");
   }
   if (lease !== undefined) io.writeError(`the key is attached to lease ${lease} again\n`);
-  if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
-  await io.write(`${answer.versionstamp}\n`);
+  await print(answer);
+}
+
+/** Writes an earlier value under the key's current lease. Returns the new versionstamp. */
+async function revertLeased(
+  client: ServerCalls,
+  { revertTo, ...write }: {
+    readonly key: Uint8Array;
+    readonly revertTo: string;
+    readonly ifMatch: string;
+    readonly ttl: string | undefined;
+  },
+): Promise<string> {
+  const old = await client.send(keyPath(write.key) + queryOf({ at: revertTo }));
+  const contentType = old.headers.get(storedTypeHeader) ?? old.headers.get("content-type") ?? "";
+  const bytes = await old.bytes();
+  const versionstamp = await replaceLeased(client, { ...write, bytes, contentType });
+  if (versionstamp !== undefined) return versionstamp;
+  throw new CliError("precondition_failed", "Nothing was written: the key has changed meanwhile");
 }
 
 /** Explains why a key cannot be attached again. Other errors are returned as they are. */
@@ -133,7 +167,9 @@ function leaseError(
 async function currentValue(
   client: ServerCalls,
   key: Uint8Array,
-): Promise<{ readonly tag: string; readonly isLock: boolean } | undefined> {
+): Promise<
+  { readonly tag: string; readonly isLock: boolean; readonly lease?: string } | undefined
+> {
   let response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
   // Only a value with a TTL can be a lock.
   if (response.headers.has("ankylo-expires-at")) {
@@ -148,7 +184,7 @@ async function currentValue(
     contentType: headers.get("content-type") ?? "",
     expiresAt: headers.get("ankylo-expires-at"),
   });
-  return { tag, isLock };
+  return { tag, isLock, lease: headers.get("ankylo-lease") ?? undefined };
 }
 
 /**

@@ -8,7 +8,12 @@ import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
 import { readKeyRing } from "../../config/key_file.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
-import { durationHint, durationText, parseDurationMs } from "../../wire/durations.ts";
+import {
+  durationHint,
+  durationText,
+  missingUnitWarning,
+  parseDurationMs,
+} from "../../wire/durations.ts";
 import { momentHint, parseMoment, parseVersionstamp, timeText } from "../../wire/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
@@ -144,10 +149,15 @@ export function duration(text: string): string {
   );
 }
 
-/** Checks a time to live, and returns it as text: a duration, or a number of seconds. */
-export function ttl(text: string): string {
-  if (/^\d{1,9}$/.test(text)) return text;
-  return duration(/^[\d.]+$/.test(text) ? `${text}s` : text);
+/** Returns a reader of a time to live. A number without a unit means seconds, and gets a warning. */
+export function ttlReader(io: CliIo): (text: string) => string {
+  return (text: string): string => {
+    if (!/^[\d.]+$/.test(text)) return duration(text);
+    const ttl = duration(`${text}s`);
+    const warning = missingUnitWarning("the time to live", Number(text));
+    if (warning !== undefined) io.writeError(`warning: duration_without_unit: ${warning}\n`);
+    return ttl;
+  };
 }
 
 /** Returns a versionstamp or a time as the API takes it. A time without an offset is of this machine's zone. */

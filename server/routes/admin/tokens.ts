@@ -38,6 +38,7 @@ import {
   textField,
   time,
   unreadable,
+  warnOfMissingUnits,
   word,
 } from "../../wire/fields.ts";
 import { encodedBytes, plainBytes, prefixDetails } from "../../wire/keys.ts";
@@ -209,6 +210,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         checkIsAdmin(caller);
         const { value } = await exchange.readMessage({ isOptional: true });
         const { keepOld: keepOldMs = 0 } = readFields(rotateFields, value);
+        warnOfMissingUnits(exchange, rotateFields, value);
         const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
         const token = tokenOfId(caller, await tokensOf(exchange), asked);
         // Another token has a rate and a share of its own too.
@@ -257,6 +259,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
 async function create(exchange: Exchange, body: unknown): Promise<Response> {
   const { caller, context: { cluster } } = exchange;
   const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
+  warnOfMissingUnits(exchange, createFields, body);
   if (asked.rights.length === 0) throw unreadable({ field: "rights" }, "it is empty");
   const rights = asked.rights.map((right, place) => readRight(right, `rights[${place}]`));
   for (const { prefix } of rights) caller.rights.checkPrefix("admin", prefix);

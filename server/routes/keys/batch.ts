@@ -35,7 +35,14 @@ import {
 import { type Route, route, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryObject, type EntryShape, keyJson, storedJson } from "../../wire/entries.ts";
-import { flag, list, readFields, required, schemaOf } from "../../wire/fields.ts";
+import {
+  flag,
+  list,
+  readFields,
+  required,
+  schemaOf,
+  warnOfMissingUnits,
+} from "../../wire/fields.ts";
 import { keyDetails } from "../../wire/keys.ts";
 import {
   batchAnswerSizeBytesMax,
@@ -204,6 +211,7 @@ function* readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | E
         const enqueue = readEnqueue(exchange, given, where);
         if (enqueue !== undefined) return enqueue;
         const operation = readOperation(given, where, sizeBytesMax);
+        warnOfMissingUnits(exchange, operationFields, given);
         admitCommand(exchange, commandOfOperation(operation));
         return operation;
       } catch (error) {

@@ -11,7 +11,7 @@ import {
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
-import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { InvariantError, latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import {
@@ -41,6 +41,7 @@ import {
   schemaOf,
   textField,
   ttl,
+  warnOfMissingUnits,
 } from "../../wire/fields.ts";
 import { keyDetails, keyText } from "../../wire/keys.ts";
 import { leaseProblems } from "../../wire/leases.ts";
@@ -172,6 +173,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
       const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
       const { form, bytes, value } = await exchange.readMessage();
       const { revertTo, ttl: ttlMicros, keepLease } = readFields(revertFields, value);
+      warnOfMissingUnits(exchange, revertFields, value);
       const toVersion = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
       // A version ahead of the clock is refused: the newest one would stand in for it.
       const { deadlineMs } = exchange;
@@ -207,6 +209,9 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
           `the key is now detached from that version's lease, ${old.lease}`,
         );
       }
+      if (old?.lease === undefined && keepLease !== false) {
+        await warnOfLostLease(exchange, key, version);
+      }
       if (old?.expiresAt !== undefined && ttlMicros === undefined) {
         exchange.warn(
           "expiry_dropped",
@@ -217,6 +222,17 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
     },
   }),
 ]);
+
+/** Warns if the revert at a version has replaced a value with a lease. A failed read only loses the warning. */
+async function warnOfLostLease(exchange: Exchange, key: string, version: number): Promise<void> {
+  const replaced = await valueAt(exchange, key, { at: version - 1, isRequired: false }).catch(
+    (error) => {
+      if (error instanceof InvariantError) throw error;
+    },
+  );
+  if (replaced?.lease === undefined) return;
+  exchange.warn("lease_detached", `the key is now detached from its lease, ${replaced.lease}`);
+}
 
 /** Reads an old value. Unless it is required, a lost version is left to the command, whose result may be remembered. */
 async function valueAt(

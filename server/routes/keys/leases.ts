@@ -22,7 +22,15 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { integerText, readFields, required, schemaOf, textField, time } from "../../wire/fields.ts";
+import {
+  integerText,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+  time,
+  warnOfMissingUnits,
+} from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import { leaseRefusal } from "../../wire/leases.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
@@ -85,6 +93,7 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
         value,
       );
       const ttlMs = Math.ceil(ttl);
+      warnOfMissingUnits(exchange, grantFields, value);
       const identity = identityOf(
         exchange,
         () => ({

@@ -1,5 +1,6 @@
 /**
- * Warns when a merge patch has replaced a whole value, as RFC 7396 requires if either side is not an object.
+ * Warns when a merge patch has replaced a whole value, as RFC 7396 requires if either side is not an object, and
+ * when it has names that look like paths.
  *
  * The result of the command cannot say so, because replicas of older releases must compute the same result. So the
  * previous value is read after the commit. A failure of that read only loses the warning.
@@ -8,11 +9,12 @@
  */
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { Mark, newValueOf, traitsOf } from "../../node/mod.ts";
+import { Mark, newValueOf, type Patch, traitsOf } from "../../node/mod.ts";
 import { firstJsonByteOf } from "../../wire/json_validity.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
-import { isPlainMerge } from "./mutations.ts";
+import { mayHavePaths, warnOfPaths } from "./merge_paths.ts";
+import { isMerge, isPlainMerge } from "./mutations.ts";
 
 /** A mutation, or an operation of a batch. */
 interface Write {
@@ -22,7 +24,8 @@ interface Write {
 
 /** A merge that has committed. */
 interface Merged {
-  readonly key: string;
+  readonly merge: Patch;
+  readonly hasPaths: boolean;
   readonly version: number;
 }
 
@@ -50,7 +53,7 @@ export function warnOfReplacingMerges(
   writes: readonly Write[],
   versionAt: (index: number) => number | undefined,
 ): Promise<void> | undefined {
-  if (!writes.some(isPlainMerge)) return undefined;
+  if (!writes.some(isMerge)) return undefined;
   const unknown: Merged[] = [];
   const latest = new Map<string | undefined, Write & { readonly version: number }>();
   for (const [at, write] of writes.entries()) {
@@ -59,14 +62,16 @@ export function warnOfReplacingMerges(
     if (version === undefined || written === undefined || written === "expiry") continue;
     const earlier = latest.get(write.key);
     latest.set(write.key, { ...write, version });
-    if (!isPlainMerge(write)) continue;
+    if (!isMerge(write)) continue;
     const { key, patch: [start] } = write;
+    const merged = { merge: write, version, hasPaths: mayHavePaths(write) };
+    const isFirst = earlier?.version !== version;
     if (start !== Mark.objectStart) warnOfPatch(exchange, key, start);
-    else if (earlier?.version !== version) unknown.push({ key, version });
-    else if (traitsOf(earlier)?.writes === "value") {
+    else if (!isFirst && traitsOf(earlier)?.writes !== "document") {
       // No version holds a value that the same transaction has set.
-      warnOfTarget(exchange, key, newValueOf(earlier)?.bytes);
-    }
+      const isSet = traitsOf(earlier)?.writes === "value";
+      warnOfTarget(exchange, merged, isSet ? newValueOf(earlier)?.bytes : undefined);
+    } else if (merged.hasPaths || (isFirst && isPlainMerge(write))) unknown.push(merged);
   }
   return unknown.length === 0 ? undefined : examineTargets(exchange, unknown);
 }
@@ -75,10 +80,13 @@ async function examineTargets(exchange: Exchange, merges: readonly Merged[]): Pr
   const { database, clock } = exchange.context;
   const nowMs = clock.monotonicMs();
   const deadlineMs = nowMs + Math.min(readsMsMax, (exchange.deadlineMs - nowMs) / 2);
-  const examine = async ({ key, version }: Merged): Promise<void> => {
+  const examine = async (merged: Merged): Promise<void> => {
     try {
-      const { value } = await database.get(key, { deadlineMs, at: version - 1 });
-      warnOfTarget(exchange, key, value?.bytes);
+      const { value } = await database.get(merged.merge.key, {
+        deadlineMs,
+        at: merged.version - 1,
+      });
+      warnOfTarget(exchange, merged, value?.bytes);
     } catch (error) {
       if (error instanceof InvariantError) throw error;
     }
@@ -100,7 +108,13 @@ function warnOfPatch(exchange: Exchange, key: string, start: number): void {
   );
 }
 
-function warnOfTarget(exchange: Exchange, key: string, before: Uint8Array | undefined): void {
+function warnOfTarget(
+  exchange: Exchange,
+  { merge, hasPaths }: Merged,
+  before: Uint8Array | undefined,
+): void {
+  const { key } = merge;
+  if (hasPaths) warnOfPaths(exchange, merge, before);
   const start = before && firstJsonByteOf(before);
   if (start === undefined || start === Mark.objectStart) return;
   exchange.warn(

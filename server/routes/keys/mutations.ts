@@ -139,9 +139,14 @@ export function parsedSizeOf(
   return isEnqueue(operation) ? operation.value.bytes.length : payloadSizeOf(operation);
 }
 
-/** Returns whether an operation is a merge without `upsert`, which may replace the whole stored value. */
-export function isPlainMerge(operation: { readonly op: string }): operation is Patch {
-  return operation.op === "merge";
+/** Returns whether a merge lacks `upsert`, and so may replace the whole stored value. */
+export function isPlainMerge({ op }: Patch): boolean {
+  return op === "merge";
+}
+
+/** Returns whether an operation is a merge, with or without `upsert`. */
+export function isMerge(operation: { readonly op: string }): operation is Patch {
+  return operation.op === "merge" || operation.op === "merge_upsert";
 }
 
 /**
@@ -200,11 +205,16 @@ function parse(fields: AnyFields, where: string, sizeBytesMax: number): Mutation
     }
     case "merge":
     case "patch": {
-      refuseFields(fields, where, ["ifNoneMatch", "contentType", "ttl", "window"]);
+      refuseFields(fields, where, ["ifNoneMatch", "contentType", "window"]);
       // Bytes in the place of the value are its JSON text.
       const json = { ...fields, contentType: "application/json" };
       const { bytes } = readValue(json, { where, sizeBytesMax });
-      const patch: Patch = { op: fields.upsert ? "merge_upsert" : op, key, patch: bytes };
+      const patch: Patch = {
+        op: fields.upsert ? "merge_upsert" : op,
+        key,
+        patch: bytes,
+        ttlMicros,
+      };
       return withCondition(finishSteps(checkedPatch(patch, `${where}.value`)), ifMatch);
     }
     case "touch":

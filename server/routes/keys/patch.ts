@@ -8,7 +8,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { commandOfOperation, type Patch } from "../../node/mod.ts";
-import { flag, unreadable } from "../../wire/fields.ts";
+import { flag, ttl, unreadable } from "../../wire/fields.ts";
 import { acceptPatch, eitherPatchType, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
@@ -51,8 +51,11 @@ export const patchRoutes: readonly Route[] = [route({
   access: "token",
   tag: "Keys",
   summary: "Change part of a JSON document",
-  parameters: { upsert: "Create the document if the key does not exist; for a merge patch only" },
-  query: { upsert: flag },
+  parameters: {
+    upsert: "Create the document if the key does not exist; for a merge patch only",
+    ttl: "New time to live; by default, the key keeps its expiry",
+  },
+  query: { upsert: flag, ttl },
   responseHeaders: ["ETag", "Preference-Applied"],
   headers: ["If-Match", "Idempotency-Key", "Prefer"],
   body: "bytes",
@@ -71,7 +74,7 @@ export const patchRoutes: readonly Route[] = [route({
     "patch_failed",
     "patch_too_complex",
   ],
-  async handle(exchange, { upsert: isUpsert = false }) {
+  async handle(exchange, { upsert: isUpsert = false, ttl: ttlMicros }) {
     const { clock, config: { valueSizeBytesMax: sizeBytesMax } } = exchange.context;
     const key = keyOfPath(exchange, keyPathPrefix, "write");
     const declared = opOf(exchange, isUpsert);
@@ -86,11 +89,19 @@ export const patchRoutes: readonly Route[] = [route({
     const isReturned = representation.test(exchange.header("prefer") ?? "");
     const body = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
     const op = opOf(exchange, isUpsert, body) ?? declared;
-    const patch = await runSteps(checkedPatch({ op, key, patch: body, isReturned }), clock);
+    const patch = await runSteps(
+      checkedPatch({ op, key, patch: body, isReturned, ttlMicros }),
+      clock,
+    );
     // The stored result has the document only if the first attempt asked for it.
     const request = identityOf(exchange, () => ({
       scope: ["PATCH", keyPathPrefix, key],
-      content: [op, exchange.header("if-match") ?? "", String(isReturned)],
+      content: [
+        op,
+        exchange.header("if-match") ?? "",
+        String(isReturned),
+        ...ttlMicros === undefined ? [] : [String(ttlMicros)],
+      ],
       body,
     }));
     if (isReturned) exchange.resources.admitAnswer();

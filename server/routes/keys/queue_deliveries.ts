@@ -25,6 +25,7 @@ import {
   text,
   time,
   unreadable,
+  warnOfMissingUnits,
 } from "../../wire/fields.ts";
 import { checkKey } from "../../wire/keys.ts";
 import { queueDelayMsMax, queueHoldMsMax } from "../../wire/limits.ts";
@@ -143,6 +144,7 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer): Ro
       const prefix = prefixInPath(exchange, { ending: "/release" });
       const { form, bytes, value } = await readLargeMessage(exchange, releaseSizeBytesMax);
       const fields = readFields(releaseFields, value);
+      warnOfMissingUnits(exchange, releaseFields, value);
       const { id, reason, delay: delayMs, dead: isDead, interrupted: isInterrupted } = fields;
       if (isDead && isInterrupted) {
         throw unreadable({ field: "interrupted" }, "it cannot be combined with dead");

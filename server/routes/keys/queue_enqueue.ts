@@ -43,6 +43,7 @@ import {
   time,
   unreadable,
   type ValuesOf,
+  warnOfMissingUnits,
   word,
 } from "../../wire/fields.ts";
 import { recordKey, trackedPrefixLengthMax } from "../../wire/job_keys.ts";
@@ -101,6 +102,7 @@ const backoff: Field<readonly number[]> = {
   schema: { anyOf: [pause.schema, { type: "array", items: pause.schema }] },
   // Generated clients repeat the parameter for each item of an array.
   isRepeated: true,
+  takesSeconds: true,
   parse(given) {
     const items = [given].flat();
     // A comma between digits could be a decimal comma.
@@ -205,6 +207,7 @@ export function readEnqueue(
 ): Enqueue | undefined {
   if ((given as { op?: unknown } | null)?.op !== "enqueue") return undefined;
   const fields = readFields(enqueueFields, given, where);
+  warnOfMissingUnits(exchange, enqueueFields, given);
   const prefix = prefixOf(exchange, fields.queue);
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
   return newJob(exchange, { prefix, value: readValue(fields, { where, sizeBytesMax }) }, fields);

@@ -1,13 +1,14 @@
 /**
  * Edits: the mutations that change a value and keep its time to live, or its counters. They need the protocol feature
- * `patches`, except that `merge_upsert` needs `upserts`, and `set_counted` needs `etcd`.
+ * `patches`, except that `merge_upsert` needs `upserts`, `set_counted` needs `etcd`, and a patch with a TTL needs
+ * `patchTtls`.
  *
  * ```
  * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max, 6 merge_upsert,
  *         7 set_counted
- *         bit 4: a condition follows the key, bit 5: the new value is returned
+ *         bit 4: a condition follows the key, bit 5: the new value is returned, bit 6: a patch has a TTL
  * varint length, tree key | [condition]
- * merge…, patch: varint length, JSON text
+ * merge…, patch: [varint time to live] | varint length, JSON text
  * overwrite, set_counted: varint length, value envelope
  * field_…:      varint count of names: varint length, UTF-8 | varint length, operand as JSON text
  *               | varint time to live, or 0 | varint window, or 0
@@ -98,6 +99,7 @@ const opSet: ReadonlySet<string> = new Set(Object.keys(editForms));
 const arithmeticOps = { field_add: "add", field_min: "min", field_max: "max" } as const;
 const flagCondition = 0x10;
 const flagReturned = 0x20;
+const flagTtl = 0x40;
 const emptyObject = spanOf("{}").bytes;
 /** Reused: a new writer costs as much as a small edit. */
 const headOut = new ByteWriter();
@@ -107,6 +109,11 @@ export function isEdit<Given extends { readonly op: string }>(
   mutation: Given,
 ): mutation is Extract<Given, { readonly op: Edit["op"] }> {
   return opSet.has(mutation.op);
+}
+
+/** Returns whether a mutation is a merge or a patch that sets a TTL. */
+export function isPatchWithTtl(mutation: Mutation): boolean {
+  return "patch" in mutation && mutation.ttlMicros !== undefined;
 }
 
 /** Returns the error for a mutation that a switch has no case for. The call compiles only if there is none. */
@@ -119,13 +126,15 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
   out.u8(editCode);
   out.u8(
     editForms[edit.op] | (edit.condition === undefined ? 0 : flagCondition) |
-      ("patch" in edit && edit.isReturned ? flagReturned : 0),
+      ("patch" in edit && edit.isReturned ? flagReturned : 0) |
+      (isPatchWithTtl(edit) ? flagTtl : 0),
   );
   encodeKeyed(out, edit);
   switch (edit.op) {
     case "merge":
     case "merge_upsert":
     case "patch":
+      if (edit.ttlMicros !== undefined) out.varint(edit.ttlMicros);
       return out.bytesPrefixed(edit.patch);
     case "overwrite":
     case "set_counted": {
@@ -148,7 +157,7 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
 /** Reads an edit after its first byte. Its bytes are views. @throws {MalformedBytesError} */
 export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
   const form = reader.u8();
-  const op = opsByForm[form & ~(flagCondition | flagReturned)];
+  const op = opsByForm[form & ~(flagCondition | flagReturned | flagTtl)];
   if (op === undefined) {
     throw new UnknownFormatError(`An edit has form ${form}, which requires a newer release`);
   }
@@ -159,7 +168,8 @@ export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
     case "merge_upsert":
     case "patch": {
       const isReturned = (form & flagReturned) !== 0;
-      return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
+      const ttl = (form & flagTtl) === 0 ? undefined : { ttlMicros: reader.varint() };
+      return { op, key, condition, patch: reader.bytesPrefixed(), isReturned, ...ttl };
     }
     case "overwrite":
     case "set_counted": {

@@ -62,6 +62,8 @@ export type Edit<Value = NewValue> = Patch | Overwrite<Value> | FieldArithmetic;
 export interface Patch extends KeyedCommand {
   readonly op: "merge" | "merge_upsert" | "patch";
   readonly patch: Uint8Array;
+  /** Replaces the expiry, which otherwise stays. */
+  readonly ttlMicros?: number;
   /** Puts the new value among the `reads` of the result, before those of the transaction. */
   readonly isReturned?: boolean;
 }

@@ -8,6 +8,7 @@ import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
 import { type Check, featureOfChecks } from "../commands/check.ts";
 import { isBulkDeletion } from "../commands/command.ts";
+import { isPatchWithTtl } from "../commands/edit.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
 import { leaseActionOf, traitsOf } from "../commands/mutation_traits.ts";
 import {
@@ -29,6 +30,7 @@ export function featureOf(command: Command): Feature | undefined {
       return undefined;
     case "transaction": {
       if (command.checks.some(isComparison)) return "compareChecks";
+      if (command.mutations.some(isPatchWithTtl)) return "patchTtls";
       if (command.mutations.some(isForReusableLease)) return "etcd";
       const ofMutations = featureFor(command.mutations);
       // No check needs a newer protocol than these two, or an older one than the other mutations.
@@ -72,6 +74,13 @@ export function enableFeatures(
   if (feature === "compareChecks" && command.kind === "transaction") {
     const checks = command.checks.filter((check) => !isComparison(check));
     const others = enableFeatures({ ...command, checks }, features, deadlineMs);
+    return own && others ? Promise.all([own, others]) : own ?? others;
+  }
+  if (feature === "patchTtls" && command.kind === "transaction") {
+    const mutations = command.mutations.map((mutation) =>
+      isPatchWithTtl(mutation) ? { ...mutation, ttlMicros: undefined } as Mutation : mutation
+    );
+    const others = enableFeatures({ ...command, mutations }, features, deadlineMs);
     return own && others ? Promise.all([own, others]) : own ?? others;
   }
   if (feature === "patches" || !(isUpdate(command) || bringsDerivedWrites(command))) return own;

@@ -42,7 +42,7 @@ Deno.test("a TTL has its whole range in every unit, in the API, the CLI and the 
     fc.assert(
       fc.property(fc.integer({ min: 1, max }), (count) => {
         equal(ttl.parse(count + unit), count * unitMs * 1_000);
-        equal(ttl.parse(options.ttl(count + unit)), count * unitMs * 1_000);
+        equal(ttl.parse(options.duration(count + unit)), count * unitMs * 1_000);
         for (const text of unit === "" ? [] : [count + unit, count / 8 + unit, `1w${count}ms`]) {
           equal(parseInClient(text), parseDurationMs(text));
         }

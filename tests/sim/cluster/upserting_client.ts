@@ -98,15 +98,18 @@ export class UpsertingClient {
     const key = pageKey;
     if (random.below(4) === 0) return await this.#remove(key);
     const title = random.below(100);
+    const ttlMicros = title % 4 === 0 ? 3_600_000_000 : undefined;
     const patch = json({ title, draft: null }).bytes;
     const checks = random.below(2) === 0 ? [] : [{ key, where: ["views>=1"], orAbsent: true }];
     const result = await this.#transact(key, checks, [
-      { op: "merge_upsert", key, patch, isReturned: true },
+      { op: "merge_upsert", key, patch, ttlMicros, isReturned: true },
       { op: "field_add", key, field: ["views"], digits: "1" },
     ]);
     if (result?.outcome !== "committed") return this.#expect(result, false, "a merge upsert");
     const [merged, before] = result.reads.map(parsed<{ views: number }>);
+    const [expiry = 0, earlierExpiry = 0] = result.reads.map((value) => value?.expiresAt);
     const isRight = isDeepStrictEqual(merged, { ...before, title }) &&
+      (ttlMicros === undefined ? expiry === earlierExpiry : expiry > 0) &&
       Number(result.numbers?.[0]) === (before?.views ?? 0) + 1;
     this.#expect(result, isRight, `merging ${JSON.stringify(before)} to ${JSON.stringify(merged)}`);
   }

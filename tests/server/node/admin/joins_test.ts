@@ -47,6 +47,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
     /history and indexes/,
     (parts) => withState(parts, { features: ["standbyHistory"] }),
   ],
+  ["patchTtls", /patch with a TTL/, (parts) => withState(parts, { features: ["patchTtls"] })],
   ["bulkDeletions", /bulk deletions/, (parts) => withState(parts, { features: ["bulkDeletions"] })],
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],

@@ -226,3 +226,17 @@ Deno.test("Under peer protocol 15, guards still protect text, and upserts are re
       await outcomeOf({ key: "n", where: [] }, { op: "merge", value: {}, upsert: true }),
     ], ["check_failed not_a_document", "200", "upgrading", "upgrading", "upgrading"]);
   }, { peerProtocol: "15" }));
+
+Deno.test(
+  "Under peer protocol 16, only an upsert with a TTL is refused",
+  { ignore: !isLongRun },
+  () =>
+    withNode(async (_run, { url }) => {
+      const client = new PatchClient((path, init) => fetch(url + new URL(path).pathname, init));
+      const upsert = { op: "merge", key: "a", value: {}, upsert: true };
+      const timed = { ...upsert, ttl: "1h" };
+      equal((await client.post("txn", { mutations: [upsert] })).status, 200);
+      equal((await client.post("txn", { mutations: [timed] })).json.code, "upgrading");
+      match((await client.post("batch", { operations: [timed] })).text, /"upgrading"/);
+    }, { peerProtocol: "16" }),
+);

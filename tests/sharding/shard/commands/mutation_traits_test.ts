@@ -58,7 +58,8 @@ function alone(...mutations: Mutation[]): Transaction {
 }
 
 Deno.test("every mutation keeps its encoding, and decodes completely", () => {
-  for (const [mutation, hex] of Object.values(samples)) {
+  const timed = [{ op: "merge_upsert", key, patch, ttlMicros: 5 }, "0c46026b6b05027b7d"] as const;
+  for (const [mutation, hex] of [...Object.values(samples), timed]) {
     const out = new ByteWriter();
     encodeMutation(out, mutation, "w");
     equal(out.copy().toHex(), hex, mutation.op);
