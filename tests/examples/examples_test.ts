@@ -4,7 +4,6 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { hasChromium, launchChromium } from "../support/chromium.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { areProgramsRequired, canUse, startListening } from "../support/installed_programs.ts";
@@ -15,7 +14,7 @@ import { examplesFolder, startInterruptingProxy, startNginx } from "./proxies.ts
 
 const read = (name: string): string => Deno.readTextFileSync(new URL(name, examplesFolder));
 const manual = read("README.md");
-const expected = /```text\n(.*?)```/s.exec(manual)?.[1];
+const [expected, shopOutput] = [...manual.matchAll(/```text\n(.*?)```/gs)].map(([, text]) => text);
 const token = "example-token-0123456789abcdefghijkl";
 const env = { ANKYLO_TOKEN: token, LC_ALL: "C.UTF-8", no_proxy: "127.0.0.1" };
 const shell = { cwd: examplesFolder, env };
@@ -78,14 +77,17 @@ for (
   });
 }
 
-// Debian's package is invisible to another Python that comes first on the PATH.
-const python = ["/usr/bin/python3", "python3"].find((name) =>
-  isLongRun && spawnSync(name, ["-c", "import requests"]).status === 0
+Deno.test(
+  "example: python3 python.py",
+  needs("nginx", "python3"),
+  () =>
+    checkExample(async (url) => {
+      // -S hides all installed packages.
+      const output = await sh(`timeout 120 python3 -S python.py ${url}`, shell);
+      ok(output.endsWith(shopOutput), output);
+      return output.slice(0, -shopOutput.length);
+    }),
 );
-
-Deno.test("example: python3 python.py", {
-  ignore: needs("nginx").ignore || (python === undefined && !areProgramsRequired),
-}, () => checkExample((url) => sh(`timeout 120 ${python ?? "python3"} python.py ${url}`, shell)));
 
 Deno.test("Chromium runs the example, and never reads a stale value", {
   ignore: needs("nginx").ignore || (!hasChromium && !areProgramsRequired),

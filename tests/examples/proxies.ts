@@ -34,7 +34,7 @@ export function startInterruptingProxy(nodeUrl: string): Deno.HttpServer<Deno.Ne
   return Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, async (request) => {
     const { pathname, search } = new URL(request.url);
     const { method, headers } = request;
-    const body = method === "PUT" ? await request.bytes() : undefined;
+    const body = method === "PUT" || method === "POST" ? await request.bytes() : undefined;
     const response = await fetch(nodeUrl + pathname + search, { method, headers, body });
     if (pathname !== "/v1/watch" || response.body === null) return response;
     let text = "";
