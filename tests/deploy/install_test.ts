@@ -14,6 +14,7 @@ import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
+import { pasteExamples } from "./pasted_examples.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;
@@ -41,7 +42,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
         ]);
       }
     });
-    await t.step("from the tarball", async () => {
+    await t.step("from the tarball", async (t) => {
       const file = packages.ankylo;
       const content = await sh(`tar -xOf "${file}"`);
       ok(!content.includes(root), "the package names the checkout");
@@ -55,6 +56,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
       equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
       await checkCommonJsTypes(cwd, "ankylo", "ankylo/client");
+      await t.step("with the manual's examples", () => pasteExamples(cwd));
     });
     await t.step("the client alone, with types", async () => {
       const cwd = await install(packages["ankylo-client"], { home });

@@ -280,7 +280,7 @@ class TestServer {
 async function loadRecipes(): Promise<Recipes> {
   const page = await Deno.readTextFile(new URL("docs/recipes.md", root));
   const source = [...page.matchAll(/^```ts.*\n([\s\S]*?)^```/gm)].map(([, code]) => code)
-    .join("\n").replaceAll('"ankylo-client"', `"${new URL("client/mod.ts", root)}"`);
+    .join("\n").replaceAll('"ankylo/client"', `"${new URL("client/mod.ts", root)}"`);
   const path = await Deno.makeTempFile({ suffix: ".ts" });
   try {
     await Deno.writeTextFile(path, source);
