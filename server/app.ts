@@ -47,6 +47,7 @@ import { retentionRoutes } from "./routes/admin/retention.ts";
 import { shardMapRoutes } from "./routes/monitoring/shard_map.ts";
 import { shardRoutes } from "./routes/monitoring/shards.ts";
 import { standbyRoutes } from "./routes/admin/standby.ts";
+import { fencingRoutes } from "./routes/admin/fencing.ts";
 import { switchoverRoutes } from "./routes/admin/switchover.ts";
 import { statisticsRoutes } from "./routes/admin/statistics.ts";
 import { requestRoutes } from "./routes/monitoring/requests.ts";
@@ -96,6 +97,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...auditRoutes(jobs),
     ...standbyRoutes(jobs),
     ...switchoverRoutes(),
+    ...fencingRoutes(),
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
     ...linkRoutes(jobs),

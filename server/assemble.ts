@@ -302,6 +302,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     node: {
       standby: node.standby,
       switchover: node.switchover,
+      fencing: node.fencing,
       jobs: node.jobs,
       archives: node.archives,
       links: node.links,

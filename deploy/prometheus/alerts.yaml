@@ -220,6 +220,20 @@ groups:
           summary: "{{ $labels.instance }} may refuse writes: a switchover is unfinished"
           runbook: docs/runbooks/background_jobs.md#a-switchover-is-unfinished
 
+      - alert: AnkyloSplitBrain
+        expr: ankylo_split_brain > 0
+        labels: { severity: page }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} and another one both accept writes"
+          runbook: docs/runbooks/background_jobs.md#two-clusters-accept-writes
+
+      - alert: AnkyloFenced
+        expr: ankylo_fenced > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes, because its standby was promoted"
+          runbook: docs/runbooks/background_jobs.md#a-cluster-is-fenced
+
       - alert: AnkyloQuotaExceeded
         expr: ankylo_quotas_exceeded > 0
         for: 1m

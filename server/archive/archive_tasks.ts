@@ -8,7 +8,7 @@ import {
   archivedJournal,
   checkStore,
   dropPast,
-  expireArchive,
+  expireTimelines,
   keepMoment,
   type ObjectStore,
   probeRestore,
@@ -69,6 +69,8 @@ export interface TaskTools {
   scratch(): Scratch;
   /** The past that is meant if the parameters do not say it: the one of the cluster. */
   readonly past?: string;
+  /** The timeline from which that cluster has its data. */
+  readonly source?: string;
   /** The terms that count if the parameters do not say others. */
   readonly terms?: KeepTerms;
   onProgress?(progress: { readonly doneBytes: number; readonly totalBytes: number }): void;
@@ -125,11 +127,13 @@ export async function runArchiveTask(
         store,
         clock,
         past: past ?? tools.past,
+        source: tools.source,
+        isOnlyOne: past !== undefined,
         keepMs,
         keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),
         isDryRun,
       };
-      const { start, reason = null, ...found } = await expireArchive(request);
+      const { start, reason = null, ...found } = await expireTimelines(request);
       return { isDryRun, ...found, start: timeOrNull(start), reason };
     }
     case "keep": {

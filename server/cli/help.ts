@@ -52,6 +52,7 @@ export const commandGroups: Readonly<Record<string, readonly string[]>> = {
     "restore-point",
     "standby",
     "switchover",
+    "fencing",
     "promote-standby",
     "give-up",
     "recover-quorum",

@@ -41,6 +41,7 @@ import { addLockVerbs } from "./keys/lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./cluster/members_verb.ts";
 import { addPartition } from "./admin/partition_verb.ts";
 import { addStandby } from "./backup/standby_verb.ts";
+import { addFencing } from "./backup/fencing_verb.ts";
 import { addSwitchover } from "./backup/switchover_verb.ts";
 import { addPromoteStandby } from "./backup/promote_standby_verb.ts";
 import { addQueue } from "./keys/queue_verb.ts";
@@ -121,6 +122,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addRecoverQuorum(program, io);
   addStandby(program, io);
   addSwitchover(program, io);
+  addFencing(program, io);
   addPromoteStandby(program, io);
   addKeyVerbs(program, io);
   addDelete(program, io);

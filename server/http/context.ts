@@ -8,6 +8,7 @@ import type {
   ArchiveAdmin,
   ClusterAdmin,
   Database,
+  Fencing,
   LinkAdmin,
   Node,
   PeerChannel,
@@ -63,6 +64,10 @@ export interface NodeView {
   >;
   /** The node's part in a planned switchover; undefined without data. */
   readonly switchover?: SwitchoverPeer;
+  readonly fencing?: Pick<
+    Fencing,
+    "view" | "currentView" | "override" | "dismiss" | "divergedWrites"
+  >;
   /** The background jobs that fail or stall. */
   readonly jobs?: Pick<Node["jobs"], "troubles" | "add">;
   /** The archives of the cluster. */

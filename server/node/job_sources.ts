@@ -7,6 +7,7 @@
  */
 import type { JobState } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
+import { isRehearsal } from "../../sharding/cluster/state/cluster_role.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import {
   cancelledByOperator,
@@ -129,10 +130,10 @@ function moveState({ machine: { state: { shards } }, identity, host }: NodeParts
 }
 
 function* archiveJobs(
-  { archives, holdsData, role }: NodeParts,
+  { archives, holdsData, role, machine }: NodeParts,
   targets: readonly ArchiveTarget[],
 ): Iterable<JobSample> {
-  if (!holdsData || !role().ownsTimeline) return;
+  if (!holdsData || !role().ownsTimeline || isRehearsal(machine.state)) return;
   for (const { target } of targets) {
     const status = archives.status(target);
     if (status === undefined) {

@@ -100,6 +100,8 @@ export {
   type SwitchoverState,
 } from "../../sharding/cluster/state/switchover_state.ts";
 export type { ClusterRole, Role } from "../../sharding/cluster/state/cluster_role.ts";
+export type { DivergedWrite } from "../backup/fencing/diverged_writes.ts";
+export type { Fencing } from "../backup/fencing/fencing.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export { plainLayout, type ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";
@@ -270,7 +272,7 @@ export {
   type DeclaredIndex,
   deletePoint,
   dropPast,
-  expireArchive,
+  expireTimelines,
   FolderStore,
   getPoint,
   isArchiveName,

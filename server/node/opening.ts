@@ -22,13 +22,19 @@ import { ArchiveJobs } from "../backup/archiving/archive_jobs.ts";
 import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WriteHold } from "../backup/archiving/write_hold.ts";
+import { Fencing } from "../backup/fencing/fencing.ts";
+import { readOnlyError } from "../../sharding/shard/model/write_fence.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
 import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts";
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
-import { type ClusterRole, replayOf, roleOf } from "../../sharding/cluster/state/cluster_role.ts";
+import {
+  type ClusterRole,
+  isRehearsal,
+  replayOf,
+} from "../../sharding/cluster/state/cluster_role.ts";
 import { lastSwitchoverId } from "../../sharding/cluster/state/role_transitions.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
@@ -64,6 +70,7 @@ export interface NodeParts extends StatisticsSources {
   readonly archives: Archives;
   readonly cleanStop: CleanStop;
   readonly writes: WriteHold;
+  readonly fencing: Fencing;
   readonly calls: GroupCalls;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
@@ -104,6 +111,8 @@ export async function openParts(
   const writes = new WriteHold({
     ...{ nodeId, clock, channel, closing: config.cluster?.closing },
     hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
+    isChecking: () => fencing.isChecking,
+    refusal: () => fencing.role.role === "fenced" ? readOnlyError(fencing.role) : undefined,
   });
   const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,
@@ -115,7 +124,7 @@ export async function openParts(
     stopping,
     writes,
   });
-  const role = (): ClusterRole => standby?.role ?? roleOf(machine.state);
+  const role = (): ClusterRole => standby?.isActive === true ? standby.role : fencing.role;
   const archiving: ArchivesConfig = {
     ...config,
     machine,
@@ -131,13 +140,21 @@ export async function openParts(
     replica: router.replica,
     shards: () => shards.serving,
     placed,
-    ownsTimeline: () => role().ownsTimeline,
+    ownsTimeline: () => role().ownsTimeline && !isRehearsal(machine.state),
+    guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),
   };
   const archives = new Archives(archiving);
   opened.defer(() => archives.stop());
+  const fencing: Fencing = new Fencing({
+    ...{ ...archiving, control, archives, holdsData, open: config.openArchive },
+    leaders: () => router.leaders,
+    replay: () => standby?.here,
+    onFenced: (fenced) => router.watches.failAll(readOnlyError(fenced)),
+  });
+  opened.defer(() => void stopping.push(fencing.stop()));
   const cleanStop = new CleanStop({
     ...{ node: archiving, channel, writes, archives, handOverMs: options.handOverMs },
     shardGroups: () =>
@@ -206,6 +223,7 @@ export async function openParts(
     directory: `${dataDirectory}/standby`,
     open: config.openArchive,
     follow: config.follow,
+    announce: (parent) => fencing.succession.announce(parent),
   });
   opened.defer(() => {
     if (standby !== undefined) stopping.push(standby.stop());
@@ -219,6 +237,7 @@ export async function openParts(
   standby?.start();
   shards.observe(() => standby?.shardsChanged());
   opened.defer(recordProtocol({ ...config, machine, metaGroup, control, channel, identity }));
+  fencing.start();
   archives.start();
   if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));
@@ -238,6 +257,7 @@ export async function openParts(
     history,
     calls,
     cleanStop,
+    fencing,
     writes,
     leases,
     stopping,

@@ -38,6 +38,7 @@ export class RoleTracker implements RoleSource {
       this.#recorded = recorded;
       this.#derived = this.#derive(recorded);
     }
+    if (recorded.ownsTimeline && parts.fencing.isChecking) return unconfirmedRole;
     if (!recorded.ownsTimeline || !parts.holdsData) return this.#derived;
     if (parts.router.replica.isFollowing) return standbyRole;
     return this.#fenceId > this.#knownFenceId ? unconfirmedRole : this.#derived;
@@ -45,6 +46,7 @@ export class RoleTracker implements RoleSource {
 
   async confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole> {
     const fenceId = this.#fenceId;
+    await this.#parts.fencing.checked(options);
     await this.#parts.control.refreshAccess(options);
     this.#knownFenceId = Math.max(this.#knownFenceId, fenceId);
     return this.role;
@@ -61,6 +63,10 @@ export class RoleTracker implements RoleSource {
   #derive({ role, ownsTimeline, replays, successor }: ClusterRole): ServingRole {
     if (ownsTimeline) return role === "primary" ? primaryRole : unconfirmedRole;
     if (replays) return { name: "standby", successor };
+    if (role === "fenced") {
+      const lastVersion = this.#parts.fencing.view.failover?.version ?? 0;
+      return { name: "former-primary", successor, lastVersion, hasDiverged: true };
+    }
     const lastVersion = this.#parts.machine.state.switchover?.lastVersion ?? 0;
     return { name: "former-primary", successor, lastVersion, hasDiverged: false };
   }

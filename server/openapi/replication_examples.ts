@@ -5,6 +5,15 @@
  */
 import { type Examples, startedJob, versionstamp } from "./example_parts.ts";
 
+const fencing = {
+  state: "fenced",
+  successor: "http://standby:4512",
+  promotedAt: "2026-11-23T08:05:00.000000Z",
+  branchedAt: "2026-11-23T08:00:00.000000Z",
+  otherPrimaries: [],
+  local: false,
+};
+
 const switchoverStatus = {
   clusterId: "5f0c1d9e7b2a4c8d9e3f6a1b2c4d7e80",
   nextId: 1798371789497362,
@@ -126,6 +135,11 @@ export const replicationExamples: Examples = {
     body: { to: "latest" },
     response: startedJob("promotion", {}),
   },
+  rehearsePromotion: {
+    url: "/v1/admin/standby/promote/rehearsal",
+    body: { to: "latest" },
+    response: startedJob("promotion", {}),
+  },
   checkPromotion: {
     url: "/v1/admin/standby/promote/check",
     body: { to: "latest" },
@@ -141,6 +155,19 @@ export const replicationExamples: Examples = {
   },
   pauseStandby: { url: "/v1/admin/standby/pause", response: { ...standby, paused: true } },
   resumeStandby: { url: "/v1/admin/standby/resume", body: { delay: "0s" }, response: standby },
+  getFencing: { url: "/v1/admin/fencing", response: fencing },
+  overrideFencing: {
+    url: "/v1/admin/fencing/override",
+    response: { ...fencing, state: "overridden" },
+  },
+  dismissFencing: {
+    url: "/v1/admin/fencing/dismiss",
+    response: { ...fencing, state: "concurrent" },
+  },
+  listDivergedWrites: {
+    url: "/v1/admin/fencing/writes",
+    response: { lines: [], declarationCount: 0, gap: null, next: null },
+  },
   getSwitchover: { url: "/v1/admin/switchover", response: switchoverStatus },
   runSwitchoverStep: {
     url: "/v1/admin/switchover",

@@ -183,6 +183,8 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "gauge",
     "Replay lag of a standby cluster; absent otherwise",
   ],
+  fenced: ["gauge", "1 while the cluster refuses writes because its standby was promoted"],
+  split_brain: ["gauge", "1 while another cluster accepts writes too, after a promotion"],
   switchover_unfinished: ["gauge", "1 while a switchover or its abort is in progress"],
   standby_delay_seconds: ["gauge", "Configured apply delay of a standby that has data"],
   standby_excess_lag_seconds: [

@@ -25,6 +25,8 @@ const inTimeline: readonly string[] = [
 const layouts: readonly (readonly RegExp[])[] = [
   ...inTimeline.flatMap((path) => [`${timeline}/${path}`, `${timeline}/kept/${label}/${path}`]),
   `past/${timeline}[.]json`,
+  `promoted/${timeline}-[0-9]+[.]json`,
+  `standby/[0-9a-z]+-${version}-${timeline}-${version}-(?:held|current)`,
   "revoked/[0-9a-f]{16}",
   `check/${version}`,
 ].map((path) => path.split("/").map((segment) => new RegExp(`^${segment}$`)));

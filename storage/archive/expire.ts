@@ -34,6 +34,10 @@ export interface ExpireRequest {
   readonly keepMs: number;
   /** Full backups that stay at least. */
   readonly keepFullCount: number;
+  /** The log after this version stays, whatever its age. */
+  readonly keepFrom?: number;
+  /** The end of the window, if a later timeline determines it. */
+  readonly nowMicros?: number;
   /** Only tells what would be deleted. */
   readonly isDryRun?: boolean;
   readonly signal?: AbortSignal;
@@ -54,7 +58,7 @@ const leapText =
   "the clock has jumped: for one day, the recovery window is measured from before the jump";
 const callCountMax = 8;
 /** The archive of a cluster that runs has a newer piece: an idle one puts one a minute. */
-const liveMicros = 600_000_000;
+export const liveMicros = 600_000_000;
 /** The pieces of a cluster that runs are no longer, also after gathering. */
 const dayMicros = 86_400_000_000;
 
@@ -100,33 +104,66 @@ export async function dropPast(
     readonly past: string;
   },
 ): Promise<{ readonly deletedCount: number; readonly deletedBytes: number }> {
-  const { store, clock, past, isDryRun = false, signal } = request;
+  const { store, clock, past, isDryRun = false } = request;
   const refuse = (why: string) =>
     new ArchiveError("invalid_archive", `Cannot delete the timeline ${past}: ${why}`);
-  const objects = (await store.list(`${past}/`))
-    .filter(({ name }) => !name.startsWith(`${past}/kept/`));
-  if (objects.length === 0) throw refuse("it does not exist");
-  const newest = objects.map(({ name }) => parsePieceName(name)?.piece.to ?? 0)
-    .concat((await listPendingLogs(store, past)).map(({ start, end }) => Math.max(start, end)))
-    .reduce((newest, to) => Math.max(newest, to));
-  if (!past.includes("/kept/") && newest > clock.wallMicros() - liveMicros) {
+  const listing = await listTimeline(store, past);
+  if (listing.objects.length === 0) throw refuse("it does not exist");
+  if (!past.includes("/kept/") && listing.end > clock.wallMicros() - liveMicros) {
     throw refuse("a cluster has written into it in the last ten minutes");
   }
-  if (!isDryRun) {
-    // First its names: nobody looks for it any more.
-    await deletePast(store, past);
-    const names = objects.map(({ name }) => name);
-    await deleteAll(store, names.filter((name) => name.startsWith(`${past}/point/`)), signal);
-    await deletePieces(store, names, signal);
-  }
+  // First its names: nobody looks for it any more.
+  if (!isDryRun) await deletePast(store, past);
+  return await deleteTimelineObjects(request, listing);
+}
+
+/** The objects of a timeline, without its kept backups. */
+export interface TimelineListing {
+  readonly objects: readonly StoredObject[];
+  /** The last versions of its segments and backups. */
+  readonly ends: readonly number[];
+  /** Its newest version, including pending logs. */
+  readonly end: number;
+}
+
+/** Lists a timeline. @throws {ArchiveError} */
+export async function listTimeline(store: ObjectStore, past: string): Promise<TimelineListing> {
+  const objects = (await store.list(`${past}/`))
+    .filter(({ name }) => !name.startsWith(`${past}/kept/`));
+  const ends = objects.flatMap(({ name }) => parsePieceName(name)?.piece.to ?? []);
+  const end = (await listPendingLogs(store, past)).flatMap(({ start, end }) => [start, end])
+    .concat(ends).reduce((newest, to) => Math.max(newest, to), 0);
+  return { objects, ends, end };
+}
+
+/** Deletes the listed objects of a timeline, its restore points first. @throws {ArchiveError} */
+export async function deleteTimelineObjects(
+  { store, past, isDryRun, signal }: Parameters<typeof dropPast>[0],
+  { objects }: TimelineListing,
+): ReturnType<typeof dropPast> {
+  const names = isDryRun === true ? [] : objects.map(({ name }) => name);
+  await deleteAll(store, names.filter((name) => name.startsWith(`${past}/point/`)), signal);
+  await deletePieces(store, names, signal);
   return { deletedCount: objects.length, deletedBytes: sizeOf(objects) };
+}
+
+/** Returns the time from which the window is counted back, at most `idleMicros` after the last of some versions. */
+export function presentOf(
+  { store, clock }: Pick<ExpireRequest, "store" | "clock">,
+  { ends, idleMicros = 0 }: { readonly ends: readonly number[]; readonly idleMicros?: number },
+): { readonly nowMicros: number; readonly hasLeapt: boolean } {
+  const newest = ends.reduce((newest, to) => Math.max(newest, to), 0) + idleMicros;
+  const seen = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
+  const nowMicros = beforeLeap(seen, ends);
+  return { nowMicros, hasLeapt: nowMicros < seen };
 }
 
 /** Returns the way to the window's start, or why there is none. */
 async function findStart(
-  { store, clock, keepMs, keepFullCount }: ExpireRequest,
+  request: ExpireRequest,
   listed: ReadonlySet<string>,
 ): Promise<Route & { readonly hasLeapt: boolean } | string> {
+  const { store, keepMs, keepFullCount, keepFrom = Infinity } = request;
   const parsed = [...listed].map(parsePieceName).filter((one) => one !== undefined);
   const log = parsed.filter(({ piece }) => piece.job === undefined).map(({ piece }) => piece);
   let backups = parsed.filter(({ part }) => part === "verified").map(({ piece }) => piece);
@@ -134,12 +171,11 @@ async function findStart(
     .sort((left, right) => left - right);
   if (fullEnds.length === 0) return "no full backup has been verified yet: verify the archive";
   const ends = [...log, ...backups].map(({ to }) => to);
-  const newest = ends.reduce((newest, to) => Math.max(newest, to), 0);
-  const seen = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
-  const nowMicros = beforeLeap(seen, ends);
-  const hasLeapt = nowMicros < seen;
+  const { nowMicros, hasLeapt } = request.nowMicros === undefined
+    ? presentOf(request, { ends })
+    : { nowMicros: request.nowMicros, hasLeapt: false };
   const keptFullEnd = keepFullCount === 0 ? Infinity : fullEnds.at(-keepFullCount) ?? 0;
-  const to = Math.min(nowMicros - keepMs * 1_000, keptFullEnd);
+  const to = Math.min(nowMicros - keepMs * 1_000, keptFullEnd, keepFrom);
   for (;;) {
     const route = findRoute(backups, { from: 0, to });
     if (route.steps.length === 0) {
@@ -172,7 +208,8 @@ async function findFlawed(
   return undefined;
 }
 
-async function newestPast(store: ObjectStore): Promise<string> {
+/** Returns the name of the newest timeline. @throws {ArchiveError} */
+export async function newestPast(store: ObjectStore): Promise<string> {
   const [newest] = await pasts(store);
   if (newest !== undefined) return newest.name;
   throw new ArchiveError(

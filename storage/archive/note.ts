@@ -13,7 +13,7 @@
 import { ArchiveError, ifSound, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./piece.ts";
 
-const notePattern = /^past\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
+const notePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
 
 /** Tells whether an object is a note, by its name. */
 export function isNote(name: string): boolean {

@@ -25,6 +25,8 @@ export interface Past {
   readonly reason: string;
   /** The past that the cluster had before. */
   readonly origin?: string;
+  /** The timeline from which the cluster was restored, or which it followed. */
+  readonly source?: string;
   /** Set if it began with a promotion. Absent in archives of releases before 0.4.0. */
   readonly parent?: TimelineParent;
 }

@@ -52,7 +52,9 @@ const keptTables: FolderLayout = {
   folders: [[/^backup$/, keptBackups], [/-[0-9a-f]{8}$/, { folders: [[/^backup$/, keptBackups]] }]],
 };
 const archive: FolderLayout = { folders: [[/^backup$/, keptTables], [/^scratch$/, scratch]] };
-const archives: FolderLayout = { folders: [[/^jobs$/, scratch], [/^[0-9a-f]{8}$/, archive]] };
+const archives: FolderLayout = {
+  folders: [[/^(?:jobs|export)$/, scratch], [/^[0-9a-f]{8}$/, archive]],
+};
 const thread: FolderLayout = {
   files: anyOf(nodeFiles),
   folders: [

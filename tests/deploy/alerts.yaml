@@ -195,6 +195,14 @@ tests:
         values: "0+60x30"
       - series: 'ankylo_standby_excess_lag_seconds{instance="b"}'
         values: "65x30"
+      - series: 'ankylo_split_brain{instance="a"}'
+        values: "0x29 1"
+      - series: 'ankylo_split_brain{instance="b"}'
+        values: "1x29 0"
+      - series: 'ankylo_fenced{instance="a"}'
+        values: "0x29 1"
+      - series: 'ankylo_fenced{instance="b"}'
+        values: "1x29 0"
       - series: 'ankylo_switchover_unfinished{instance="a"}'
         values: "1x30"
       - series: 'ankylo_switchover_unfinished{instance="b"}'
@@ -237,6 +245,8 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloReplicasDiffer",instance="c"}' }
           - { value: 1, labels: '{alertname="AnkyloStandbyLate",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloSwitchoverUnfinished",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloSplitBrain",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloFenced",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloReplicaLate",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloMemberBehind",member="a"}' }
           - { value: 1, labels: '{alertname="AnkyloQuotaExceeded",instance="a"}' }

@@ -93,6 +93,8 @@ export interface ArchiveStatus extends ShippingFigures, Partial<JobFigures> {
 
 /** The server's access to the archives. */
 export interface ArchiveAdmin {
+  /** The timeline from which the cluster was restored, or which it followed. */
+  readonly source?: string;
   /** Returns the replicated state of all archives, on every node. `archiverId` says whom to ask for more. */
   states(): readonly ArchiveState[];
   /** Returns the figures of an archive that this node works for; undefined on all others. */

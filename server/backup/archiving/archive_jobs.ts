@@ -15,7 +15,7 @@ import { type JobState, JobTracker } from "../../../storage/env/mod.ts";
 import {
   type Backup,
   backUpNewer,
-  expireArchive,
+  expireTimelines,
   Gatherer,
   surveyArchive,
   type SurveyedBackup,
@@ -351,7 +351,7 @@ export class ArchiveJobs {
       case "expire": {
         const { keepMs, keepFullCount } = this.#schedule;
         const past = work.folder.slice(0, -1);
-        const expired = await expireArchive({ ...work, past, keepMs, keepFullCount });
+        const expired = await expireTimelines({ ...work, past, keepMs, keepFullCount });
         this.#isExpireDue = false;
         return expired;
       }

@@ -42,6 +42,8 @@ export interface ArchiveWork {
   readonly store: ObjectStore;
   /** The folder of the past, with a "/" at its end. */
   readonly folder: string;
+  /** The timeline from which the cluster was restored, or which it followed. */
+  readonly source?: string;
   /** A folder for this archive in the data folder. What is in it stays over restarts. */
   readonly directory: string;
   /** Emptied at each start. */

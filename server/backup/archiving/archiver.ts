@@ -20,11 +20,17 @@ import {
 } from "../../../consensus/mod.ts";
 import { InvariantError, type Random } from "../../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
-import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../../storage/mod.ts";
+import {
+  folderLayouts,
+  listIfReadable,
+  type ObjectStore,
+  openScratch,
+  removeFolder,
+} from "../../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
+import { type EventText, sourceTimeline } from "../../../sharding/cluster/state/meta_state.ts";
 import type { AdminGroup, MetaProposer } from "../../../sharding/cluster/parts.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type GroupCalls, jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
@@ -70,6 +76,8 @@ export interface ArchivingNode extends HostedFolder {
   onFatal(error: unknown): void;
   /** Returns false while the cluster has no log of its own to ship: see `cluster_role.ts`. */
   ownsTimeline?(): boolean;
+  /** Returns a store that refuses uploads once the timeline has a successor. */
+  guardUploads?(target: string, store: ObjectStore): ObjectStore;
   /** Returns who runs the other jobs. Without it the log alone is archived. */
   jobsOf?(work: ArchiveWork, schedule: BackupSchedule): JobRunner;
 }
@@ -465,9 +473,11 @@ export class Archiver {
     const { identity: { clusterId, partition }, clock, random, logger, disk } = node;
     const directory = this.#directory;
     const knownPast = () => archiveOf(node.machine.state.archives, target)?.knownPast;
+    const found = foundStore(store, { target, knownPast });
     return {
       target,
-      store: endingStore(foundStore(store, { target, knownPast }), signal),
+      store: endingStore(node.guardUploads?.(target, found) ?? found, signal),
+      source: sourceTimeline(node.machine.state),
       folder: `${state.past}/`,
       directory,
       scratch: openScratch({ disk, directory: this.#scratchDirectory }),

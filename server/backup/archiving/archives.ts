@@ -10,6 +10,7 @@ import { PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
+import { sourceTimeline } from "../../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { pause } from "../../../sharding/shard/model/pause.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
@@ -104,6 +105,10 @@ export class Archives implements ArchiveAdmin {
 
   states(): readonly ArchiveState[] {
     return this.#config.machine.state.archives;
+  }
+
+  get source(): string | undefined {
+    return sourceTimeline(this.#config.machine.state);
   }
 
   status(target: string): ArchiveStatus | undefined {

@@ -18,18 +18,10 @@ export interface WantedArchive {
 }
 
 /** Returns a store whose calls reject with `store_unavailable` while it lacks the archive. */
-export function foundStore(store: ObjectStore, { target, knownPast }: WantedArchive): ObjectStore {
+export function foundStore(store: ObjectStore, wanted: WantedArchive): ObjectStore {
   let isFound = false;
   return storeWithin(store, async (call) => {
-    const past = knownPast();
-    if (!isFound && past !== undefined && !await isIn(store, past)) {
-      const advice =
-        "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +
-        "all nodes without it, and run ankylo archive forget";
-      const message =
-        `${target} exists, but does not contain the archive of this cluster: ${advice}`;
-      throw new ArchiveError("store_unavailable", message);
-    }
+    if (!isFound && wanted.knownPast() !== undefined) await requireArchive(store, wanted);
     try {
       const result = await call();
       isFound = true;
@@ -39,6 +31,21 @@ export function foundStore(store: ObjectStore, { target, knownPast }: WantedArch
       throw error;
     }
   });
+}
+
+/** Checks that a store has the archive. @throws {ArchiveError} `store_unavailable` if it does not. */
+export async function requireArchive(
+  store: ObjectStore,
+  { target, knownPast }: WantedArchive,
+): Promise<void> {
+  const past = knownPast();
+  if (past !== undefined && !await isIn(store, past)) {
+    const advice =
+      "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +
+      "all nodes without it, and run ankylo archive forget";
+    const message = `${target} exists, but does not contain the archive of this cluster: ${advice}`;
+    throw new ArchiveError("store_unavailable", message);
+  }
 }
 
 /** Tells whether a store has a past, perhaps without the facts about it: a rule of the bucket deletes old objects. */

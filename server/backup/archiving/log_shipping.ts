@@ -396,10 +396,10 @@ export class LogShipping {
 
   /** Tells the archive of this past, and finds out what can be restored. */
   async #prepare(): Promise<void> {
-    const { store, folder, cluster: { clusterId } } = this.#config.work;
+    const { store, folder, source, cluster: { clusterId } } = this.#config.work;
     const { past: name, began: { at: beganAt, reason, origin, parent }, knownPast } = this.#state;
     if (!await this.#store.call(() => hasPast(store, name))) {
-      const past = { name, beganAt, clusterId, reason, origin, parent };
+      const past = { name, beganAt, clusterId, reason, origin, parent, source };
       await this.#store.call(() => putPast(store, past));
     }
     if (knownPast !== name) await this.#untilCalm(() => this.#change({ knownPast: name }));

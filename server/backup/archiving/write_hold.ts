@@ -1,6 +1,8 @@
 /**
  * Pauses the writes that enter through this node while another node completes the archives (`clean_stop.ts`).
  *
+ * Writes also wait while the node checks whether the cluster has a successor (`fencing/fencing.ts`).
+ *
  * A node asks for a hold only if its stop ends a majority, so the writes would soon wait for a leader anyway. A hold
  * outlasts the nodes that it names: until they are gone, their votes could commit a write that nobody archives.
  *
@@ -29,6 +31,10 @@ export interface WriteHoldConfig {
   readonly closing?: AbortSignal;
   /** Returns false if the cluster has no archive. Writes then pass without being counted. */
   hasArchives(): boolean;
+  /** Returns true while writes must wait for a check of the archives. */
+  isChecking?(): boolean;
+  /** Returns the error for all writes of a fenced cluster. */
+  refusal?(): ShardError | undefined;
 }
 
 interface Hold {
@@ -96,6 +102,8 @@ export class WriteHold {
   /** Returns a leader whose commands are counted, and wait during a hold. */
   guard(leader: Pick<Leader, "run">): Pick<Leader, "run"> {
     const run: Leader["run"] = (offer, options) => {
+      const refusal = this.#config.refusal?.();
+      if (refusal !== undefined) return Promise.reject(refusal);
       const result = leader.run(offer, options);
       if (!this.#config.hasArchives()) return result;
       this.#runningCount++;
@@ -104,7 +112,7 @@ export class WriteHold {
     };
     return {
       run: (offer, options) =>
-        this.#holds.size === 0 && this.#held.size === 0
+        this.#isOpen && this.#held.size === 0
           ? run(offer, options)
           : this.#afterHold(() => run(offer, options), options.deadlineMs),
     };
@@ -124,6 +132,10 @@ export class WriteHold {
   beginStop(): void {
     this.#isStopping = true;
     this.#review();
+  }
+
+  get #isOpen(): boolean {
+    return this.#holds.size === 0 && this.#config.isChecking?.() !== true;
   }
 
   #afterHold(run: () => Promise<CommandResult>, deadlineMs: number): Promise<CommandResult> {
@@ -162,11 +174,14 @@ export class WriteHold {
       if (isAbandoned || nowMs >= hold.endMs) this.#holds.delete(ownerId);
     }
     for (const write of this.#held) {
-      if (this.#holds.size === 0) write.resume();
+      if (this.#isOpen) write.resume();
       else if (this.isStopping) {
         write.reject(new ShardError("stopped", "Cannot write: the node is shutting down"));
       } else if (nowMs >= write.deadlineMs) {
-        write.reject(new ShardError("no_leader", "Cannot write: a majority is shutting down"));
+        const reason = this.#holds.size > 0
+          ? "a majority is shutting down"
+          : "the node waits for a leader, or checks the archive for a promoted standby";
+        write.reject(new ShardError("no_leader", `Cannot write: ${reason}`));
       } else continue;
       this.#held.delete(write);
     }

@@ -182,6 +182,7 @@ export async function finalReport(
 ): Promise<{ readonly lost: readonly string[]; readonly warnings: readonly string[] }> {
   if (promotion === undefined) return { lost: leftBehind, warnings: [] };
   const { target, leftBehind: lost = [], warnings } = promotion;
+  if (promotion.isRehearsal) return { lost, warnings };
   const to = target === "latest" && lost.length === 0 ? await laterEnd(store, timeline) : undefined;
   if (to === undefined) return { lost, warnings };
   const late = lostWrites({ from: timeline.position, to }, "they arrived during the promotion");

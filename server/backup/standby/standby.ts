@@ -119,6 +119,8 @@ export interface StandbyConfig {
   /** The archives in which a promotion begins a timeline. */
   readonly archives?: readonly { readonly target: string }[];
   readonly random: Random;
+  /** Records a promotion in the followed archive. Returns warnings. */
+  announce?(parent: NewTimeline["parent"]): Promise<readonly string[]>;
   onFatal(error: unknown): void;
 }
 
@@ -673,10 +675,14 @@ export class Standby {
           ...{ past, position: position ?? 0, leftBehind },
           promotion: machine.state.standby?.promotion,
         });
+        const timeline = this.#newTimeline(position);
+        const doubts = timeline && await this.#config.announce?.(timeline.parent);
+        // Otherwise the archiver begins a timeline that has no parent.
+        const isSupported = timeline && await enableTimelines(this.#config, commit) === undefined;
         const change: StandbyChange = {
           step: "end",
-          timeline: await this.#newTimeline(position, commit),
-          reason: [reason, ...warnings].join("; "),
+          timeline: isSupported ? timeline : undefined,
+          reason: [reason, ...warnings, ...doubts ?? []].join("; "),
           notRestored: lost.length === 0 ? omitted : [...lost, ...omitted ?? notImported],
         };
         const outcome = await this.#propose(change, {
@@ -701,16 +707,13 @@ export class Standby {
     await this.#tidy();
   }
 
-  /** Returns the timeline that a promotion begins. Without it, the archiver begins one that has no parent. */
-  async #newTimeline(
-    position: number | undefined,
-    commit: (command: MetaCommand) => Promise<void>,
-  ): Promise<NewTimeline | undefined> {
+  /** Returns the timeline that a promotion begins. A restore and a rehearsal begin none. */
+  #newTimeline(position: number | undefined): NewTimeline | undefined {
     const { machine, replica, archives = [], identity: { nodeId: archiverId }, random } =
       this.#config;
     const standby = replayOf(machine.state);
     if (standby === undefined || standby.until !== undefined || position === undefined) return;
-    if (await enableTimelines(this.#config, commit) !== undefined) return;
+    if (standby.promotion?.isRehearsal) return;
     const versionNow = Math.max(replica.versionNow, replica.abandoned?.before ?? 0);
     const targets = archives.map(({ target }) => target);
     return timelineAfter(standby, { position, versionNow, targets, archiverId, random });

@@ -75,6 +75,8 @@ export interface PromotionOptions {
     readonly mayBeCommitTime?: boolean;
   };
   readonly force?: boolean;
+  /** Leaves no trace in the archive, so that the primary and its other standbys go on undisturbed. */
+  readonly rehearsal?: boolean;
 }
 
 /** What a promotion would do now. */
@@ -173,11 +175,13 @@ export class StandbyCommands {
     if (plan.refusal !== undefined) return refusedBy(plan.refusal);
     const isForced = request.force === true;
     // A target never falls back: a member may have turned out to be older during the check.
-    if (this.whyLimited !== undefined && typeof request.to !== "object") {
+    if (this.whyLimited !== undefined && typeof request.to !== "object" && !request.rehearsal) {
       return await this.#promoteCompatibly(checked, { ...options, isForced });
     }
     const { reaches, warnings } = plan;
-    const change = { number, target, reaches, isForced, warnings };
+    if (request.rehearsal) await this.#gate.enable("timelines", options.deadlineMs);
+    const mode = request.rehearsal && { isRehearsal: true as const };
+    const change = { number, target, reaches, isForced, warnings, ...mode };
     return { ...await this.change({ step: "promote", request: change }, options), number, plan };
   }
 
@@ -218,6 +222,10 @@ export class StandbyCommands {
     if (standby === undefined || standby.end !== undefined) return this.#absence;
     const place = standby.isEnding ? undefined : await this.#config.place(options);
     if (place === undefined) return beingPromoted;
+    const older = request.rehearsal && whyUnavailable(this.#config.sources, "timelines");
+    if (older) {
+      return { code: "older_version", reason: `A rehearsal needs peer protocol 17, and ${older}` };
+    }
     const store = open(standby.from);
     const target = await this.#targetOf(request, { standby, store });
     if (typeof target === "object") return target;
@@ -234,7 +242,7 @@ export class StandbyCommands {
     const { reaches, archiveEnd, losses, skipped, isVerified } = assessment;
     const warnings: string[] = [];
     const notes: string[] = [];
-    const isWatched = archiveEnd !== undefined && standby.until === undefined;
+    const isWatched = archiveEnd !== undefined && standby.until === undefined && !request.rehearsal;
     if (isWatched && await this.#isGrowing(store, { past: standby.past, position: archiveEnd })) {
       warnings.push(stillWriting);
     } else if (isWatched && clock.wallMicros() - archiveEnd < idleSilenceMicrosMax) {
@@ -297,7 +305,16 @@ export class StandbyCommands {
 }
 
 /** Returns the outcome of a request for a promotion that has begun, or is over. */
-function joined({ promotion, end }: StandbyState, { to }: PromotionOptions): PromotionOutcome {
+function joined(
+  { promotion, end }: StandbyState,
+  { to, rehearsal = false }: PromotionOptions,
+): PromotionOutcome {
+  if (rehearsal !== (promotion?.isRehearsal === true)) {
+    const reason = rehearsal
+      ? "A real promotion of this cluster has already been requested"
+      : "The cluster was promoted for a rehearsal, so it cannot take over: promote another standby";
+    return refused("no_standby", reason);
+  }
   const asked = typeof to === "object" ? to.micros : to;
   if (asked === undefined || asked === promotion?.target) {
     return { isDone: true, number: promotion?.number };

@@ -243,7 +243,16 @@ function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }:
   ].join("\n");
 }
 
-function expireText({ isDryRun, deletedCount, deletedBytes, start, reason }: Result): string {
+function expireText(result: Result): string {
+  const {
+    isDryRun,
+    deletedCount,
+    deletedBytes,
+    start,
+    reason,
+    expiredTimelines = [],
+    retained = [],
+  } = result;
   const count = Number(deletedCount);
   const verb = isDryRun === true ? "would delete" : "deleted";
   const what = count === 0
@@ -253,7 +262,11 @@ function expireText({ isDryRun, deletedCount, deletedBytes, start, reason }: Res
   const rest = typeof start === "string"
     ? `; everything since ${shownTime(start)} is retained`
     : "";
-  return `${verb} ${what}${why}${rest}`;
+  return [
+    `${verb} ${what}${why}${rest}`,
+    ...(expiredTimelines as string[]).map((name) => `${verb} the ended timeline ${name}`),
+    ...(retained as string[]).map((line) => `retained: ${line}`),
+  ].join("\n");
 }
 
 function keptText({ name, time, sizeBytes }: Result): string {

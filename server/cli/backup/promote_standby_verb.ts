@@ -16,6 +16,7 @@ import { clientOf, moment, type ServerVerbOptions, withServer } from "../support
 interface PromotionOptions extends ServerVerbOptions {
   readonly to?: string;
   readonly force?: boolean;
+  readonly rehearsal?: boolean;
   readonly dryRun?: boolean;
 }
 
@@ -42,11 +43,16 @@ export function addPromoteStandby(program: Command, io: CliIo): void {
       (text: string) => text === "latest" ? text : moment(text),
     )
     .option("--force", "promote even if archived writes are left behind")
+    .option(
+      "--rehearsal",
+      "promote a spare standby as a test: it never archives, and the primary is not affected",
+    )
     .option("--dry-run", "check the promotion and change nothing; fails if it would be refused");
   withServer(command, [
     "promote-standby --url http://standby:4512 --dry-run",
     "promote-standby --url http://standby:4512",
     "promote-standby --url http://delayed:4512 --to 14:04",
+    "promote-standby --url http://spare:4512 --rehearsal",
   ]);
   command.action(async (options: PromotionOptions) => {
     const client = clientOf(io, options);
@@ -59,10 +65,10 @@ export function addPromoteStandby(program: Command, io: CliIo): void {
 async function runCheck(
   io: CliIo,
   client: ServerCalls,
-  { to, force, output }: PromotionOptions,
+  { to, force, rehearsal, output }: PromotionOptions,
 ): Promise<void> {
   const path = `${standbyPath}/promote/check`;
-  const request = { method: "POST", json: { to, force }, isReadOnly: true };
+  const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true };
   const check = await client.json(path, request) as unknown as PromotionCheck;
   if (output === "json") await printJson(io, check);
   else for (const warning of check.warnings) io.writeError(`warning: ${warning}\n`);
@@ -80,10 +86,10 @@ async function runCheck(
 async function runPromotion(
   io: CliIo,
   client: ServerCalls,
-  { to, force, output }: PromotionOptions,
+  { to, force, rehearsal, output }: PromotionOptions,
 ): Promise<void> {
-  // An older server ignores the body, so a target goes to a route that it does not have.
-  const path = `${standbyPath}/promote${to === undefined ? "" : "/to"}`;
+  // An older server ignores the body, so a target or a rehearsal goes to a route that it does not have.
+  const path = `${standbyPath}/promote${rehearsal ? "/rehearsal" : to === undefined ? "" : "/to"}`;
   const result = await runJob(io, client, { path, name: "promotion", body: { to, force } });
   if (result.paused === undefined) {
     io.writeError("warning: the server runs an older version, which promotes without a check\n");
@@ -95,5 +101,9 @@ async function runPromotion(
   for (const line of result.notes as string[] | undefined ?? []) io.writeError(`note: ${line}\n`);
   printNotRestored(io, result.notRestored);
   await io.write(`promoted with data as of ${result.time}; the cluster now accepts writes\n`);
-  await io.write("make sure that the old primary is not running, and redirect the clients\n");
+  await io.write(
+    rehearsal
+      ? "this is a rehearsal: its writes are not archived, so discard the cluster afterwards\n"
+      : "make sure that the old primary is not running, and redirect the clients\n",
+  );
 }

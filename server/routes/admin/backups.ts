@@ -112,7 +112,15 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();
-              const tools = { store, clock, past, terms, onProgress, scratch };
+              const tools = {
+                store,
+                clock,
+                past,
+                source: archives.source,
+                terms,
+                onProgress,
+                scratch,
+              };
               const result = await runArchiveTask(task, tools, given);
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();

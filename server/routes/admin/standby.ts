@@ -55,7 +55,8 @@ const promotionTarget: Field<NonNullable<PromotionOptions["to"]>> = {
 };
 const promotionFields = { force: boolean };
 const targetFields = { to: required(promotionTarget), force: boolean };
-const checkFields = { to: promotionTarget, force: boolean };
+const rehearsalFields = { to: promotionTarget, force: boolean };
+const checkFields = { ...rehearsalFields, rehearsal: boolean };
 const resumeFields = { delay: duration() };
 
 const standbySchema = objectSchema("Standby", {
@@ -173,6 +174,21 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
     }),
     route({
       method: "POST",
+      path: "/v1/admin/standby/promote/rehearsal",
+      operation: "rehearsePromotion",
+      traits: traits.dataAdmin,
+      summary: "Promote a spare standby without affecting the primary or the archive",
+      body: { title: "RehearsedPromotion", ...schemaOf(rehearsalFields) },
+      ...jobResponse,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const options = { ...readFields(rehearsalFields, value), rehearsal: true };
+        return await startPromotion(exchange, jobs, options);
+      },
+    }),
+    route({
+      method: "POST",
       path: "/v1/admin/standby/promote/check",
       operation: "checkPromotion",
       traits: traits.dataRead,
@@ -271,7 +287,8 @@ function checkDone(outcome: Awaited<ReturnType<Standby["follow"]>>): void {
   if (!outcome.isDone) throw refusalError(outcome);
 }
 
-function refusalError({ code, reason }: { code: string; reason: string }): RequestError {
+/** Returns the error for a refused operation. */
+export function refusalError({ code, reason }: { code: string; reason: string }): RequestError {
   return new RequestError("refused", `Operation refused: ${withTimes(reason)}`, { reason: code });
 }
 

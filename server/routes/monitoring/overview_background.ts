@@ -18,7 +18,10 @@ import type { NodeFigures } from "./overview_figures.ts";
 export interface BackgroundFacts {
   readonly told: ReadonlyMap<
     string,
-    Pick<NodeFigures, "jobs" | "standby" | "switchover" | "exceededQuotas">
+    Pick<
+      NodeFigures,
+      "jobs" | "standby" | "switchover" | "fencedBy" | "otherPrimaries" | "exceededQuotas"
+    >
   >;
   /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
   readonly isOperator?: boolean;
@@ -32,6 +35,8 @@ export interface BackgroundProblem {
     | "job_stalled"
     | "standby_late"
     | "standby_paused"
+    | "split_brain"
+    | "fenced"
     | "switched_over"
     | "switchover_unfinished"
     | "quota_exceeded";
@@ -93,6 +98,23 @@ export function switchoverProblems({ told }: BackgroundFacts): BackgroundProblem
     ? `The cluster is read-only after a switchover${target}`
     : `A switchover${target} or its abort is unfinished, so writes may be refused`;
   return [{ code: isDone ? "switched_over" : "switchover_unfinished", nodes: [], detail }];
+}
+
+/** Returns a problem if the cluster is fenced, or is one of several primaries. */
+export function fencingProblems({ told }: BackgroundFacts): BackgroundProblem[] {
+  const [successor] = told.values().flatMap(({ fencedBy }) =>
+    fencedBy === undefined ? [] : [fencedBy]
+  );
+  if (successor !== undefined) {
+    const detail = `The cluster refuses writes, because its standby ${successor} was promoted`;
+    return [{ code: "fenced", nodes: [], detail }];
+  }
+  const others = new Set(told.values().flatMap(({ otherPrimaries = [] }) => otherPrimaries));
+  if (others.size === 0) return [];
+  const detail = `After a promotion, writes are accepted both here and by ${
+    [...others].join(" and ")
+  }`;
+  return [{ code: "split_brain", nodes: [], detail }];
 }
 
 /** Returns one problem for all exceeded quotas. Every data node measures the same ones. */

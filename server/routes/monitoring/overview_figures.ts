@@ -67,6 +67,10 @@ export interface NodeFigures extends PeerFigures {
   /** Absent unless the node is a standby that has data. */
   readonly standby?: StandbyFigures;
   readonly switchover?: AppContext["cluster"]["switchover"];
+  /** The successor of a fenced cluster. */
+  readonly fencedBy?: string;
+  /** Other clusters that accept writes to the same data. */
+  readonly otherPrimaries?: readonly string[];
   /** The number of exceeded quotas, and the first one. Absent if there is none. */
   readonly exceededQuotas?:
     & Pick<QuotaUse, "prefix" | "usedBytes" | "sizeBytesMax">
@@ -89,6 +93,17 @@ export function standbyFigures({ standby }: Pick<NodeView, "standby">): StandbyF
   const { from, until, position, lagMs, delayMs, isPaused } = here;
   if (until !== undefined || position === 0) return undefined;
   return { from, delayMs, isPaused, excessLagMs: Math.max(0, Math.round(lagMs - delayMs)) };
+}
+
+/** Returns what a node knows of promotions beside its cluster. */
+export function fencingFigures(
+  { fencing }: Pick<NodeView, "fencing">,
+): Pick<NodeFigures, "fencedBy" | "otherPrimaries"> {
+  const { failover, rivals = [] } = fencing?.view ?? {};
+  return {
+    ...failover?.outcome === "fenced" && { fencedBy: failover.successor },
+    ...rivals.length > 0 && { otherPrimaries: rivals.map(({ name }) => name) },
+  };
 }
 
 /** Returns the figures of this node. */
@@ -132,6 +147,7 @@ export function figuresOf(
     jobs: node.jobs?.troubles,
     standby: standbyFigures(node),
     switchover: cluster.switchover,
+    ...fencingFigures(node),
     ...exceeded.length > 0 && { exceededQuotas: { ...exceeded[0], count: exceeded.length } },
     ...peerFigures({ cluster, config, peers }),
   };

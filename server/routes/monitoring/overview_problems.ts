@@ -9,6 +9,7 @@ import { expiryProblem } from "../../config/certificate_health.ts";
 import { withTimes } from "../../wire/errors.ts";
 import {
   type BackgroundFacts,
+  fencingProblems,
   jobProblems,
   quotaProblems,
   standbyProblems,
@@ -25,6 +26,8 @@ import type { Tolerance } from "./overview_tolerance.ts";
 export const problemCodes = [
   "no_quorum",
   "oracle_unreachable",
+  "split_brain",
+  "fenced",
   "data_damaged",
   "replicas_differ",
   "certificate_expired",
@@ -209,7 +212,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
     add("single_point_of_failure", nodes, detail);
   }
-  found.push(...switchoverProblems(facts));
+  found.push(...switchoverProblems(facts), ...fencingProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
   const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);
   return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map((

@@ -24,7 +24,7 @@ import { machineAdvice, machineLoad, machineState } from "../../http/machine.ts"
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
-import { standbyFigures } from "./overview_figures.ts";
+import { fencingFigures, standbyFigures } from "./overview_figures.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
 const viewMsMax = 500;
@@ -202,6 +202,7 @@ async function readMetrics(
   ]);
   const [[, statistics], ...further] = load.statistics;
   const { delayMs, excessLagMs } = standbyFigures(node) ?? {};
+  const { fencedBy, otherPrimaries } = fencingFigures(node);
   return metricsText({
     ...statistics,
     ...treeStatistics(statistics),
@@ -211,6 +212,8 @@ async function readMetrics(
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs, delayMs, excessLagMs },
     switchover: { unfinished: Number(server.context.cluster.switchover?.isDone === false) },
+    fenced: Number(fencedBy !== undefined),
+    splitBrain: Number(otherPrimaries !== undefined),
     replicaLagMs: lagMs,
     job: jobStatistics(jobs),
     encryptionBytes: encryption.bytesByKeyId,

@@ -7,6 +7,8 @@
  * restoring ─▶ primary ─▶ pausing ─▶ paused ─▶ demoted
  *              ▲                              │ finds the successor's timeline
  *              └───── promoting ◀─▶ standby ◀─┘
+ *
+ * primary ─ finds a promotion that it missed ─▶ fenced ─ override ─▶ primary
  * ```
  *
  * The role is derived from the records that all releases store, so there is no second copy to keep in step.
@@ -14,6 +16,7 @@
  * @module
  */
 import type { ArchiveState } from "./archive_state.ts";
+import type { FencingState } from "./fencing_state.ts";
 import type { StandbyState } from "./standby_state.ts";
 import type { SwitchoverState } from "./switchover_state.ts";
 
@@ -28,6 +31,8 @@ export interface RoleState {
   readonly cancelledTakeoverId?: number;
   /** The last switchover that made this cluster a standby. Steps up to this ID belong to earlier rounds. */
   readonly demotionId?: number;
+  /** Absent until a primary has found that its standby was promoted. */
+  readonly fencing?: FencingState;
 }
 
 /** The states of the machine. */
@@ -41,6 +46,8 @@ export type Role =
   | "resuming"
   /** The successor may have been promoted, and this cluster does not follow it yet. */
   | "demoted"
+  /** A standby was promoted while this cluster was down, or cut off from the archive. */
+  | "fenced"
   | "standby"
   | "promoting"
   | "restoring";
@@ -72,6 +79,7 @@ const traits: Readonly<Record<Role, RoleTraits>> = {
   paused: { ownsTimeline: true, runsJobs: false, isReadOnly: true, replays: false },
   resuming: { ownsTimeline: true, runsJobs: true, isReadOnly: false, replays: false },
   demoted: { ownsTimeline: false, runsJobs: false, isReadOnly: true, replays: false },
+  fenced: { ownsTimeline: false, runsJobs: false, isReadOnly: true, replays: false },
   standby: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
   promoting: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
   restoring: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
@@ -104,13 +112,19 @@ export function replayOf(state: RoleState): StandbyState | undefined {
   return roleOf(state).replays ? state.standby : undefined;
 }
 
-function derived({ standby, switchover, archives }: RoleState): ClusterRole {
+/** Tells whether a cluster was promoted for a rehearsal, and so must leave the archives alone. */
+export function isRehearsal({ standby }: RoleState): boolean {
+  return standby?.isEnding === true && standby.promotion?.isRehearsal === true;
+}
+
+function derived({ standby, switchover, archives, fencing }: RoleState): ClusterRole {
   if (standby !== undefined && standby.end === undefined) {
     const { until, isEnding, past: timeline, demotion } = standby;
     const role = isEnding ? "promoting" : until === undefined ? "standby" : "restoring";
     const successor = demotion?.successorTimeline === timeline ? demotion.successor : undefined;
     return described(role, { timeline, successor });
   }
+  if (fencing?.failover?.outcome === "fenced") return described("fenced", fencing.failover);
   const role = roleOfPhase[switchover?.phase ?? "aborted"];
   if (switchover !== undefined && role !== "primary") return described(role, switchover);
   // The order of the archives changes with every update.

@@ -248,6 +248,13 @@ export function wasRestored({ isRestored, events }: MetaState): boolean {
   return isRestored === true || events[0]?.kind === "restored";
 }
 
+/** Returns the timeline that the cluster last followed, or from which it was restored, if that is still known. */
+export function sourceTimeline({ standby, events }: MetaState): string | undefined {
+  if (standby !== undefined || events.at(0)?.kind !== "restored") return standby?.past;
+  // All releases name it in this event.
+  return / of timeline ([^/]+)\//.exec(events[0].reason)?.[1];
+}
+
 /** The result of a command. */
 export interface MetaApplied {
   readonly state: MetaState;
@@ -265,9 +272,10 @@ export function applyMeta(state: MetaState, command: MetaCommand, atMicros: numb
 }
 
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
-  const { runsJobs, replays, successor } = roleOf(state);
+  const { role, runsJobs, replays, successor } = roleOf(state);
   if (!runsJobs && !replays && isRefusedAfterSwitchover(command, state)) {
-    refused("read_only", `The cluster is read-only after a switchover to ${successor}`);
+    const cause = role === "fenced" ? "failover" : "switchover";
+    refused("read_only", `The cluster is read-only after a ${cause} to ${successor}`);
   }
   // The former archiver and links of a demoted primary would pin its history for good.
   const isPin = command.kind === "archive" || command.kind === "links";
@@ -279,6 +287,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "standby_control":
     case "switchover":
     case "takeover":
+    case "fencing":
     case "rejoin":
     case "follow_timeline":
       return changeRole(state, command, atMicros);
@@ -384,9 +393,12 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
 }
 
 /** New shards would have no fence, and the successor would miss a change of the configuration. */
-function isRefusedAfterSwitchover(command: MetaCommand, { switchover }: MetaState): boolean {
+function isRefusedAfterSwitchover(command: MetaCommand, state: MetaState): boolean {
+  const isFenced = roleOf(state).role === "fenced";
+  // A failover does not wait for a split, which must be able to end.
+  if (isFenced && command.kind === "shards") return state.shards?.job === undefined;
   if (command.kind === "access") return ["create", "rotate", "quota"].includes(command.change.step);
-  if (command.kind === "archive") return switchover?.phase === "done";
+  if (command.kind === "archive") return isFenced || state.switchover?.phase === "done";
   return command.kind === "shards" || command.kind === "set" ||
     (command.kind === "standby" && command.change.step === "follow");
 }

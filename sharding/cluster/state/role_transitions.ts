@@ -8,6 +8,7 @@
 import { type AccessState, emptyAccess } from "./access_state.ts";
 import type { ArchiveState } from "./archive_state.ts";
 import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
+import { type FencingChange, withFencing } from "./fencing_state.ts";
 import type { ClusterSettings } from "./member.ts";
 import type { Reconciliation } from "./reconciliation_state.ts";
 import type { ShardsState } from "./shards_state.ts";
@@ -44,6 +45,8 @@ export type RoleCommand =
     /** The primary's timeline, and a version above all that it has issued. Known since version 17. */
     readonly primary?: { readonly timeline: string; readonly versionCeiling: number };
   }
+  /** Known since version 17. */
+  | { readonly kind: "fencing"; readonly change: FencingChange }
   /** Makes a demoted primary a standby of its successor. Known since version 17, as is the next. */
   | { readonly kind: "rejoin"; readonly id: number; readonly next: NextTimeline }
   /** Moves a standby that has replayed `parent` up to `position` to the timeline of a new primary. */
@@ -74,6 +77,7 @@ export type Transition =
   | RoleRefusal;
 
 const promoted: RoleRefusal = { code: "promoted", reason: "The standby has been promoted" };
+const fenced: RoleRefusal = { code: "read_only", reason: "The cluster is fenced after a failover" };
 const aborted: RoleRefusal = { code: "aborted", reason: "The switchover was aborted" };
 const completed: RoleRefusal = {
   code: "other_switchover",
@@ -98,6 +102,8 @@ export function transition(
       return switchOver(state, command.change);
     case "takeover":
       return takeOver(state, command, atMicros);
+    case "fencing":
+      return changeFencing(state, command.change, atMicros);
     case "rejoin":
       return rejoin(state, command);
     case "follow_timeline":
@@ -109,6 +115,7 @@ export function transition(
 export function switchoverObstacle(state: TransitionState): RoleRefusal | undefined {
   const { shards, reconciliation } = state;
   if (roleOf(state).replays) return { code: "standby", reason: "The cluster is a standby itself" };
+  if (roleOf(state).role === "fenced") return fenced;
   const isChanging = shards?.job !== undefined || reconciliation?.phase === "reconciling";
   if (!isChanging) return undefined;
   return { code: "changing", reason: "Shards are being split, merged or reconciled: try again" };
@@ -124,9 +131,15 @@ export function rejoinObstacle({ shards }: TransitionState): RoleRefusal | undef
 
 /** Returns the highest ID of a switchover in which the cluster has taken part, on either side. */
 export function lastSwitchoverId(
-  { switchover, standby, cancelledTakeoverId = 0, demotionId = 0 }: RoleState,
+  { switchover, standby, fencing, cancelledTakeoverId = 0, demotionId = 0 }: RoleState,
 ): number {
-  return Math.max(switchover?.id ?? 0, standby?.takeover?.id ?? 0, cancelledTakeoverId, demotionId);
+  return Math.max(
+    switchover?.id ?? 0,
+    standby?.takeover?.id ?? 0,
+    fencing?.failover?.fenceId ?? 0,
+    cancelledTakeoverId,
+    demotionId,
+  );
 }
 
 function changeStandby(
@@ -158,6 +171,8 @@ function archivesOf(
 
 function switchOver(state: TransitionState, change: SwitchoverChange): Transition {
   const { demotionId } = state;
+  // An abort would lift the fences.
+  if (roleOf(state).role === "fenced") return fenced;
   if (demotionId !== undefined) {
     if (change.id === demotionId && change.phase === "done") return { set: {} };
     if (change.id <= demotionId || roleOf(state).replays) return completed;
@@ -169,6 +184,26 @@ function switchOver(state: TransitionState, change: SwitchoverChange): Transitio
   const { switchover, event } = changed;
   // Its timelines have ended, so they pin no versions.
   return { set: { switchover, ...switchover.phase === "done" && { archives: [] } }, event };
+}
+
+function changeFencing(
+  state: TransitionState,
+  change: FencingChange,
+  atMicros: number,
+): Transition {
+  const { ownsTimeline } = roleOf(state);
+  if (change.step === "decide") {
+    const { timeline } = change.promotion;
+    // The record may be that of this cluster's own switchover.
+    const isOwn = state.archives.some(({ past, began }) => [past, began.origin].includes(timeline));
+    if (!ownsTimeline || !isOwn) return { set: {} };
+  }
+  const nextFenceId = Math.max(Math.floor(atMicros), lastSwitchoverId(state) + 1);
+  const { fencing, event } = withFencing(state.fencing ?? {}, change, { nextFenceId });
+  // The fence replaces those of an unfinished switchover, so an override lifts them too.
+  const switchover = fencing.failover?.outcome === "fenced" && state.switchover !== undefined &&
+    { ...state.switchover, phase: "aborted" as const };
+  return { set: { fencing, ...switchover && { switchover } }, event };
 }
 
 function takeOver(

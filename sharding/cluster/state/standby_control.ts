@@ -89,7 +89,8 @@ function withPromotion(standby: StandbyState, request: PromotionRequest): Standb
     const event = `promotion was requested${request.isForced ? " with force" : ""}`;
     return { standby: { ...standby, isEnding: true, promotion: request }, event };
   }
-  const isSame = promotion?.number === request.number && promotion.target === request.target;
+  const isSame = promotion?.number === request.number && promotion.target === request.target &&
+    promotion.isRehearsal === request.isRehearsal;
   return isSame ? { standby } : beingPromoted;
 }
 

@@ -93,6 +93,8 @@ export interface PromotionRequest {
   /** The version that the check found reachable. */
   readonly reaches: number;
   readonly isForced: boolean;
+  /** Set if the promotion leaves no trace in the archive. Known since version 17. */
+  readonly isRehearsal?: true;
   readonly warnings: readonly string[];
 }
 

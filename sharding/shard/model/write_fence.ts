@@ -23,9 +23,13 @@ export function isWriteFenced({ writeFence }: { readonly writeFence?: WriteFence
 }
 
 /** Returns the error for a request that a cluster no longer serves because of a switchover. */
-export function readOnlyError(fence: { readonly successor?: string } | undefined): ShardError {
-  const message =
-    `The cluster is read-only after a switchover; its successor is ${fence?.successor}`;
+export function readOnlyError(
+  fence: { readonly successor?: string; readonly role?: string } | undefined,
+): ShardError {
+  const message = fence?.role === "fenced"
+    ? `The cluster is fenced after a failover; its successor is ${fence.successor}. ` +
+      "To see the writes that the successor lacks, run: ankylo fencing export"
+    : `The cluster is read-only after a switchover; its successor is ${fence?.successor}`;
   return new ShardError("read_only", message);
 }
 

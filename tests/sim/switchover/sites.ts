@@ -8,7 +8,7 @@ import type { Node } from "../../../server/node/node.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
-import type { ObjectStore } from "../../../storage/mod.ts";
+import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
 import { type Random, SeededRandom, withTimeLimit } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import {
@@ -104,6 +104,8 @@ export class Site {
   readonly hub: MemoryHub;
   /** Each is called with a node that has lost power. */
   readonly onKill = new Set<(member: SimMember) => void>();
+  /** Cuts this cluster alone off from the archives. A hanging call never ends. */
+  archiveFault: "failing" | "hanging" | "unmounted" | undefined;
   readonly #sites: Sites;
   #options: SiteOptions;
   readonly #images = new Map<string, DiskImage>();
@@ -135,7 +137,7 @@ export class Site {
     const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
     const archive = {
       target,
-      store: this.#sites.storeOf(target),
+      store: this.#storeOf(target),
       everyMs: 1_000,
       backlogBytesMax: 2 ** 30,
       schedule,
@@ -148,11 +150,27 @@ export class Site {
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive] : [],
       standby: {
-        openArchive: (url) => Promise.resolve({ store: this.#sites.storeOf(url) }),
+        openArchive: (url) => Promise.resolve({ store: this.#storeOf(url) }),
         follow: delayMs === undefined ? undefined : { url: follow, delayMs },
       },
     });
     this.members.set(name, member);
+  }
+
+  #storeOf(url: string): ObjectStore {
+    const empty = new FolderStore(new MemoryDisk(), "/archive");
+    const call = <Result>(use: (store: ObjectStore) => Promise<Result>): Promise<Result> => {
+      const fault = this.archiveFault;
+      if (fault === "hanging") return new Promise(() => {});
+      if (fault === "failing") return Promise.reject(new ArchiveError("store_unavailable", "Cut"));
+      return use(fault === "unmounted" ? empty : this.#sites.storeOf(url));
+    };
+    return {
+      put: (name, bytes) => call((store) => store.put(name, bytes)),
+      get: (name) => call((store) => store.get(name)),
+      list: (prefix, options) => call((store) => store.list(prefix, options)),
+      delete: (name) => call((store) => store.delete(name)),
+    };
   }
 
   /** Cuts the power of a node. */

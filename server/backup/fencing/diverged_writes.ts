@@ -1,0 +1,134 @@
+/**
+ * Reads the writes that a former primary committed after its successor branched off.
+ *
+ * The trees keep every write beyond the archive position. Earlier ones come from the archive once VACUUM has removed
+ * them.
+ *
+ * @module
+ */
+import { Slices } from "../../../storage/env/mod.ts";
+import {
+  changesWithin,
+  EntryKind,
+  fetchPiece,
+  ifSound,
+  listPast,
+  type ObjectStore,
+  type Piece,
+  PieceMerge,
+  type PieceWrite,
+  type Scratch,
+  type Span,
+} from "../../../storage/mod.ts";
+import { treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
+import { decodeValue, type StoredValue } from "../../../sharding/shard/model/value.ts";
+import { type LogPart, type LogReading, type LogSpan, readLog } from "../archiving/log_reader.ts";
+
+/** A write that the successor lacks. The key of a drop is its prefix. */
+export type DivergedWrite =
+  & { readonly key: string; readonly version: number }
+  & ({ readonly op: "put"; readonly value: StoredValue } | { readonly op: "delete" | "drop" });
+
+/** Complete commits, oldest first. */
+export interface DivergedPage {
+  readonly writes: readonly DivergedWrite[];
+  /** The number of changes of indexes, partition rules and links. */
+  readonly declarationCount: number;
+  /** Set if neither the cluster nor the archive has the log of this page. */
+  readonly gap: Span | undefined;
+  /** The version after which the next page begins; undefined on the last one. */
+  readonly next: number | undefined;
+}
+
+/** The places that may have the writes. */
+export interface DivergedSources extends LogReading {
+  readonly store: ObjectStore;
+  readonly timeline: string;
+  /** The archive position. */
+  readonly position: number;
+  scratch(): Scratch;
+}
+
+const pageSizeBytesMax = 8_388_608;
+const writeOverheadBytes = 128;
+const userKeys = treeRange({});
+
+/** Reads the first page of a span. @throws {ShardError} @throws {ArchiveError} */
+export async function readDiverged(sources: DivergedSources, span: LogSpan): Promise<DivergedPage> {
+  const { after, through } = span;
+  if (after >= through) return pageOf({ writes: [], through }, span);
+  const local = await readLog(sources, span);
+  if (local !== undefined) return pageOf(local, span);
+  const { store, timeline, position } = sources;
+  const { pieces } = await listPast(store, `${timeline}/`, { above: after });
+  const log = pieces.filter(({ job }) => job === undefined);
+  for (const piece of log.filter(({ from }) => from <= after)) {
+    const part = await ifSound(readSegment(sources, { piece, after }));
+    if (part !== undefined) return pageOf(part, span);
+  }
+  const to = [position, ...log.map(({ from }) => from)]
+    .reduce((end, start) => start > after ? Math.min(end, start) : end, through);
+  return { ...pageOf({ writes: [], through: to }, span), gap: { from: after, to } };
+}
+
+/** A segment is ordered by key, so the page is limited by lowering its last version whenever it grows too large. */
+async function readSegment(
+  { store, clock, scratch: openScratch }: DivergedSources,
+  { piece, after }: { readonly piece: Piece; readonly after: number },
+): Promise<LogPart> {
+  const scratch = openScratch();
+  const fetched = await fetchPiece(piece, { store, scratch, clock });
+  try {
+    let [through, sizeBytes, limitBytes] = [piece.to, 0, pageSizeBytesMax];
+    let writes: PieceWrite[] = [];
+    const options = { scratch, clock, keeps: "all", range: userKeys } as const;
+    using merge = await PieceMerge.open([{ fetched, after, to: through }], options);
+    const slices = new Slices(clock);
+    for (; merge.cursor !== undefined; merge.next()) {
+      if (slices.isOver) await slices.pause();
+      const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+      if (version > through) continue;
+      const write = { key, version, kind, value: source.slice(valueStart, valueEnd) };
+      writes.push(write);
+      sizeBytes += sizeOf(write);
+      if (sizeBytes <= limitBytes) continue;
+      through = writes.sort(byVersion)[(writes.length - 1) >> 1].version;
+      writes = writes.filter(({ version }) => version <= through);
+      sizeBytes = writes.reduce((total, write) => total + sizeOf(write), 0);
+      limitBytes = Math.max(pageSizeBytesMax, 1.5 * sizeBytes);
+    }
+    return {
+      writes,
+      through,
+      changes: changesWithin(fetched.note.changes, { after, to: through }),
+    };
+  } finally {
+    fetched.remove();
+  }
+}
+
+function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedPage {
+  const isUserKey = (key: string): boolean => key >= userKeys.start && key < userKeys.end;
+  const changed = writes.filter(({ key }) => isUserKey(key))
+    .map(({ key, version, kind, value }): DivergedWrite =>
+      kind === EntryKind.tombstone
+        ? { op: "delete", key: userKeyOf(key), version }
+        : { op: "put", key: userKeyOf(key), version, value: decodeValue(value, version) }
+    );
+  const dropped = (changes?.drops ?? []).filter(({ prefix }) => isUserKey(prefix))
+    .map(({ prefix, version }): DivergedWrite => ({ op: "drop", key: userKeyOf(prefix), version }));
+  return {
+    writes: [...changed, ...dropped].sort(byVersion),
+    declarationCount: changes?.declarations.length ?? 0,
+    gap: undefined,
+    next: through < span.through ? through : undefined,
+  };
+}
+
+function sizeOf({ key, value }: PieceWrite): number {
+  return key.length + value.length + writeOverheadBytes;
+}
+
+function byVersion(left: { version: number }, right: { version: number }): number {
+  return left.version - right.version;
+}

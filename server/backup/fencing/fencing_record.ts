@@ -1,0 +1,102 @@
+/**
+ * Reads and changes the fencing state of a cluster, and brings the shards' write fences in line with it.
+ *
+ * While a member is too old for these commands, each node keeps its changes in memory and acts on them alone. It
+ * commits them after the upgrade.
+ *
+ * @module
+ */
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { RoleState } from "../../../sharding/cluster/state/cluster_role.ts";
+import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
+import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
+import type { FencingChange } from "../../../sharding/cluster/state/fencing_state.ts";
+import { applyMeta, type MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import { offerOf } from "../../../sharding/router/transaction_steps.ts";
+import type { ClusterFeatures } from "../../../sharding/shard/api/features.ts";
+import { resharding } from "../../../sharding/shard/model/failures.ts";
+import type { Leader } from "../../../sharding/shard/replica/leader.ts";
+
+/** The time limit of a call, on the monotonic clock. */
+export interface Deadline {
+  readonly deadlineMs: number;
+}
+
+/** Dependencies of a {@linkcode FencingRecord}. */
+export interface FencingRecordConfig {
+  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly control: MetaProposer & {
+    readonly features: Pick<ClusterFeatures, "isAvailable" | "enable">;
+    refreshAccess(options: Deadline): Promise<void>;
+  };
+  readonly clock: Clock;
+  /** Returns the leaders of all shards, wherever they are. */
+  leaders(): readonly Pick<Leader, "runStep">[];
+}
+
+/** The fencing state as one node knows it. */
+export class FencingRecord {
+  readonly #config: FencingRecordConfig;
+  #uncommitted: readonly FencingChange[] = [];
+  #view: { readonly base: MetaState; readonly state: MetaState } | undefined;
+
+  constructor(config: FencingRecordConfig) {
+    this.#config = config;
+  }
+
+  /** The replicated state, with this node's uncommitted changes. */
+  get state(): RoleState {
+    const base = this.#config.machine.state;
+    if (this.#uncommitted.length === 0) return base;
+    if (this.#view?.base !== base) {
+      const apply = (state: MetaState, change: FencingChange): MetaState =>
+        applyMeta(state, { kind: "fencing", change }, 0).state;
+      this.#view = { base, state: this.#uncommitted.reduce(apply, base) };
+    }
+    return this.#view.state;
+  }
+
+  /** True if a change applies to this node only. */
+  get isLocal(): boolean {
+    return this.#uncommitted.length > 0;
+  }
+
+  /** Makes a change, and waits until this node has applied it. @throws {ShardError} */
+  async change(change: FencingChange, options: Deadline): Promise<void> {
+    if (this.#isSupported && !this.isLocal) return await this.#commit(change, options);
+    this.#uncommitted = [...this.#uncommitted, change];
+    this.#view = undefined;
+  }
+
+  /** Commits this node's changes, and sets or lifts the fences, as far as either is due. @throws {ShardError} */
+  async settle(options: Deadline): Promise<void> {
+    const { machine, leaders } = this.#config;
+    if (this.isLocal && this.#isSupported) {
+      const changes = this.#uncommitted;
+      for (const change of changes) await this.#commit(change, options);
+      this.#uncommitted = this.#uncommitted.filter((change) => !changes.includes(change));
+      this.#view = undefined;
+    }
+    const { fencing: { failover } = {}, shards } = machine.state;
+    // The shards that a split creates would have no fence. Until it ends, the nodes refuse the writes.
+    if (failover === undefined || failover.isSettled || shards?.job !== undefined) return;
+    const { fenceId, outcome } = failover;
+    const successor = outcome === "fenced" ? failover.successor.replace(/[^ -~]/g, "?") : "";
+    const command = { kind: "write_fence", id: fenceId, successor } as const;
+    const offer = offerOf(command, {}, { isRemembered: true });
+    const results = await Promise.all(leaders().map((leader) => leader.runStep(offer, options)));
+    if (results.some(({ outcome }) => outcome !== "committed")) throw resharding();
+    await this.#commit({ step: "settle", fenceId, outcome }, options);
+  }
+
+  get #isSupported(): boolean {
+    return this.#config.control.features.isAvailable("timelines");
+  }
+
+  async #commit(change: FencingChange, options: Deadline): Promise<void> {
+    const { control } = this.#config;
+    await control.features.enable("timelines", options.deadlineMs);
+    await control.propose({ kind: "fencing", change }, options);
+    await control.refreshAccess(options);
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * The first check for promotion records after a node starts. Writes wait for it, but only for a bounded time once the
+ * cluster has a leader. A node that is not configured with an archive waits for the check of one that is.
+ *
+ * @module
+ */
+import { peerSupports } from "../../../consensus/mod.ts";
+import { InvariantError, withTimeLimit } from "../../../storage/env/mod.ts";
+import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
+import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import type { ArchivingNode } from "../archiving/archiver.ts";
+import type { FencingRecordConfig } from "./fencing_record.ts";
+import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
+
+/** Dependencies of a {@linkcode StartupCheck}. */
+export interface StartupCheckConfig
+  extends
+    Pick<ArchivingNode, "machine" | "metaGroup" | "calls" | "channel" | "clock" | "identity"> {
+  readonly control: Pick<FencingRecordConfig["control"], "refreshAccess">;
+  /** By the archive's URL. */
+  readonly watches: ReadonlyMap<string, PromotionWatch>;
+  readonly signal: AbortSignal;
+}
+
+/** Asks a node to check some archives. The response is true if it awaits a fence. Known since version 17. */
+const checkKind = jsonKind<readonly string[], boolean>("promotion_check", { isForMembers: true });
+
+const pollMs = 20;
+const fencePollMs = 200;
+
+/** Runs the first check of one node. */
+export class StartupCheck {
+  readonly #config: StartupCheckConfig;
+  #isDone = false;
+
+  constructor(config: StartupCheckConfig) {
+    this.#config = config;
+    config.calls.handle(checkKind, config.metaGroup, async (targets) => {
+      const watches = targets.flatMap((target) => config.watches.get(target) ?? []);
+      if (watches.length > 0) await this.#refresh();
+      await Promise.all(watches.map((watch) => watch.check()));
+      return watches.some(({ isFencePending }) => isFencePending);
+    });
+  }
+
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
+  async run(): Promise<void> {
+    const { clock, signal, watches, metaGroup } = this.#config;
+    // The local state may lack the current timeline, or the fence.
+    while (!signal.aborted) {
+      if (metaGroup.leaderId === undefined) await pause(pollMs, { clock, signal });
+      else if (await this.#refresh() || metaGroup.leaderId !== undefined) break;
+    }
+    const checks = Promise.all([...watches.values()].map((watch) => watch.check()));
+    await Promise.all([withTimeLimit(checks, { clock, limitMs: checkMsMax }), this.#awaitPeers()]);
+    this.#isDone = true;
+  }
+
+  async #awaitPeers(): Promise<void> {
+    const { machine, watches, identity, channel, calls, clock, signal } = this.#config;
+    const question = machine.state.archives.map(({ target }) => target)
+      .filter((target) => !watches.has(target));
+    if (question.length === 0) return;
+    const call = { kind: checkKind, group: this.#config.metaGroup, question };
+    while (!signal.aborted) {
+      const deadlineMs = clock.monotonicMs() + checkMsMax;
+      const asked = machine.state.members
+        .filter(({ nodeId, role }) =>
+          nodeId !== identity.nodeId && (role === "data" || role === "learner") &&
+          channel.isConnected(nodeId) && peerSupports(channel, nodeId, "timelines")
+        )
+        .map(({ nodeId }) => calls.atNode(nodeId, call, { deadlineMs }).catch(failed));
+      if (!(await untilStopped(Promise.all(asked), signal))?.includes(true)) break;
+      await pause(fencePollMs, { clock, signal });
+    }
+    await this.#refresh();
+  }
+
+  async #refresh(): Promise<boolean> {
+    const { control, clock, signal } = this.#config;
+    if (signal.aborted) return false;
+    const refreshed = control.refreshAccess({ deadlineMs: clock.monotonicMs() + checkMsMax });
+    return await untilStopped(refreshed.then(() => true, failed), signal) === true;
+  }
+}
+
+function failed(error: unknown): false {
+  if (error instanceof InvariantError) throw error;
+  return false;
+}

@@ -1,0 +1,118 @@
+/**
+ * `/v1/admin/fencing`: a primary whose standby was promoted, and other primaries of the same data.
+ *
+ * @module
+ */
+import type { DivergedWrite } from "../../node/mod.ts";
+import type { NodeView } from "../../http/context.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { keyJson, storedJson } from "../../wire/entries.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { givenMoment } from "../../wire/fields.ts";
+import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
+import { timeText, versionstampText } from "../../wire/times.ts";
+import { refusalError } from "./standby.ts";
+
+const fencingSchema = objectSchema("Fencing", {
+  state: described("string", "none, fenced, overridden, or concurrent if it kept archiving"),
+  successor: described("string|null", "URL of the standby that was promoted"),
+  promotedAt: nullable(time),
+  branchedAt: described(nullable(time), "The successor has this cluster's writes up to this time"),
+  otherPrimaries: described(listSchema({ type: "string" }), "Clusters that accept writes too"),
+  local: described("boolean", "True if an older member keeps the state from being replicated"),
+});
+
+const pageSchema = objectSchema("DivergedWrites", {
+  lines: described(listSchema({ type: "string" }), "One line of NDJSON per write, oldest first"),
+  declarationCount: described("integer", "Changes of indexes, partition rules and links"),
+  gap: described(
+    nullable(objectSchema("DivergedGap", { from: time, to: time })),
+    "Set if the log of this page was discarded",
+  ),
+  next: described("string|null", "`after` for the next page"),
+});
+
+/** Routes for the time after a failover. */
+export function fencingRoutes(): readonly Route[] {
+  const change = (step: "override" | "dismiss", summary: string): Route =>
+    route({
+      method: "POST",
+      path: `/v1/admin/fencing/${step}`,
+      operation: `${step}Fencing`,
+      traits: traits.dataAdmin,
+      summary,
+      answer: fencingSchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const outcome = await fencingOf(exchange)[step]({ deadlineMs: exchange.deadlineMs });
+        if (!outcome.isDone) throw refusalError(outcome);
+        return await answerFencing(exchange);
+      },
+    });
+  return tagged("Backup", [
+    route({
+      method: "GET",
+      path: "/v1/admin/fencing",
+      operation: "getFencing",
+      traits: traits.dataRead,
+      summary: "Get the successor of a fenced cluster, and any other primaries",
+      answer: fencingSchema,
+      problems: ["no_leader"],
+      handle: answerFencing,
+    }),
+    change("override", "Make a fenced cluster accept writes again"),
+    change("dismiss", "Stop reporting the other primaries that are known now"),
+    route({
+      method: "GET",
+      path: "/v1/admin/fencing/writes",
+      operation: "listDivergedWrites",
+      traits: traits.dataRead,
+      summary: "Get a page of the writes that the successor never received",
+      query: { after: givenMoment },
+      answer: pageSchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange, { after }) {
+        const options = { after: after?.micros, deadlineMs: exchange.deadlineMs };
+        const page = await fencingOf(exchange).divergedWrites(options);
+        if ("code" in page) throw refusalError(page);
+        const { writes, declarationCount, gap, next } = page;
+        return exchange.answerObject({
+          lines: writes.map(lineOf),
+          declarationCount,
+          gap: gap === undefined ? null : { from: timeText(gap.from), to: timeText(gap.to) },
+          next: next === undefined ? null : versionstampText(next),
+        });
+      },
+    }),
+  ]);
+}
+
+/** Lines travel as strings, so that no parser on the way rounds a number in a value. */
+function lineOf(write: DivergedWrite): string {
+  const { op, key, version } = write;
+  const rest = write.op === "put"
+    ? storedJson(write.value, { isExact: true })
+    : `"versionstamp":"${versionstampText(version)}"`;
+  return `{"op":"${op}",${keyJson(key)},${rest},"time":"${timeText(version)}"}`;
+}
+
+async function answerFencing(exchange: Exchange): Promise<Response> {
+  const options = { deadlineMs: exchange.deadlineMs };
+  const { failover, rivals, isLocal } = await fencingOf(exchange).currentView(options);
+  const timeOrNull = (version = 0): string | null => version === 0 ? null : timeText(version);
+  return exchange.answerObject({
+    state: failover?.outcome ?? "none",
+    successor: failover?.successor ?? null,
+    promotedAt: timeOrNull(failover?.promotedAt),
+    branchedAt: timeOrNull(failover?.version),
+    otherPrimaries: rivals.map(({ name }) => name),
+    local: isLocal,
+  });
+}
+
+function fencingOf({ context: { node } }: Exchange): NonNullable<NodeView["fencing"]> {
+  if (node.fencing !== undefined) return node.fencing;
+  throw new RequestError("not_found", "This operation requires a data node");
+}

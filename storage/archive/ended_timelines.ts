@@ -1,0 +1,229 @@
+/**
+ * Applies the recovery window to a timeline and to the ended timelines before it. `tests/models/fencing/` has the
+ * model.
+ *
+ *  1. Only recorded descent relates two timelines. An unrelated one is never touched, however old it is.
+ *  2. A related timeline has ended once its writer has been silent for long enough: see `whyNotEnded`.
+ *  3. It is deleted once a later timeline covers the start of the window, and no standby needs it. Until then it is
+ *     trimmed like the current one.
+ *  4. Its record goes last, and after those of earlier timelines, so that an interrupted run can be repeated.
+ *
+ * @module
+ */
+import {
+  deleteTimelineObjects,
+  expireArchive,
+  type ExpireOutcome,
+  type ExpireRequest,
+  listTimeline,
+  liveMicros,
+  newestPast,
+  presentOf,
+  type TimelineListing,
+} from "./expire.ts";
+import { deletePast, type Past, pasts } from "./past.ts";
+import { isFull, piecesIn } from "./piece.ts";
+import { promotionsOf } from "./promotion_records.ts";
+import { type StandbyPosition, standbyPositions } from "./standby_positions.ts";
+
+/** A timeline whose record may be corrupt or gone. */
+type Timeline = Partial<Past> & Pick<Past, "name" | "beganAt">;
+
+/** A timeline, its window, and what its cluster knows of its descent. */
+export interface TimelinesRequest extends ExpireRequest {
+  /** As in `Past`, whose records of earlier releases lack it. */
+  readonly source?: string;
+  /** Leaves the other timelines alone. */
+  readonly isOnlyOne?: boolean;
+}
+
+/** The result of {@linkcode expireTimelines}. `start` and `reason` concern the current timeline. */
+export interface TimelinesOutcome extends ExpireOutcome {
+  /** The timelines that were deleted, or would be. */
+  readonly expiredTimelines: readonly string[];
+  /** Why something older than the window stays. */
+  readonly retained: readonly string[];
+}
+
+const hourMicros = 3_600_000_000;
+const dayMicros = 24 * hourMicros;
+/** A standby that has published nothing for this long is taken to be gone. */
+const standbySilenceMicrosMax = 7 * dayMicros;
+/** An idle cluster archives once a minute, so the present may be that far beyond its last segment. */
+const idleMicros = 60_000_000;
+
+/** Deletes what is older than the window. @throws {ArchiveError} */
+export async function expireTimelines(request: TimelinesRequest): Promise<TimelinesOutcome> {
+  const { store, source } = request;
+  const name = request.past ?? await newestPast(store);
+  const listed: readonly Timeline[] = await pasts(store, { isLenient: true });
+  const own = { source, ...listed.find((one) => one.name === name) ?? { name, beganAt: 0 } };
+  const all = new Map([...listed, own].map((one) => [one.name, one]));
+  const listing = await listTimeline(store, name);
+  const { nowMicros } = presentOf(request, { ends: listing.ends, idleMicros });
+  const standbys = (await standbyPositions(store)).filter(({ publishedAt, clusterId, timeline }) =>
+    nowMicros - publishedAt < standbySilenceMicrosMax &&
+    !all.values().some((one) => one.clusterId === clusterId && predecessorOf(one) === timeline)
+  );
+  return await new Expiry({ ...request, own, all, nowMicros, standbys }).run(listing);
+}
+
+interface ExpiryFacts extends TimelinesRequest {
+  readonly own: Timeline;
+  /** Newest first. */
+  readonly all: ReadonlyMap<string, Timeline>;
+  readonly nowMicros: number;
+  readonly standbys: readonly StandbyPosition[];
+}
+
+class Expiry {
+  readonly #facts: ExpiryFacts;
+  readonly #windowStart: number;
+  /** The current timeline and its ancestors, newest first. */
+  readonly #line: readonly Timeline[];
+  readonly #retained: string[] = [];
+  readonly #expired: string[] = [];
+  #deletedCount = 0;
+  #deletedBytes = 0;
+  /** Full backups that earlier timelines must still contribute. */
+  #fullCountMin: number;
+  /** True once a later timeline can restore the start of the window. */
+  #isCovered = false;
+
+  constructor(facts: ExpiryFacts) {
+    this.#facts = facts;
+    this.#windowStart = facts.nowMicros - facts.keepMs * 1_000;
+    this.#line = this.#ancestry(facts.own, predecessorOf);
+    this.#fullCountMin = facts.keepFullCount;
+  }
+
+  async run(listing: TimelineListing): Promise<TimelinesOutcome> {
+    const { own, store, isDryRun, isOnlyOne } = this.#facts;
+    const keepFrom = this.#neededFrom(own, Infinity);
+    const current = { ...this.#facts, past: own.name, nowMicros: undefined, keepFrom };
+    const { start, reason } = this.#count(await expireArchive(current));
+    const earlier = isOnlyOne === true ? [] : this.#earlierRelatives();
+    if (earlier.length > 0) await this.#noteCoverage(own, listing);
+    let emptied: string[] = [];
+    for (const timeline of earlier) {
+      emptied = await this.#expire(timeline) ? [timeline.name, ...emptied] : [];
+    }
+    for (const name of isDryRun === true ? [] : emptied) await deletePast(store, name);
+    return {
+      deletedCount: this.#deletedCount,
+      deletedBytes: this.#deletedBytes,
+      start,
+      reason: this.#deletedCount > 0 ? undefined : reason,
+      expiredTimelines: this.#expired,
+      retained: this.#retained,
+    };
+  }
+
+  /** Returns true if nothing is left of a timeline but its record and its kept backups. */
+  async #expire(timeline: Timeline): Promise<boolean> {
+    const { name: past } = timeline;
+    const listing = await listTimeline(this.#facts.store, past);
+    if (listing.objects.length === 0) return true;
+    const next = this.#line.findLast(({ beganAt }) => beganAt > timeline.beganAt) ??
+      this.#facts.own;
+    const branch = next.parent?.timeline === past ? next.parent.version : 0;
+    const end = Math.max(listing.end, branch, timeline.beganAt);
+    const doubt = await this.#whyNotEnded(timeline, { next, end });
+    if (doubt !== undefined) {
+      this.#retained.push(`timeline ${past} may belong to a running cluster: ${doubt}`);
+      return false;
+    }
+    const keepFrom = this.#neededFrom(timeline, end);
+    const request = { ...this.#facts, past, keepFrom, keepFullCount: this.#fullCountMin };
+    if (this.#isCovered && end < this.#windowStart && keepFrom === Infinity) {
+      this.#count(await deleteTimelineObjects(request, listing));
+      this.#expired.push(past);
+      return true;
+    }
+    this.#count(await expireArchive(request));
+    if (this.#line.includes(timeline)) await this.#noteCoverage(timeline, listing);
+    return false;
+  }
+
+  async #noteCoverage({ name: past }: Timeline, { objects }: TimelineListing): Promise<void> {
+    const trial = { ...this.#facts, past, keepFullCount: this.#fullCountMin, isDryRun: true };
+    this.#isCovered ||= (await expireArchive(trial)).start !== undefined;
+    const fulls = piecesIn(objects.map(({ name }) => name), "verified").filter(isFull);
+    this.#fullCountMin = Math.max(0, this.#fullCountMin - new Set(fulls.map(({ to }) => to)).size);
+  }
+
+  /** A writer that went on beside the next timeline may be another cluster, which is only down at the moment. */
+  async #whyNotEnded(
+    { name }: Timeline,
+    { next, end }: { readonly next: Timeline; readonly end: number },
+  ): Promise<string | undefined> {
+    const { store, nowMicros } = this.#facts;
+    const overlapMicros = end - (next.parent?.promotedAt ?? next.beganAt);
+    const silentMicros = nowMicros - end;
+    if (overlapMicros > hourMicros) {
+      return `it went on beside ${next.name}; to delete it, use --drop-timeline`;
+    }
+    if (overlapMicros > 0) {
+      return silentMicros < dayMicros ? `it went on beside ${next.name} within a day` : undefined;
+    }
+    if (silentMicros >= liveMicros) return undefined;
+    const isSwitchover = next.parent?.timeline === name
+      ? next.parent.cause === "switchover"
+      : (await promotionsOf(store, name)).some(({ switchoverId }) => switchoverId !== undefined);
+    return isSwitchover ? undefined : "it was written in the last ten minutes";
+  }
+
+  /** Returns the lowest position of the standbys that have yet to replay a part of a timeline. */
+  #neededFrom(timeline: Timeline, end: number): number {
+    const { standbys, own } = this.#facts;
+    const parents = this.#ancestry(timeline, ({ parent }) => parent?.timeline).slice(1);
+    // A standby that has merely fallen behind on the current timeline starts again from a full backup.
+    const needing = standbys.filter(({ timeline: name, position, isHeld }) =>
+      name === timeline.name
+        ? position < end && (isHeld || timeline !== own)
+        : parents.some((parent) => parent.name === name)
+    );
+    for (const { clusterId, position } of needing) {
+      if (position >= this.#windowStart) continue;
+      this.#retained.push(`the standby ${clusterId} has yet to replay timeline ${timeline.name}`);
+    }
+    return Math.min(...needing.map(({ position }) => position));
+  }
+
+  /** Returns the ancestors, and the branches that were abandoned before the current timeline began. Newest first. */
+  #earlierRelatives(): readonly Timeline[] {
+    const { all, own } = this.#facts;
+    const names = new Set(this.#line.map(({ name }) => name));
+    const branches = all.values().filter((other) =>
+      !names.has(other.name) && other.beganAt < own.beganAt &&
+      (this.#ancestry(other, predecessorOf).some(({ name }) => names.has(name)) ||
+        (own.reason === "new" && other.clusterId === own.clusterId))
+    );
+    return [...this.#line.slice(1), ...branches].sort((left, right) =>
+      right.beganAt - left.beganAt
+    );
+  }
+
+  #ancestry(first: Timeline, before: (one: Timeline) => string | undefined): readonly Timeline[] {
+    const line = new Map([[first.name, first]]);
+    for (let name = before(first); name !== undefined && !line.has(name);) {
+      const timeline = this.#facts.all.get(name) ?? { name, beganAt: 0 };
+      line.set(name, timeline);
+      name = before(timeline);
+    }
+    return [...line.values()];
+  }
+
+  #count<Outcome extends Pick<ExpireOutcome, "deletedCount" | "deletedBytes">>(
+    outcome: Outcome,
+  ): Outcome {
+    this.#deletedCount += outcome.deletedCount;
+    this.#deletedBytes += outcome.deletedBytes;
+    return outcome;
+  }
+}
+
+/** The timeline that a clone has left belongs to the other clone. */
+function predecessorOf({ reason, origin, parent, source }: Timeline): string | undefined {
+  return reason === "cloned" ? undefined : origin ?? parent?.timeline ?? source;
+}

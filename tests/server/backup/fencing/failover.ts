@@ -1,0 +1,57 @@
+/**
+ * An operator's steps in a simulated failover.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import type { DivergedWrite } from "../../../../server/backup/fencing/diverged_writes.ts";
+import type { StandbyView } from "../../../../server/backup/standby/standby.ts";
+import type { PromotionOptions } from "../../../../server/backup/standby/standby_commands.ts";
+import type { Site } from "../../../sim/switchover/sites.ts";
+
+export function promote(site: Site, request: PromotionOptions = {}): Promise<StandbyView> {
+  return site.call(async ({ standby }, options) => {
+    ok(standby !== undefined);
+    const outcome = await standby.promote({ ...request, ...options });
+    ok(outcome.isDone, JSON.stringify(outcome));
+    return await standby.ended(() => {}, outcome.number);
+  }, 120_000);
+}
+
+/** Cuts the power of a cluster during some work. */
+export async function whileDown(site: Site, work: () => Promise<unknown>): Promise<void> {
+  for (const name of site.names) site.kill(name);
+  await work();
+  await Promise.all(site.names.map((name) => site.start(name)));
+}
+
+export function isFenced({ members }: Site): boolean {
+  return members.values().every(({ node }) => node.clusterRole.role === "fenced");
+}
+
+export function reportsRival({ members }: Site): boolean {
+  return members.values().some(({ node }) => node.fencing.view.rivals.length > 0);
+}
+
+export async function override(site: Site): Promise<void> {
+  ok((await site.insist(({ fencing }, options) => fencing.override(options))).isDone);
+}
+
+/** Returns the writes that the successor lacks, as `key=value`, `delete key` or `gap`. */
+export async function exported(site: Site): Promise<string[]> {
+  const textOf = (write: DivergedWrite): string =>
+    write.op === "put"
+      ? `${write.key}=${new TextDecoder().decode(write.value.bytes)}`
+      : `${write.op} ${write.key}`;
+  const lines: string[] = [];
+  let after: number | undefined;
+  do {
+    const page = await site.insist(({ fencing }, given) =>
+      fencing.divergedWrites({ ...given, after })
+    );
+    ok("writes" in page, JSON.stringify(page));
+    lines.push(...page.gap === undefined ? page.writes.map(textOf) : ["gap"]);
+    after = page.next;
+  } while (after !== undefined);
+  return lines;
+}

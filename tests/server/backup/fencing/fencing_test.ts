@@ -1,0 +1,267 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { findSource } from "../../../../server/backup/standby/standby_source.ts";
+import { pasts, versionMax } from "../../../../storage/mod.ts";
+import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
+import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
+import { putText, transaction } from "../../../support/sharding/entry_building.ts";
+import { scenario, write } from "../switchover/pair.ts";
+import { exported, isFenced, override, promote, reportsRival, whileDown } from "./failover.ts";
+
+/** Writes through every node at once. Returns the distinct outcomes. */
+async function writeEverywhere({ members }: Site): Promise<string[]> {
+  const outcomes = members.values().map(({ node, clock }) =>
+    node.database.run(putText("k", "3"), { deadlineMs: clock.monotonicMs() + 20_000 })
+      .then(({ outcome }) => outcome, ({ code }) => code)
+  );
+  return [...new Set(await Promise.all(outcomes))];
+}
+
+async function ownObjects({ store }: Sites): Promise<string[]> {
+  const timeline = (await pasts(store)).at(-1)?.name;
+  return (await store.list(`${timeline}/`)).map(({ name }) => name);
+}
+
+const successors = {
+  "shares the archive": {},
+  "has no archive": { isArchiving: false },
+  "has another archive": { archive: "s3://other" },
+  "is pinned to protocol 16": { protocolVersion: 16, nodeCount: 2 },
+};
+for (const [name, west] of Object.entries(successors)) {
+  // Guarantee: BAK-F1
+  scenario(
+    `a restarted primary accepts no write if its successor ${name}`,
+    { west },
+    async ({ sites, east, west }) => {
+      await write(east, putText("lost", "1"));
+      await whileDown(east, () => promote(west));
+      const before = await ownObjects(sites);
+      deepEqual(await writeEverywhere(east), ["read_only"]);
+      await rejects(
+        east.call(({ database }, given) => database.run(putText("k", "2"), given)),
+        /failover.*west/,
+      );
+      await sites.clock.sleep(80_000);
+      deepEqual(await exported(east), ["lost=1"]);
+      deepEqual(await ownObjects(sites), before);
+      equal(reportsRival(west), false);
+    },
+  );
+
+  scenario(
+    `both primaries report each other if the successor ${name}`,
+    { west },
+    async ({ sites, east, west }) => {
+      await promote(west);
+      await sites.until(() => reportsRival(east) && reportsRival(west), 10_000);
+      await east.restart(5_000);
+      deepEqual([await write(east), await write(west)], ["committed", "committed"]);
+      ok(reportsRival(east));
+    },
+  );
+}
+
+for (const fault of ["failing", "hanging", "unmounted"] as const) {
+  // Guarantee: BAK-F1
+  scenario(`a primary works while its archive is ${fault}, and is fenced afterwards`, {
+    east: { shardCount: 2 },
+  }, async ({ sites, east, west }) => {
+    east.archiveFault = fault;
+    await east.restart(100);
+    deepEqual(await writeEverywhere(east), ["committed"]);
+    await promote(west);
+    equal(await write(east, transaction({ mutations: [{ op: "delete", key: "k" }] })), "committed");
+    east.archiveFault = undefined;
+    await sites.until(() => isFenced(east), 15_000);
+    east.archiveFault = fault;
+    await east.restart(100);
+    deepEqual(await writeEverywhere(east), ["read_only"]);
+    deepEqual(await exported(east), ["k=3", "delete k"]);
+  });
+
+  scenario(
+    `an idle primary whose archive was ${fault} is fenced`,
+    {},
+    async ({ sites, east, west }) => {
+      east.archiveFault = fault;
+      await sites.clock.sleep(3_000);
+      await promote(west);
+      east.archiveFault = undefined;
+      await sites.until(() => isFenced(east), 15_000);
+    },
+  );
+}
+
+scenario(
+  "a promotion without the archive is recorded later, also after a restart",
+  {},
+  async ({ sites, east, west }) => {
+    west.archiveFault = "failing";
+    await whileDown(east, async () => {
+      match((await promote(west, { force: true })).end ?? "", /not recorded/);
+      await west.restart(5_000);
+    });
+    equal(await write(east), "committed");
+    await sites.clock.sleep(90_000);
+    west.archiveFault = undefined;
+    await sites.until(() => isFenced(east), 10_000);
+  },
+);
+
+scenario("all nodes are fenced, also one without the archive, until an override", {
+  east: { nodeCount: 3, shardCount: 3 },
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  for (const name of east.names) east.kill(name);
+  await promote(west);
+  await Promise.all(east.names.map((name) => {
+    east.configure({ isArchiving: name === "east2" });
+    return east.start(name);
+  }));
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+  await pair.abort(true).catch(() => {});
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+  await override(east);
+  await override(east);
+  await east.restart(1_000);
+  deepEqual(await writeEverywhere(east), ["committed"]);
+  await sites.until(() => reportsRival(east) && reportsRival(west));
+  west.kill("west0");
+  await sites.until(() => !reportsRival(east));
+  ok(east.members.values().some(({ node }) => node.archives.status(archiveUrl)?.rpoMs === 0));
+});
+
+scenario("a node that was down does not fence a cluster that kept archiving", {
+  east: { nodeCount: 3 },
+}, async ({ sites, east, west }) => {
+  const name = east.names.find((name) => east.members.get(name)?.node.archives.status(archiveUrl));
+  ok(name !== undefined);
+  east.kill(name);
+  await sites.clock.sleep(10_000);
+  await promote(west);
+  await east.start(name);
+  deepEqual(await writeEverywhere(east), ["committed"]);
+  await sites.until(() => reportsRival(east), 10_000);
+});
+
+scenario("a primary that is pinned to protocol 16 fences itself, and keeps its override", {
+  east: { protocolVersion: 16, nodeCount: 2 },
+}, async ({ sites, east, west }) => {
+  await whileDown(east, () => promote(west));
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+  ok(await east.call(({ fencing }) => Promise.resolve(fencing.view.isLocal)));
+  for (const { node, clock } of east.members.values()) {
+    await node.fencing.override({ deadlineMs: clock.monotonicMs() + 5_000 });
+  }
+  equal(await write(east), "committed");
+  await sites.clock.sleep(90_000);
+  east.configure({ protocolVersion: undefined });
+  await east.restart(100);
+  deepEqual(await writeEverywhere(east), ["committed"]);
+});
+
+scenario("a failover during a switchover fences the primary", {}, async (pair) => {
+  await pair.stopBefore("commit");
+  await whileDown(pair.east, () => promote(pair.west));
+  await pair.sites.until(() => isFenced(pair.east), 5_000);
+  await override(pair.east);
+  equal(await write(pair.east), "committed");
+});
+
+scenario("a corrupt record still fences", {}, async ({ sites, east, west }) => {
+  await whileDown(east, async () => {
+    await promote(west);
+    west.kill("west0");
+    const [{ name }] = await sites.store.list("promoted/");
+    await sites.store.put(name, new Uint8Array(9));
+  });
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+  await rejects(exported(east), /archive_unreadable/);
+});
+
+scenario(
+  "a report lasts through an idle hour, until it is dismissed or its cause stops",
+  {},
+  async ({ sites, east, west }) => {
+    await promote(west);
+    for (let count = 0; count < 100; count++) {
+      await sites.clock.sleep(31_000);
+      ok(reportsRival(east) && reportsRival(west));
+    }
+    ok((await east.call(({ fencing }, options) => fencing.dismiss(options))).isDone);
+    equal(reportsRival(east), false);
+    east.kill("east0");
+    await sites.until(() => !reportsRival(west));
+  },
+);
+
+scenario("two promoted standbys report each other", {}, async ({ sites, east, west }) => {
+  const north = await sites.open("north", { delayMs: 0 });
+  await sites.clock.sleep(3_000);
+  east.kill("east0");
+  await Promise.all([promote(west, { force: true }), promote(north, { force: true })]);
+  await sites.until(() => reportsRival(west) && reportsRival(north));
+  equal((await sites.store.list("promoted/")).length, 2);
+});
+
+scenario("switching there and back reports and fences nothing", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  for (const [from, to] of [[east, west], [west, east]]) {
+    await pair.switchOver(from.peer, to.peer);
+    await sites.clock.sleep(20_000);
+    deepEqual([await write(to), reportsRival(to), isFenced(from)], ["committed", false, false]);
+  }
+  await whileDown(east, () => promote(west));
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+});
+
+scenario(
+  "a rehearsal disturbs neither the primary, its standby nor a restore",
+  {},
+  async ({ sites, east, west }) => {
+    const spare = await sites.open("spare", { delayMs: 0 });
+    await sites.clock.sleep(3_000);
+    await whileDown(east, () => promote(spare, { rehearsal: true }));
+    await sites.clock.sleep(3_000);
+    await spare.restart(100);
+    deepEqual([await write(east), await write(spare, putText("k", "x"))], [
+      "committed",
+      "committed",
+    ]);
+    await rejects(promote(spare), /rehearsal/);
+    await sites.clock.sleep(100_000);
+    ok(![east, west, spare].some(reportsRival));
+    deepEqual(spare.members.get("spare0")?.node.jobs.troubles, []);
+    const latest = await findSource(sites, { until: versionMax, freeBytes: Infinity });
+    deepEqual((await pasts(sites.store)).map(({ name }) => name), [
+      "past" in latest && latest.past,
+    ]);
+    east.kill("east0");
+    await promote(west);
+    equal((await west.contents()).get("k"), "2");
+    await rejects(promote(west, { rehearsal: true }), /real promotion/);
+  },
+);
+
+scenario("a rehearsal is refused while a member could ignore it", {
+  west: { protocolVersion: 16, nodeCount: 2 },
+}, async ({ west }) => {
+  await rejects(promote(west, { rehearsal: true }), /older_version/);
+  equal(await write(west), "standby");
+});
+
+scenario(
+  "a client that lists a returning primary first uses its successor",
+  {},
+  async ({ sites, east, west }) => {
+    await whileDown(east, () => promote(west).then(() => write(west)));
+    const clients = new SiteClients(sites);
+    await clients.enter(async () => {
+      const db = clients.connect(urlsOf(east, west));
+      equal(await db.get("k"), "2");
+      await db.set("n", 1);
+      await db.close();
+    });
+    deepEqual([(await west.contents()).get("n"), await exported(east)], ["1", []]);
+  },
+);
