@@ -205,7 +205,12 @@ export class ArchiveFollower {
     this.#indexes = new StandbyIndexes({
       ...config,
       store: config.replica.store,
-      storeOf: (key) => config.shards[config.map.shardOf(key)].replica.store,
+      storeOf: (key, version) => {
+        const { store, following } = config.shards[config.map.shardOf(key)].replica;
+        // A repair may install an older Raft snapshot.
+        if ((following?.position ?? 0) >= version) return store;
+        throw new ShardError("repairing", "Cannot maintain indexes: a shard is catching up");
+      },
       catalogs: () => config.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog),
       add: (write) => this.#add(write),
       flush: (catalog) => this.#end("none", { catalog }),

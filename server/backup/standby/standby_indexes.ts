@@ -43,8 +43,8 @@ export interface StandbyIndexesConfig {
   readonly store: ReadStore;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** Returns the shard of a key or a claim. */
-  storeOf(key: string): ReadStore;
+  /** Returns the shard of a key or a claim. @throws {ShardError} if it lacks the version. */
+  storeOf(key: string, version: number): ReadStore;
   /** Returns the catalog of each shard. */
   catalogs(): readonly Catalog[];
   add(write: ImportedWrite): Promise<void>;
@@ -178,7 +178,7 @@ export class StandbyIndexes {
       await add(claimWrite(name, { key, version }));
     }
     const state = { key, envelope, version };
-    if (await readWithoutBlocking(() => isCollapsed(storeOf(key), index, state))) return;
+    if (await readWithoutBlocking(() => isCollapsed(storeOf(key, version), index, state))) return;
     const entries = entriesOf(index, key, document);
     const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
     for (const entry of entries.keys) {
@@ -189,7 +189,7 @@ export class StandbyIndexes {
 
   /** Returns the owner of a claim, unless the claim is stale. */
   async #holderOf(name: string, version: number): Promise<string | undefined> {
-    const store = this.#config.storeOf(name);
+    const store = this.#config.storeOf(name, version);
     const claim = await readWithoutBlocking(() => store.get(claimSpace + name, version));
     const owner = claim && ownerIn(claim);
     return owner !== undefined && await this.#holds(owner, { name, version }) ? owner : undefined;
@@ -199,8 +199,10 @@ export class StandbyIndexes {
     key: string,
     { name, version }: { readonly name: string; readonly version: number },
   ): Promise<boolean> {
-    const { store, catalogs } = this.#config;
-    const value = await readWithoutBlocking(() => store.get(treeKeyOf(key), version));
+    const { storeOf, catalogs } = this.#config;
+    const value = await readWithoutBlocking(() =>
+      storeOf(key, version).get(treeKeyOf(key), version)
+    );
     return claimsOf(catalogs()[0].indexes, key, value?.bytes).has(name);
   }
 }
