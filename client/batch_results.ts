@@ -67,6 +67,7 @@ export class BatchResults<Call extends BatchCall> {
     for (const [{ reject }, error] of open) {
       reject(doubt ?? error);
     }
+    return undefined;
   }
 }
 

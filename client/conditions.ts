@@ -18,11 +18,14 @@ const selectors: Readonly<Record<string, readonly string[]>> = {
   "deleteAll": ["limit", "after", "before", "at", "prefix", "start", "end"],
   "queue.redrive": ["jobid", "ids", "before"],
 };
+/** These read and write nothing, and programs may pass them their whole configuration. */
+const configuringMethods: readonly string[] = ["connect", "startTestServer"];
 /** A version or a flag of Redis in the place of the options. */
 const conditionText = /^(?:[\da-f]{20}|nx|xx)$/i;
 
 /** @param known The options of the method. @throws {AnkyloError} `invalid` if any other one is a condition. */
 export function refuseConditions(method: string, options: unknown, known: readonly string[]): void {
+  if (configuringMethods.includes(method)) return;
   const name = typeof options === "string"
     ? conditionText.exec(options)?.[0]
     : Object.entries(options ?? {}).find(([name, value]) =>

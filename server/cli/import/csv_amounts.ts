@@ -52,6 +52,13 @@ export function parseAmount(cell: string): Amount | undefined {
   return ["-#", "#-", "(#)"].includes(signs) ? { number: `-${number}`, unit } : undefined;
 }
 
+/** Returns whether the name of a column states a currency, as in `Price (€)` or `net_eur`. */
+export function namesCurrency(name: string): boolean {
+  // Many other codes are also words, so they count only in brackets.
+  return /\p{Sc}|(?<![a-z])(?:eur|usd|gbp|chf)(?![a-z])/iu.test(name) ||
+    (name.match(/(?<=[([])[A-Z]{3}(?=[)\]])/g) ?? []).some((code) => parseAmount(`1 ${code}`));
+}
+
 /** Returns the JSON of an amount, given that of its number. A percentage becomes a fraction. */
 export function amountJson(json: string, unit: string): string {
   if (unit !== "%") return json;

@@ -6,7 +6,7 @@
 import { usageError } from "../support/cli_error.ts";
 import { shellWord, shorten } from "../support/output.ts";
 import { copyNull } from "./copy_text.ts";
-import { amountJson } from "./csv_amounts.ts";
+import { amountJson, namesCurrency } from "./csv_amounts.ts";
 import { ambiguity, type Column, typesFlag } from "./csv_cells.ts";
 import { ColumnEvidence, type Example, type NullRules } from "./csv_evidence.ts";
 import { columnIndex, type Layout } from "./csv_layout.ts";
@@ -83,7 +83,9 @@ export async function inferColumns(
     const { type } = decisions[index];
     const name = names[index];
     // Few prices have three decimals, so 1.250 € is ambiguous whatever the delimiter is.
-    const isMoney = one.amount !== undefined && one.amount.unit !== "%";
+    const isMoney = one.amount === undefined
+      ? options.amounts === true && namesCurrency(name)
+      : one.amount.unit !== "%";
     // Money is formatted for a locale, while other columns, such as coordinates, often are not.
     const decimal = conventions.decimal ?? ownDecimal(one) ?? (isMoney ? undefined : shared);
     const unclear = seen.has("comma") || usualDecimal === "comma" || isMoney

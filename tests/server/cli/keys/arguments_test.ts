@@ -77,6 +77,10 @@ Deno.test("import takes the decimal separator of money from no other column", ()
       ["id;price;area\n1;$250,000;48,25\n", "point"],
       ["id,price,fee\n1,250.000 €,$1.50\n", "comma"],
     ];
+    for (const name of ["price (€)", "net_eur", "Total (SEK)"]) {
+      await Deno.writeTextFile(path, `id;${name};lat\n1;250.000;48.2082\n`);
+      match((await run(["import", path, "--key", "{id}", "--amounts"])).stderr, /use --decimal/);
+    }
     for (const [table, decimal] of tables) {
       await Deno.writeTextFile(path, table);
       for (const flags of [["--amounts"], ["--types", "price=number"]]) {
