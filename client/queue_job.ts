@@ -123,7 +123,8 @@ export class JobRun implements DeliveryObserver {
       } catch (error) {
         if (!isRepeated || !isRefusal(error)) report(error, this.#job);
         if (!isRefusal(error)) break;
-        unsettled.add(this);
+        // Only a refused take, extension or release makes the server reclaim space.
+        if ((error as AnkyloError).problem?.status !== 507) unsettled.add(this);
         await sleep(settlePauseMs, stopping).catch(() => {});
         if (stopping.aborted) break;
       }

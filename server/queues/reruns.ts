@@ -10,6 +10,7 @@ import { type Mutation, ShardError } from "../node/mod.ts";
 import { termsOf } from "../wire/queue_item.ts";
 import type { Job } from "./jobs.ts";
 import { inOwnShard, removalOf, renaming, type Target } from "./moves.ts";
+import { requireLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { presentVersion } from "./time.ts";
 
@@ -32,6 +33,7 @@ export function rerunTarget(store: QueueStore, job: Job, now: number): Target {
 /** Returns the mutations that acknowledge a job. The first deletes its item. */
 export async function completionOf(store: QueueStore, job: Job): Promise<Mutation[]> {
   if (!hasRerun(job)) return removalOf(job);
+  requireLocal(store, job.entry);
   const now = await presentVersion(store, { prefix: job.prefix, deadlineMs: store.deadlineMs });
   return renaming(store, job, rerunTarget(store, job, now), false);
 }

@@ -40,6 +40,9 @@ interface Recipes {
   buy(db: Client, order: Order): Promise<boolean>;
   createAccount(db: Client, id: string, email: string): Promise<void>;
   relay(db: Client, send: (event: AccountEvent, eventId: string) => Promise<void>): QueueWorker;
+  saveArticle(db: Client, id: string, text: string): Promise<void>;
+  indexArticles(db: Client, index: (id: string, text?: string) => Promise<void>): QueueWorker;
+  cancelOrder(db: Client, id: string): Promise<boolean>;
   campaign(
     db: Client,
     lead: (lock: HeldLock) => Promise<void>,
@@ -72,6 +75,8 @@ Deno.test(
         "the rate limiter admits exactly its limit in each window": checkRateLimiter,
         "stock is never oversold, even if the server crashes": checkStock,
         "the outbox delivers one event for each account": checkOutbox,
+        "edits during a run are indexed by one more run": checkIndex,
+        "an order is either cancelled or taken": checkCancellation,
         "an election has one leader at a time": checkElection,
         "a former leader cannot write, and is elected again later": checkFormerLeader,
       };
@@ -184,6 +189,33 @@ async function checkOutbox({ recipes, db, callers }: Setup): Promise<void> {
   ok(sendCount > accounts.length);
   deepEqual([...received.values()].sort(), accounts);
   equal(await db.get("stats/events-sent"), accounts.length);
+}
+
+async function checkIndex({ recipes, db, callers }: Setup): Promise<void> {
+  const indexed: unknown[] = [];
+  await recipes.saveArticle(db, "a", "first");
+  await using _worker = recipes.indexArticles(db, async (id, text) => {
+    if (indexed.push(text) > 1) return;
+    await Promise.all(callers.map((caller, at) => recipes.saveArticle(caller, id, `edit ${at}`)));
+  });
+  await untilPasses(async () => equal(await db.count({ prefix: "indexing/" }), 0));
+  deepEqual(indexed, ["first", await db.get("article/a")]);
+}
+
+async function checkCancellation({ recipes, db, callers }: Setup): Promise<void> {
+  for (const [at, caller] of callers.entries()) {
+    const id = `race-${at}`;
+    await db.atomic().set(`order/${id}`, { state: "placed" }).enqueue("payments", id, {
+      jobId: `order-${id}`,
+    }).commit();
+    const [isCancelled, taken] = await Promise.all([
+      recipes.cancelOrder(caller, id),
+      at > 0 && db.queue("payments").take({ lease: "1h" }),
+    ]);
+    deepEqual([isCancelled, await db.get(`order/${id}`)], [!taken, {
+      state: taken ? "placed" : "cancelled",
+    }]);
+  }
 }
 
 async function checkElection({ recipes, db, callers }: Setup): Promise<void> {

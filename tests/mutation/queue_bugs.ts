@@ -10,6 +10,13 @@ const jobs = ["tests/server/routes/keys/queue_jobs_test.ts"];
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
   {
+    name: "queues: an acknowledgement drops the job that was to run once more",
+    file: "server/queues/reruns.ts",
+    find: "if (!hasRerun(job)) return removalOf(job);",
+    replace: "if (job) return removalOf(job);",
+    tests: ["tests/server/routes/keys/queue_replace_test.ts"],
+  },
+  {
     name: "queues: an ack commits its effects although its item is gone",
     file: "server/queues/transaction.ts",
     find: "version: version ?? versionNever }",

@@ -62,7 +62,9 @@ async function runTransaction(
   }
   if (options.output === "json") return;
   await io.write(`committed ${answer.versionstamp}\n`);
-  if (Array.isArray(answer.results)) await io.write(`results ${JSON.stringify(answer.results)}\n`);
+  for (const name of ["results", "outcomes", "cancelled"]) {
+    if (Array.isArray(answer[name])) await io.write(`${name} ${JSON.stringify(answer[name])}\n`);
+  }
   const reads = answer.reads as (Record<string, unknown> | null)[];
   if (reads.length === 0) return;
   const rows = reads.map((read) =>

@@ -49,7 +49,7 @@ type Given = BatchOperation | Enqueue | RequestError;
 interface Planned {
   readonly plan?: EnqueuePlan;
   /** Set if it could not be planned. It then only reads, so that the later operations keep their identities. */
-  readonly error?: ShardError;
+  readonly error?: ShardError | RequestError;
   /** Runs an enqueue with `replace`, which may need several plans. In the batch itself, it only reads too. */
   readonly replace?: () => ReturnType<typeof runEnqueue>;
 }
@@ -94,7 +94,9 @@ export async function planQueueOperations(
       return command === undefined ? one : { op: "transaction", key, command };
     } catch (error) {
       // A plain delete would drop a job that is to run once more.
-      if (error instanceof ShardError) return placeholder(key, { error });
+      if (error instanceof ShardError || error instanceof RequestError) {
+        return placeholder(key, { error });
+      }
       throw error;
     }
   };

@@ -121,6 +121,7 @@ Deno.test({
         await page.getByLabel("Job ID").fill(jobId);
         await page.keyboard.press("Enter");
         await sees(page, "tr", /order\/7 <img src=x>\s*"pay".*delayed/s);
+        await sees(page, "tr", /ready.*\d\d:\d\d/s);
         await inspect(page, "jobs");
         page.once("dialog", (dialog) => void dialog.accept());
         await page.getByRole("button", { name: "Cancel" }).first().click();

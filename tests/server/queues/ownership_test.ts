@@ -98,6 +98,8 @@ Deno.test("no queue operation changes the job of another cluster", () =>
       await west(`PUT /v1/queue/mail/${id}`),
       await west(release, { id }),
       await west("DELETE /v1/queues/mail/jobs/ready"),
+      await west("POST /v1/txn", { mutations: [{ op: "cancel", queue: "mail", jobId: "ready" }] }),
+      await west(`${enqueue}?job_id=running&replace`, {}),
       await west("POST /v1/txn", { mutations: [{ op: "ack", queue: "mail", id }] }),
       await west("POST /v1/txn", { mutations: [edit] }),
       await west(`PATCH /v1/kv/${edit.key}`, edit.value, {
@@ -110,6 +112,10 @@ Deno.test("no queue operation changes the job of another cluster", () =>
     await all.settled();
     deepEqual(await countsIn(east), oneInEachState);
     equal((await east("POST /v1/txn", { mutations: [edit] })).status, 200);
+    await east(`${enqueue}?job_id=running&replace`, {});
+    await all.settled();
+    equal((await west("GET /v1/queues/mail/jobs/running")).body.rerun, true);
+    equal((await west(`DELETE /v1/queue/mail/${id}`)).body.code, "not_home");
   }));
 
 Deno.test("only its own cluster buries a job whose last attempt has expired", () =>

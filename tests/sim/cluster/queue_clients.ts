@@ -28,10 +28,6 @@ const burstCountMax = 3;
 const drainMsMax = 60_000;
 /** With wrong clocks a lease may last for any time, so the remaining jobs are only counted. */
 const untimedDrainMsMax = 8_000;
-/** A take removes the record of a deleted item once that record is a minute old. */
-const sweptAfterMs = 61_000;
-/** The simulator limits the time of the final checks. */
-const judgedMsMax = 110_000;
 
 /** The queue clients of one run. */
 export class QueueClients {
@@ -79,7 +75,6 @@ export class QueueClients {
   async judge(): Promise<void> {
     const ledger = this.#ledger;
     const { queues, requests } = ledger;
-    const endMs = ledger.nowMs + judgedMsMax;
     requests.makeReliable();
     await this.#producers.resolveOutcomes();
     const [leftCounts] = await Promise.all([
@@ -99,7 +94,7 @@ export class QueueClients {
       }
       for (const anomaly of queueAnomalies(queue)) ledger.fail(anomaly);
     }
-    await Promise.all(queues.map((queue) => this.#expectNoKeys(queue, endMs)));
+    await Promise.all(queues.map((queue) => this.#expectNoKeys(queue)));
   }
 
   /** Sometimes enqueues enough jobs for shared takes and acknowledgements. */
@@ -143,21 +138,9 @@ export class QueueClients {
   }
 
   /** Checks that a queue without items has no job record or marker. */
-  async #expectNoKeys(queue: Queue, endMs: number): Promise<void> {
+  async #expectNoKeys(queue: Queue): Promise<void> {
     const ledger = this.#ledger;
-    const { stage } = ledger;
-    let strayIds = await this.#strayIds(queue);
-    // A batch that cannot read an item deletes only its key, and leaves the rest to the sweep.
-    if (strayIds.length > 0 && strayIds.every((id) => queue.batchedIds.has(id))) {
-      if (!stage.notes.isTimeKept || ledger.nowMs + sweptAfterMs + drainMsMax / 4 > endMs) return;
-      await sleep(stage, sweptAfterMs);
-      while (strayIds.length > 0 && ledger.nowMs < endMs) {
-        await ledger.requests.once(`POST /v1/queue/${queue.name}/take`);
-        await ledger.requests.once(`GET /v1/queue/${queue.name}`);
-        await sleep(stage, 300);
-        strayIds = await this.#strayIds(queue);
-      }
-    }
+    const strayIds = await this.#strayIds(queue);
     if (strayIds.length > 0) ledger.fail(`${queue.name} is drained, but has keys of ${strayIds}`);
   }
 

@@ -14,8 +14,6 @@ export interface Queue extends QueueHistory {
   readonly isOperated: boolean;
   /** The version of its last acknowledged enqueue. */
   version: number;
-  /** The items that a batch was asked to delete. */
-  readonly batchedIds: Set<string>;
 }
 
 /** A job in a response. */
@@ -100,5 +98,5 @@ export class QueueLedger {
 /** Returns a queue without a history. */
 export function emptyQueue(name: string, isOperated = false): Queue {
   const history = { jobs: [], lookups: [], cancellations: [], purges: [] };
-  return { name, isOperated, version: 0, batchedIds: new Set(), ...history };
+  return { name, isOperated, version: 0, ...history };
 }

@@ -60,7 +60,6 @@ Deno.test("consumers drain a backlog that is larger than the free space", long, 
   await cluster.ok("DELETE admin/retention?prefix=q/");
   await cluster.scheduler.run(60_000);
   const rest = await drain(cluster);
-  console.log(kept, rest);
   equal(kept.doneCount + rest.doneCount, 120);
   await cluster.scheduler.run(5_000);
   deepEqual((await cluster.ok("GET admin/retention")).rules, []);
@@ -115,7 +114,7 @@ Deno.test("metrics cover all queues with a bounded number of labels", long, asyn
   using cluster = await LeaseCluster.open(alone);
   const names = ["bucketCounts", "a\tb", ...Array.from({ length: 60 }, (_, at) => `q${at}`)];
   await cluster.ok("POST txn", {
-    mutations: [...names, "z/dead"].map((queue) => ({ op: "enqueue", queue, value: 1 })),
+    mutations: [...names, "bucketCounts/dead"].map((queue) => ({ op: "enqueue", queue, value: 1 })),
   });
   await cluster.scheduler.run(20_000);
   const text: string = await cluster.ok("GET ../metrics");
@@ -123,7 +122,7 @@ Deno.test("metrics cover all queues with a bounded number of labels", long, asyn
     Number(count)
   );
   deepEqual([ready.length, ready.reduce((sum, count) => sum + count)], [51, names.length]);
-  match(text, /^ankylo_queue_dead_jobs\{queue="z"\} 1$/m);
+  match(text, /^ankylo_queue_dead_jobs\{queue="bucketCounts"\} 1$/m);
   match(text, /^ankylo_queue_oldest_age_seconds\{queue="bucketCounts"\} 20/m);
   ok(!text.includes("a\\tb"));
 });
@@ -132,7 +131,7 @@ Deno.test("public metrics name no queue, and a tenant changes no other's job", l
   const secret = "the-secret-of-the-operator";
   using cluster = await LeaseCluster.open({
     ...alone,
-    tokensOf: () => [{ name: "operator", secret }],
+    tokensOf: () => [{ name: "operator", token: secret }],
   });
   cluster.headers = { authorization: `Bearer ${secret}` };
   await cluster.ok("POST queue/private?job_id=a", 1);

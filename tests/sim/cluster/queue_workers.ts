@@ -83,9 +83,8 @@ export class QueueWorkers {
     // The shorter leases may expire meanwhile, and a rival then races with the batch.
     if (random.below(3) === 0) await sleep(stage, 700);
     const rival = this.#takeNext(queue);
-    for (const { delivery, id } of leases) {
+    for (const { delivery } of leases) {
       delivery.acknowledgement = {};
-      queue.batchedIds.add(id);
     }
     const results = await requests.allInBatch<Deleted>(
       leases.map(({ id }) => ({ op: "delete", key: `${queue.name}/${id}` })),
@@ -268,7 +267,6 @@ export class QueueWorkers {
     const { requests, stage: { random } } = this.#ledger;
     delivery.acknowledgement = {};
     const isBatched = random.below(2) === 0;
-    if (isBatched) queue.batchedIds.add(id);
     const reply = isBatched
       ? await requests.inBatch<Deleted>({ op: "delete", key: `${queue.name}/${id}` })
       : await requests.idempotent<Deleted>(`DELETE /v1/queue/${queue.name}/${id}`);
