@@ -23,7 +23,6 @@ import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WriteHold } from "../backup/archiving/write_hold.ts";
 import { Fencing } from "../backup/fencing/fencing.ts";
-import { readOnlyError } from "../../sharding/shard/model/write_fence.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
@@ -112,7 +111,7 @@ export async function openParts(
     ...{ nodeId, clock, channel, closing: config.cluster?.closing },
     hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
     isChecking: () => fencing.isChecking,
-    refusal: () => fencing.role.role === "fenced" ? readOnlyError(fencing.role) : undefined,
+    refusal: () => fencing.refusal,
   });
   const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,
@@ -152,7 +151,7 @@ export async function openParts(
     ...{ ...archiving, control, archives, holdsData, open: config.openArchive },
     leaders: () => router.leaders,
     replay: () => standby?.here,
-    onFenced: (fenced) => router.watches.failAll(readOnlyError(fenced)),
+    onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));
   const cleanStop = new CleanStop({

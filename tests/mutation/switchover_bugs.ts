@@ -7,10 +7,18 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/server/backup/switchover/switchover_test.ts"];
 const rejoinTests = ["tests/server/backup/switchover/rejoin_test.ts"];
+const fencingTests = ["tests/server/backup/fencing/fencing_test.ts"];
 const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 
 /** All of them. */
 export const switchoverBugs: readonly PlantedBug[] = [
+  {
+    name: "fencing: writes do not wait for the first check",
+    file: "server/node/opening.ts",
+    find: "isChecking: () => fencing.isChecking,",
+    replace: "",
+    tests: fencingTests,
+  },
   {
     name: "switchover: a former primary takes the promotion of an earlier round",
     file: "sharding/cluster/state/role_transitions.ts",

@@ -16,6 +16,7 @@ import { type AdminOutcome, refused } from "../../../sharding/cluster/state/memb
 import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
+import { readOnlyError } from "../../../sharding/shard/model/write_fence.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
 import type { ArchivesConfig } from "../archiving/archives.ts";
 import { endingStore } from "../ending_store.ts";
@@ -37,7 +38,7 @@ export type FencingConfig = ArchivesConfig & FencingRecordConfig & {
   readonly open: OpenArchive | undefined;
   readonly replay: PositionPublisherConfig["replay"];
   /** Called when this node learns that the cluster is fenced. */
-  onFenced(role: ClusterRole): void;
+  onFenced(refusal: ShardError): void;
 };
 
 /** The operators' view. */
@@ -124,6 +125,12 @@ export class Fencing {
     return this.#hasFindings && this.#watches.values().some((watch) => watch.isFencePending);
   }
 
+  /** The error for the writes of a fenced cluster. */
+  get refusal(): ShardError | undefined {
+    const { role } = this;
+    return role.role === "fenced" ? readOnlyError(role) : undefined;
+  }
+
   get view(): FencingView {
     const { state: { fencing }, isLocal } = this.#record;
     const rivals = this.#config.holdsData ? this.succession.rivals : [];
@@ -142,6 +149,15 @@ export class Fencing {
       }
       await pause(pollMs, { clock, signal });
     }
+  }
+
+  /** Waits for a check, and rejects if the cluster is fenced. Returns no promise if it is known not to be. */
+  confirm(options: Deadline): Promise<void> | undefined {
+    if (!this.isChecking && this.role.role !== "fenced") return undefined;
+    return this.checked(options).then(() => {
+      const { refusal } = this;
+      if (refusal !== undefined) throw refusal;
+    });
   }
 
   /** Returns the view once a check in progress has ended. @throws {ShardError} */
@@ -249,7 +265,7 @@ export class Fencing {
     const isFenced = role.role === "fenced";
     if (isFenced && !this.#wasFenced) {
       logger.log("warn", "cluster_fenced", { successor: role.successor });
-      onFenced(role);
+      onFenced(readOnlyError(role));
     }
     this.#wasFenced = isFenced;
   }
@@ -349,6 +365,7 @@ export class Fencing {
       if (error instanceof InvariantError) onFatal(error);
       else logger.log("info", "fencing_waits", { kind, reason: errorText(error) });
     }).finally(() => this.#running.delete(kind));
+    // Only a checkpoint writes files, which must not outlast the stop.
     this.#running.set(kind, kind === "checkpoint" ? done : untilStopped(done, signal));
   }
 

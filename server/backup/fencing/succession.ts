@@ -57,7 +57,7 @@ export class Succession {
   constructor(config: SuccessionConfig) {
     this.#config = config;
     const isOwn = (timeline: string): boolean =>
-      config.state().archives.some(({ past }) => past === timeline);
+      config.state().archives.flatMap(timelinesOf).includes(timeline);
     this.#watch = new RivalWatch({ ...config, isOwn });
   }
 

@@ -160,10 +160,14 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     if (freePart >= freePartMin) continue;
     add("disk_filling", [name], `The disk of ${name} has ${Math.round(freePart * 100)} % left`);
   }
+  // A fenced cluster has stopped archiving on purpose.
+  const isFenced = facts.told.values().some(({ fencedBy }) => fencedBy !== undefined);
   for (const { target, phase, rpoMs, waiting, lastDrill } of archives) {
     // After a start of all nodes an archive is watched and compared first, which is no reason to worry.
     const isLate = phase === "shipping" && rpoMs !== null && rpoMs > rpoMsMax;
-    if (phase === "silent") add("archive_late", [], `No archiver is responding for ${target}`);
+    if (phase === "silent" && !isFenced) {
+      add("archive_late", [], `No archiver is responding for ${target}`);
+    }
     const why = waiting === null ? "" : `: ${waiting}`;
     if (phase === "waiting") add("archive_late", [], `Archiving to ${target} is stalled${why}`);
     if (isLate) {

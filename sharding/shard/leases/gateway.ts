@@ -20,6 +20,8 @@ export interface LeaseGatewayConfig {
   enable(deadlineMs: number, feature?: "etcd"): Promise<void> | undefined;
   /** Checks that no member is known to be too old. @throws {ShardError} `upgrading`. */
   checkMembers(): void;
+  /** Returns a promise while the cluster may have a successor. It rejects if there is one. */
+  confirmPrimary?(deadlineMs: number): Promise<void> | undefined;
 }
 
 /** Proposes a command that is ready for the log. */
@@ -36,6 +38,8 @@ export class LeaseGateway {
   /** Runs a request. @throws {ShardError} */
   async call(question: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
     const { calls, groupOf, enable, checkMembers } = this.#config;
+    const confirming = this.#config.confirmPrimary?.(deadlineMs);
+    if (confirming !== undefined) await confirming;
     if (question.op !== "grant") checkMembers();
     else {
       if (isEtcdLease(question.lease)) await enable(deadlineMs, "etcd");

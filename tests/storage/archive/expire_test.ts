@@ -1,7 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { dropPast, expireArchive } from "../../../storage/archive/expire.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
-import { type Backup, encodeManifest } from "../../../storage/archive/manifest.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
 import { pasts, putPast } from "../../../storage/archive/past.ts";
 import { parsePieceName, type Piece, pieceName, piecesIn } from "../../../storage/archive/piece.ts";
@@ -12,6 +11,7 @@ import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import * as fc from "../../support/fast_check.ts";
+import { putPieces } from "./empty_pieces.ts";
 
 const past = "19700101T000000-00000001";
 const folder = `${past}/`;
@@ -19,26 +19,6 @@ const clock = new SystemClock();
 
 const log = (from: number, to: number): Piece => ({ folder, from, to, job: undefined });
 const backup = (from: number, to: number, job = "a1"): Piece => ({ folder, from, to, job });
-
-/** Puts pieces without content. Each backup has one table. */
-async function putPieces(
-  store: ObjectStore,
-  pieces: readonly Piece[],
-  unread: readonly Piece[] = [],
-) {
-  for (const piece of pieces) {
-    const name = pieceName(piece);
-    if (piece.job === undefined) await store.put(name, new Uint8Array(1));
-    else {
-      const manifest = `${name}manifest.json`;
-      const tables = [{ name: "1.sst", meta: { sizeBytes: 1 } }];
-      const backup = { cluster: { clusterId: "c1" }, rules: [], tables } as unknown as Backup;
-      await store.put(`${name}1.sst`, new Uint8Array(1));
-      await store.put(manifest, encodeManifest(manifest, backup));
-      if (!unread.includes(piece)) await store.put(`${name}verified`, new Uint8Array(0));
-    }
-  }
-}
 
 async function storeWith(pieces: readonly Piece[], unread?: readonly Piece[]) {
   const store = new FolderStore(new MemoryDisk(), "archive");

@@ -5,13 +5,19 @@
  */
 import { ok } from "node:assert/strict";
 import type { DivergedWrite } from "../../../../server/backup/fencing/diverged_writes.ts";
-import type { StandbyView } from "../../../../server/backup/standby/standby.ts";
+import type { Standby, StandbyView } from "../../../../server/backup/standby/standby.ts";
 import type { PromotionOptions } from "../../../../server/backup/standby/standby_commands.ts";
+import type { Node } from "../../../../server/node/node.ts";
 import type { Site } from "../../../sim/switchover/sites.ts";
 
+export function standbyOf({ standby }: Node): Standby {
+  ok(standby !== undefined);
+  return standby;
+}
+
 export function promote(site: Site, request: PromotionOptions = {}): Promise<StandbyView> {
-  return site.call(async ({ standby }, options) => {
-    ok(standby !== undefined);
+  return site.call(async (node, options) => {
+    const standby = standbyOf(node);
     const outcome = await standby.promote({ ...request, ...options });
     ok(outcome.isDone, JSON.stringify(outcome));
     return await standby.ended(() => {}, outcome.number);

@@ -1,11 +1,19 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { findSource } from "../../../../server/backup/standby/standby_source.ts";
-import { pasts, versionMax } from "../../../../storage/mod.ts";
+import { expireTimelines, pasts, versionMax } from "../../../../storage/mod.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
 import { scenario, write } from "../switchover/pair.ts";
-import { exported, isFenced, override, promote, reportsRival, whileDown } from "./failover.ts";
+import {
+  exported,
+  isFenced,
+  override,
+  promote,
+  reportsRival,
+  standbyOf,
+  whileDown,
+} from "./failover.ts";
 
 /** Writes through every node at once. Returns the distinct outcomes. */
 async function writeEverywhere({ members }: Site): Promise<string[]> {
@@ -28,7 +36,7 @@ const successors = {
   "is pinned to protocol 16": { protocolVersion: 16, nodeCount: 2 },
 };
 for (const [name, west] of Object.entries(successors)) {
-  // Guarantee: BAK-F1
+  // Guarantee: BAK-11
   scenario(
     `a restarted primary accepts no write if its successor ${name}`,
     { west },
@@ -62,7 +70,7 @@ for (const [name, west] of Object.entries(successors)) {
 }
 
 for (const fault of ["failing", "hanging", "unmounted"] as const) {
-  // Guarantee: BAK-F1
+  // Guarantee: BAK-11
   scenario(`a primary works while its archive is ${fault}, and is fenced afterwards`, {
     east: { shardCount: 2 },
   }, async ({ sites, east, west }) => {
@@ -263,5 +271,84 @@ scenario(
       await db.close();
     });
     deepEqual([(await west.contents()).get("n"), await exported(east)], ["1", []]);
+  },
+);
+
+scenario("a returning primary renews no lease", {}, async ({ sites, east, west }) => {
+  const clients = new SiteClients(sites);
+  const headers = { "content-type": "application/json" };
+  const body = '{"ttl":"1h"}';
+  const granted = await clients.fetch("http://east0/v1/leases", { method: "POST", headers, body });
+  const { id: lease } = await granted.json();
+  const renew = () =>
+    east.call(({ database }, options) =>
+      database.lease({ op: "renew", lease, token: "" }, options)
+    );
+  equal((await renew()).outcome, "done");
+  await whileDown(east, () => promote(west));
+  await rejects(renew(), { code: "read_only" });
+});
+
+scenario("a primary with a full disk is fenced", {}, async ({ sites, east, west }) => {
+  east.archiveFault = "failing";
+  await write(east);
+  await promote(west);
+  for (const { disk } of east.members.values()) disk.capacityBytes = disk.usedBytes();
+  east.archiveFault = undefined;
+  await sites.until(() => isFenced(east), 15_000);
+  deepEqual(await exported(east), ["k=2"]);
+});
+
+scenario("the export of placed shards reads the archive where VACUUM has been, and reports gaps", {
+  east: { nodeCount: 2, shardCount: 2, replicaCount: 1 },
+}, async ({ sites, east, west }) => {
+  await west.call((node, options) => standbyOf(node).pause(options));
+  for (const text of ["2", "3", "4"]) {
+    await east.insist(({ database }, given) => database.run(putText("k", text), given));
+    await sites.clock.sleep(text === "2" ? 5_000 : text === "3" ? 800_000 : 0);
+  }
+  await whileDown(east, () => promote(west, { force: true }));
+  deepEqual(await exported(east), ["k=2", "k=3", "k=4"]);
+  for (const name of await ownObjects(sites)) await sites.store.delete(name);
+  deepEqual(await exported(east), ["gap", "k=4"]);
+});
+
+// Guarantee: BAK-12
+scenario("an ended timeline stays until a paused standby has left it", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const north = await sites.open("north", { delayMs: 0 });
+  await sites.clock.sleep(3_000);
+  await north.call((node, options) => standbyOf(node).pause(options));
+  await write(east);
+  await pair.switchOver();
+  await west.backedUp();
+  await write(west, putText("n", "1"));
+  await west.call(({ archives }) => archives.run(archiveUrl, "full"), 60_000);
+  await sites.clock.sleep(150_000);
+  const { store, clock } = sites;
+  const expire = () => expireTimelines({ store, clock, keepMs: 1_000, keepFullCount: 1 });
+  deepEqual((await expire()).expiredTimelines, []);
+  await north.call((node, options) => standbyOf(node).resume(options));
+  await sites.clock.sleep(30_000);
+  equal((await expire()).expiredTimelines.length, 1);
+  await write(west, putText("n", "2"));
+  await sites.clock.sleep(5_000);
+  for (const site of [north, east]) deepEqual(await site.contents(), await west.contents());
+  await pair.switchOver(west.peer, east.peer);
+  equal(await write(east), "committed");
+});
+
+scenario(
+  "a primary is fenced even after its timeline has expired",
+  {},
+  async ({ sites, east, west }) => {
+    const { store, clock } = sites;
+    await whileDown(east, async () => {
+      await promote(west);
+      await clock.sleep(660_000);
+      await expireTimelines({ store, clock, keepMs: 1_000, keepFullCount: 1 });
+      equal((await pasts(store)).length, 1);
+    });
+    deepEqual(await writeEverywhere(east), ["read_only"]);
   },
 );

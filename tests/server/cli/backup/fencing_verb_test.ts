@@ -1,0 +1,71 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { isLongRun } from "../../../support/share.ts";
+import { type RunVerb, withNode, withStub } from "../harness.ts";
+
+async function until(run: RunVerb, args: string[], pattern: RegExp): Promise<void> {
+  while (!pattern.test((await run(args)).stdout)) await new SystemClock().sleep(100);
+}
+
+async function metricsOf({ url }: { readonly url: string }): Promise<string> {
+  return await (await fetch(`${url}/metrics`)).text();
+}
+
+Deno.test("fencing shows, exports and overrides the fence of a returning primary", {
+  ignore: !isLongRun,
+}, async () => {
+  const folder = await Deno.makeTempDir({ prefix: "ankylo_fencing_" });
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => Deno.remove(folder, { recursive: true }));
+  await Deno.mkdir(`${folder}/archive`);
+  const follow = `file://${folder}/archive`;
+  const primary = { archive: [follow], dataDir: `${folder}/primary` };
+  await withNode(async (standby, successor) => {
+    await withNode(async (run) => {
+      await run(["put", "old", "1"]);
+      await until(standby, ["get", "old"], /1/);
+      await withNode(async (spare) => {
+        await until(spare, ["get", "old"], /1/);
+        match((await spare(["promote-standby", "--rehearsal"])).stdout, /rehearsal/);
+      }, { follow, archive: [follow] });
+      for (const step of ["export", "override", "dismiss"]) {
+        match((await run(["fencing", step])).stderr, /^ankylo: refused/);
+      }
+      await standby(["standby", "pause"]);
+      await run(["put", "lost", "9007199254740993"]);
+      await run(["delete", "old"]);
+    }, primary);
+    equal((await standby(["promote-standby", "--force"])).exitCode, 0);
+    await withNode(async (run, server) => {
+      match((await run(["put", "x", "1"])).stderr, new RegExp(`read_only.*${successor.url}`));
+      match((await run(["fencing"])).stdout, /state\W+fenced/);
+      match(await metricsOf(server), /^ankylo_fenced 1$/m);
+      const lines = (await run(["fencing", "export"])).stdout.trim().split("\n");
+      const writes = lines.map((line) => JSON.parse(line));
+      deepEqual(writes.map(({ op, key }) => `${op} ${key}`), ["put lost", "delete old"]);
+      match(lines[0], /9007199254740993/);
+      const rest = await run(["fencing", "export", "--after", writes[0].versionstamp]);
+      equal(rest.stdout.trim(), lines[1]);
+      match((await run(["fencing", "override"])).stdout, /overridden/);
+      equal((await run(["put", "x", "1"])).exitCode, 0);
+      await until(standby, ["status", "-o", "json"], /"split_brain","severity":"critical"/);
+      match(await metricsOf(successor), /^ankylo_split_brain 1$/m);
+      match((await standby(["fencing", "dismiss"])).stdout, /other primaries\W+none/);
+    }, primary);
+  }, { follow });
+});
+
+Deno.test("fencing export prints all pages, and fails if the log has a gap", async () => {
+  const pages = [
+    { lines: [], declarationCount: 0, gap: { from: "a", to: "b" }, next: "01" },
+    { lines: ["{}"], declarationCount: 0, gap: null, next: null },
+  ];
+  await withStub(
+    ({ path }) => Response.json(pages[Number(path.includes("after=01"))]),
+    async (run) => {
+      const { exitCode, stdout, stderr } = await run(["fencing", "export"]);
+      deepEqual([exitCode, stdout], [1, "{}\n"]);
+      match(stderr, /not_covered.*from a to b/);
+    },
+  );
+});

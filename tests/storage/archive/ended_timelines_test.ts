@@ -1,0 +1,159 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { withoutForeignObjects } from "../../../storage/archive/archive_layout.ts";
+import { surveyArchive } from "../../../storage/archive/archive_survey.ts";
+import {
+  expireTimelines,
+  type TimelinesRequest,
+} from "../../../storage/archive/ended_timelines.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
+import { ArchiveError } from "../../../storage/archive/object_store.ts";
+import { type Past, pasts, putPast } from "../../../storage/archive/past.ts";
+import { type Piece, versionName } from "../../../storage/archive/piece.ts";
+import { putStandbyPosition } from "../../../storage/archive/standby_positions.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { putPieces } from "./empty_pieces.ts";
+
+const hour = 3_600_000_000;
+
+/** An archive whose times are hours. A timeline has a segment and a full backup for every ten. */
+class Archive {
+  readonly store = withoutForeignObjects(new FolderStore(new MemoryDisk(), "archive"));
+
+  async add([start, end]: readonly [number, number], record: Partial<Past> = {}): Promise<string> {
+    const name = `${versionName(start * hour).slice(0, 15)}-00000000`;
+    const facts = { name, beganAt: start * hour, clusterId: `c${start}`, reason: "new" };
+    await putPast(this.store, { ...facts, ...record });
+    const pieces: Piece[] = [];
+    for (let at = start; at < end; at += 10) {
+      const folder = `${name}/`;
+      pieces.push({ folder, from: 0, to: at * hour, job: "a1" });
+      pieces.push({ folder, from: at * hour, to: Math.min(at + 10, end) * hour, job: undefined });
+    }
+    await putPieces(this.store, pieces);
+    return name;
+  }
+
+  promote(
+    timeline: string,
+    span: readonly [number, number],
+    cause: "switchover" | "failover" = "switchover",
+  ): Promise<string> {
+    const version = span[0] * hour;
+    return this.add(span, { parent: { timeline, version, promotedAt: version, cause } });
+  }
+
+  /** Adds three timelines that follow each other, from 10 to 100. */
+  async addChain(): Promise<readonly string[]> {
+    const first = await this.add([10, 40]);
+    const second = await this.promote(first, [40, 70]);
+    return [first, second, await this.promote(second, [70, 100], "failover")];
+  }
+
+  expire(
+    hours: number,
+    request: Partial<TimelinesRequest> = {},
+  ): ReturnType<typeof expireTimelines> {
+    const terms = { keepMs: hours * hour / 1_000, keepFullCount: 1 };
+    return expireTimelines({ store: this.store, clock: new SystemClock(), ...terms, ...request });
+  }
+
+  /** Returns the hours that can be restored. */
+  async reach(): Promise<string> {
+    return (await surveyArchive(this.store)).flatMap(({ reach }) => reach)
+      .map(({ from, to }) => `${from / hour}-${to / hour}`).join(" ");
+  }
+}
+
+// Guarantee: BAK-3
+Deno.test("the window and the number of full backups span a cluster's timelines", async () => {
+  const cases = [
+    [95, 1, "10-40 40-70 70-100"],
+    [65, 1, "30-40 40-70 70-100"],
+    [35, 1, "60-70 70-100"],
+    [25, 1, "70-100"],
+    [1, 5, "50-70 70-100"],
+    [1, 20, "10-40 40-70 70-100"],
+  ] as const;
+  for (const [hours, keepFullCount, expected] of cases) {
+    const archive = new Archive();
+    await archive.addChain();
+    const planned = await archive.expire(hours, { keepFullCount, isDryRun: true });
+    deepEqual(await archive.expire(hours, { keepFullCount }), planned);
+    equal(await archive.reach(), expected);
+    equal((await pasts(archive.store)).length, expected.split(" ").length);
+  }
+});
+
+Deno.test("restores, lost commits and abandoned branches expire, and kept backups stay", async () => {
+  const archive = new Archive();
+  const source = await archive.add([10, 20]);
+  await putPieces(archive.store, [{
+    folder: `${source}/kept/year/`,
+    from: 0,
+    to: 15 * hour,
+    job: "a",
+  }]);
+  await archive.add([21, 30], { source });
+  const origin = await archive.add([31, 40], { source });
+  await archive.add([41, 50], { reason: "commits_lost", origin });
+  equal((await archive.expire(1, { isOnlyOne: true })).deletedCount, 0);
+  await archive.expire(1);
+  equal(await archive.reach(), "15-15 41-50");
+});
+
+// Guarantee: BAK-12
+Deno.test("the timeline of another cluster stays", async () => {
+  const successors: Record<string, (archive: Archive, old: string) => Promise<string>> = {
+    "unrelated": (archive) => archive.add([50, 100]),
+    "a clone": (archive, origin) =>
+      archive.add([50, 100], { reason: "cloned", origin, clusterId: "c10" }),
+    "a restored copy": (archive, source) => archive.add([20, 100], { source }),
+    "a primary that went on": (archive, old) => archive.promote(old, [39.5, 50]),
+    "a primary that may be idle": (archive, old) => archive.promote(old, [40, 40.125], "failover"),
+  };
+  for (const [name, add] of Object.entries(successors)) {
+    const archive = new Archive();
+    await add(archive, await archive.add([10, 40]));
+    await archive.expire(0.001);
+    match(await archive.reach(), /^10-40 /, name);
+  }
+});
+
+Deno.test("an ended timeline stays until its successor has a verified backup", async () => {
+  const archive = new Archive();
+  const next = await archive.promote(await archive.add([10, 40]), [40, 60]);
+  for (const { name } of await archive.store.list(next)) {
+    if (name.endsWith("verified")) await archive.store.delete(name);
+  }
+  await archive.expire(1);
+  equal(await archive.reach(), "30-40 40-60");
+});
+
+Deno.test("a standby keeps its way to the present, until it has been silent for a week", async () => {
+  const archive = new Archive();
+  const [, timeline, last] = await archive.addChain();
+  const standby = { clusterId: "ab", publishedAt: 99 * hour, timeline, position: 55 * hour };
+  await putStandbyPosition(archive.store, { ...standby, isHeld: false });
+  match((await archive.expire(1)).retained.join(), /standby ab/);
+  equal(await archive.reach(), "50-70 70-100");
+  await archive.promote(last, [100, 280]);
+  await archive.expire(1);
+  equal(await archive.reach(), "270-280");
+});
+
+Deno.test("an expiry that is interrupted at any step can be completed", async () => {
+  for (let countMax = 0, isDone = false; !isDone; countMax++) {
+    const archive = new Archive();
+    const [, , last] = await archive.addChain();
+    let count = 0;
+    const failing = (name: string): Promise<void> =>
+      count++ < countMax
+        ? archive.store.delete(name)
+        : Promise.reject(new ArchiveError("store_unavailable", "Away"));
+    await archive.expire(25, { store: { ...archive.store, delete: failing } })
+      .then(() => isDone = true, (error) => ok(error instanceof ArchiveError));
+    await archive.expire(25);
+    deepEqual((await archive.store.list("")).filter(({ name }) => !name.includes(last)), []);
+  }
+});
