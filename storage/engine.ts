@@ -76,6 +76,7 @@ import {
   type RangeSize,
   rangeSize,
 } from "./reads/range_size.ts";
+import { recentEntriesIn } from "./lsm/recent_entries.ts";
 import { bordersIn, Draws, type SampleRequest } from "./lsm/sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./transfer/snapshot_receiver.ts";
 import {
@@ -415,6 +416,20 @@ export class Engine {
       yield* entriesIn(inner, { ...span, through });
     } finally {
       release();
+    }
+  }
+
+  /**
+   * Yields the entries of a range in a span of closed versions, some at a time and in no order. It ignores horizons and
+   * drops. The caller pauses its task after each step.
+   *
+   * @throws {StorageError} `corruption`, `io`, `closed`, from its steps.
+   */
+  *recentEntries(span: RangeSpan): Generator<readonly ContentEntry[], void, undefined> {
+    this.#lifecycle.check();
+    for (const entries of recentEntriesIn(this.#tree, span)) {
+      yield entries;
+      this.#lifecycle.check();
     }
   }
 

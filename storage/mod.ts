@@ -55,6 +55,7 @@ export {
   versionName,
 } from "./archive/piece.ts";
 export { EntrySorter, type SortedEntry } from "./archive/entry_sorter.ts";
+export { mergeRecords } from "./archive/archived_records.ts";
 export { PieceMerge } from "./archive/piece_merge.ts";
 export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
 export * from "./archive/configuration_objects.ts";
@@ -100,6 +101,8 @@ export {
   linkSpace,
   linkSpaces,
   lockSpace,
+  requestKeys,
+  requestMemoryMicros,
   requestSpace,
   type RetentionRule,
   userSpace,

@@ -149,6 +149,8 @@ export const protocolSince = {
   standbyHistory: 17,
   /** A promotion continues its parent timeline, and clusters change roles (`sharding/cluster/state/cluster_role.ts`). */
   timelines: 17,
+  /** A standby imports idempotency records, and the meta group records the retry scope. */
+  retryScopes: 17,
 } as const;
 
 /** The name of a protocol feature. */

@@ -91,6 +91,8 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
     ["value_too_large", body === "bytes" && !problems.includes("request_too_large")],
     ["unsupported_media_type", body !== undefined],
     ["idempotency_mismatch", headers.includes("Idempotency-Key")],
+    ["retry_scope_required", headers.includes("Idempotency-Key")],
+    ["retry_scope_changed", headers.includes("Idempotency-Key")],
     ["overloaded", access !== "open"],
     ["internal_error", true],
   ];

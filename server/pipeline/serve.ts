@@ -45,6 +45,7 @@ import { ReadTurns } from "../middleware/read_turns.ts";
 import { Shares } from "../middleware/shares.ts";
 import { type Connection, Exchange, type ExchangeHost } from "../middleware/exchange.ts";
 import { whenRestoreKnown } from "../middleware/restore_wait.ts";
+import { answerDiscovery, isScopeDiscovery, stateRetryScope } from "../middleware/retry_scope.ts";
 import type { Route } from "../middleware/route.ts";
 import type { LatencySeries } from "../middleware/route_traits.ts";
 import { Timeouts } from "../middleware/timeouts.ts";
@@ -226,6 +227,7 @@ export class RequestServer implements ExchangeHost {
   }
 
   #run(route: Route, exchange: Exchange): Response | Promise<Response> {
+    if (isScopeDiscovery(route, exchange)) return answerDiscovery(exchange);
     if (this.#forwarder?.takes(route.traits, exchange) === true) {
       return forwardOrAnswer(this.#forwarder, route, exchange);
     }
@@ -254,10 +256,13 @@ export class RequestServer implements ExchangeHost {
     const { clock, config, meter: thread } = this.context;
     if (thread !== undefined) thread.requestCount++;
     exchange.warnings?.appendTo(response.headers);
+    if (route.method !== "GET") stateRetryScope(exchange, response);
     const { status } = response;
     const nowMs = clock.monotonicMs();
     exchange.resources.release(status, nowMs);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
+    // The write that has asked for the retry scope counts when it is sent again.
+    if (status === 428) return response;
     const durationMs = nowMs - exchange.startedAtMs - exchange.resources.waitedMs;
     let meter = this.#meters.get(route.operation);
     if (meter === undefined) {
@@ -418,7 +423,8 @@ export class RequestServer implements ExchangeHost {
     const { made } = exchange.caller;
     exchange.resources.enter(
       (made?.requestsPerSecond ?? made?.makerRates) !== undefined &&
-        !(exchange.request instanceof PassedRequest) && route.traits.isRateLimited,
+        !(exchange.request instanceof PassedRequest) && route.traits.isRateLimited &&
+        !isScopeDiscovery(route, exchange),
     );
   }
 

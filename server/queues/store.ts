@@ -74,7 +74,7 @@ export function attemptOf(
   const id = request.id.slice();
   id[8] ^= attempt;
   id[9] ^= attempt >>> 8;
-  return { id, fingerprint: request.fingerprint };
+  return { ...request, id };
 }
 
 /** Returns a transaction that cannot commit. With an identity, it returns the result that is remembered beside a key. */

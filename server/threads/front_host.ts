@@ -49,6 +49,7 @@ export interface NodeState {
   readonly isClosed: boolean;
   readonly isAccessBehind: boolean;
   readonly removal: string | undefined;
+  readonly retryScope: ClusterAdmin["retryScope"];
   /** True if the node leads all data, and has no other member. */
   readonly isSole: boolean;
   readonly resharding: ClusterAdmin["resharding"];
@@ -184,6 +185,7 @@ export class FrontHost implements FrontsView {
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,
+      retryScope: cluster.retryScope,
       isSole: cluster.isDataLeader && cluster.members().length <= 1,
       resharding: cluster.resharding,
       isClosing: closing.aborted,

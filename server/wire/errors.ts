@@ -193,6 +193,12 @@ export const problemKinds = {
     title: "Patch too complex",
     description: "Its operations, nesting or work exceed `limit`. Nothing was applied.",
   },
+  retry_scope_required: {
+    status: 428,
+    title: "Retry scope required",
+    description:
+      "The write has `Prefer: retry-scope`, and was not applied. Send it again with the response's `Ankylo-Retry-Scope`.",
+  },
   overloaded: {
     status: 429,
     title: "Too many requests",
@@ -225,6 +231,13 @@ export const problemKinds = {
     status: 503,
     title: "Cluster is a standby",
     description: "The cluster is replaying an archive. Nothing was applied.",
+    isRetryable: true,
+  },
+  retry_scope_changed: {
+    status: 503,
+    title: "Retry scope changed",
+    description:
+      "This attempt was not applied, but another cluster may have applied an earlier one. Adopt the new `Ankylo-Retry-Scope` only if no attempt is in doubt.",
     isRetryable: true,
   },
   read_only: {
@@ -342,6 +355,7 @@ const codeOfShardError: Record<ShardErrorCode, ProblemCode> = {
   version_to_come: "invalid_request",
   standby: "standby",
   read_only: "read_only",
+  retry_scope_changed: "retry_scope_changed",
   upgrading: "upgrading",
   repairing: "repairing",
   storage_failed: "storage_failed",

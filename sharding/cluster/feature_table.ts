@@ -246,6 +246,10 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which cannot follow this cluster's changes of role and timeline"),
     message: (reason) => `Following a new timeline needs peer protocol 17, and ${reason}`,
   },
+  retryScopes: {
+    policy: "all_then_none",
+    ...recorded("which cannot import idempotency records"),
+  },
   standbyHistory: {
     policy: "all_then_none",
     ...recorded("which cannot maintain the history and indexes of a standby"),

@@ -116,6 +116,16 @@ export class MergedStore implements ReadStore {
     return false;
   }
 
+  *recentEntries(
+    span: Parameters<Engine["recentEntries"]>[0],
+  ): ReturnType<Engine["recentEntries"]> {
+    // The trees that a split replaces meanwhile keep their entries, or fail once they are closed.
+    for (const store of this.#stores) {
+      invariant(store.recentEntries !== undefined, "The store of an archived shard is an engine");
+      yield* store.recentEntries(span);
+    }
+  }
+
   sizeOf(range: TreeRange): RangeSize {
     return this.#onlyStoreOf(range)?.sizeOf(range) ??
       sumOfSizes(mapReads(this.#stores, (store) => store.sizeOf(range)));

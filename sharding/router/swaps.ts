@@ -12,11 +12,11 @@
 import type { RequestIdentity } from "../shard/api/database.ts";
 import { traitsOf } from "../shard/commands/mutation_traits.ts";
 import type { CommandResult } from "../shard/model/command_result.ts";
+import { drawnFingerprint } from "../shard/model/request_memory.ts";
 import { certainFailureOf, checksOf } from "./failed_checks.ts";
 import type { Plan } from "./transaction_plan.ts";
 
-/** The fingerprint of a request without an idempotency key. Only the node that has drawn its ID repeats it. */
-export const drawnFingerprint: Uint8Array = new TextEncoder().encode("drawn by a node.");
+export { drawnFingerprint };
 
 const winnerCountMax = 1_024;
 

@@ -14,6 +14,7 @@
  */
 import { type Clock, Slices } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
+import { mergeRecords } from "./archived_records.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedPiece, fetchPiece, removePieces } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
@@ -162,16 +163,14 @@ export class Gatherer {
     const clock = this.#clock;
     try {
       const options = { scratch: this.#scratch, clock, signal, threadShare: jobThreadShare };
-      const merge = await PieceMerge.open(steps, { ...options, keeps: "all" });
       const slices = new Slices(clock, options);
-      try {
+      for (const open of [PieceMerge.open, mergeRecords]) {
+        using merge = await open(steps, { ...options, keeps: "all" });
         for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
           const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
           writer.add(key, version, kind, source, valueStart, valueEnd);
           if (count % entriesPerStep === 0) await slices.next();
         }
-      } finally {
-        merge.close();
       }
       return await writer.finish({ pause: () => clock.yield() });
     } catch (error) {

@@ -15,6 +15,7 @@ import { attempt } from "../model/errors.ts";
 import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import { treeOptionsDefault } from "../model/options.ts";
 import { type FollowedRoute, type FollowOptions, followRoute, listPast } from "./archive_route.ts";
+import { mergeRecords } from "./archived_records.ts";
 import { fetchManifest, removeTables } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, encodeManifest } from "./manifest.ts";
@@ -113,12 +114,20 @@ export async function backUpNewer(
   }
 }
 
-/** Writes the newest write of each key to the scratch folder. */
+/** Writes the newest write of each key, and the idempotency records, to the scratch folder. */
 async function newestWrites(
   { steps, changes }: FollowedRoute,
   { scratch, clock, signal }: NewerBackupRequest,
 ): Promise<readonly TableMeta[]> {
   const options = { scratch, clock, signal, threadShare: jobThreadShare, keeps: "newest" } as const;
   const merge = await PieceMerge.open(steps, { ...options, drops: changes?.drops });
-  return await merge.write(options, { ...treeOptionsDefault, table: archivedTableOptions });
+  const treeOptions = { ...treeOptionsDefault, table: archivedTableOptions };
+  const writes = await merge.write(options, treeOptions);
+  try {
+    const records = await mergeRecords(steps, options);
+    return [...writes, ...await records.write(options, treeOptions)];
+  } catch (error) {
+    removeTables(scratch, writes);
+    throw error;
+  }
 }

@@ -32,6 +32,7 @@ import { invariant } from "../env/mod.ts";
 import type { Drop } from "../model/catalog.ts";
 import { changeSpace } from "../model/key_space.ts";
 import type { KeySpan } from "../mvcc/drops.ts";
+import type { ContentEntry } from "../mvcc/range_content.ts";
 import { EntryColumns, none } from "./entry_columns.ts";
 import { type KeyLeaf, KeyTree } from "./key_tree.ts";
 
@@ -41,6 +42,9 @@ const entryOverheadBytes = 96;
 
 /** Leaves that stand for all others in the size of a range, beside those at its ends. */
 const probedLeafCount = 16;
+
+/** Keys that `recentEntries` examines in one step. */
+const recentKeysPerStep = 4_096;
 
 const noBytes = new Uint8Array(0);
 
@@ -204,6 +208,44 @@ export class Memtable {
       }
     }
     return written;
+  }
+
+  /** Yields the entries of a range with versions in (after, through]. The memtable may change between two steps. */
+  *recentEntries(
+    { start, end, after, through }: Readonly<
+      { start: string; end: string; after: number; through: number }
+    >,
+  ): Generator<ContentEntry[], void, undefined> {
+    const rows = this.#rows;
+    for (let from: string | undefined = start; from !== undefined && from < end;) {
+      const found: ContentEntry[] = [];
+      const { versions, older, offsets, sizes, kinds } = rows;
+      this.#tree.find(from);
+      let leaf: KeyLeaf | undefined = this.#tree.foundLeaf;
+      let slot = this.#tree.foundSlot;
+      for (
+        let count = 0;
+        leaf !== undefined && count < recentKeysPerStep;
+        leaf = leaf.next, slot = 0
+      ) {
+        if (leaf.newestVersion <= after) continue;
+        const { keys, heads } = leaf;
+        for (count += keys.length; slot < keys.length; slot++) {
+          for (let row = heads[slot]; row !== none && versions[row] > after; row = older[row]) {
+            if (versions[row] > through || keys[slot] >= end) continue;
+            const value = rows.slabOf(row).subarray(offsets[row], offsets[row] + sizes[row]);
+            found.push({
+              key: keys[slot],
+              version: versions[row],
+              kind: kinds[row] as EntryKind,
+              value,
+            });
+          }
+        }
+      }
+      from = leaf?.keys[0];
+      yield found;
+    }
   }
 
   /** Returns a copy without some of the entries. */

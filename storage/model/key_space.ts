@@ -72,6 +72,12 @@ export const carriedKeys = { start: userSpace, end: "n" } as const;
 /** The tag of remembered requests. */
 export const requestSpace = "r";
 
+/** The tree keys of idempotency records. */
+export const requestKeys = { start: requestSpace, end: "s" } as const;
+
+/** The life of an idempotency record, in microseconds of versions: ten minutes. */
+export const requestMemoryMicros = 600_000_000;
+
 /** A retention rule for the user keys under a prefix, with its current horizon. */
 export interface RetentionRule {
   /** The tag of user keys, then the first bytes of the keys. */

@@ -12,7 +12,7 @@ import { hasCode } from "../../../sharding/shard/model/failures.ts";
 import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
 import type { ArchiveStatus } from "./archive_admin.ts";
 import type { Archiver, ArchivingNode } from "./archiver.ts";
-import { type LogReading, type LogSpan, readLog } from "./log_reader.ts";
+import { isEmptyPart, type LogReading, type LogSpan, readLog } from "./log_reader.ts";
 
 /** A request to flush an archive. On the wire. */
 export interface FlushRequest {
@@ -94,7 +94,7 @@ export async function isUnwritten(reading: LogReading, span: LogSpan): Promise<b
   if (span.through <= span.after) return true;
   try {
     const part = await readLog({ ...reading, share: probeShare }, span);
-    return part?.through === span.through && part.writes.length === 0 && part.changes === undefined;
+    return part?.through === span.through && isEmptyPart(part);
   } catch (error) {
     if (!isOperational(error)) throw error;
     return false;

@@ -32,6 +32,7 @@ import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.
 import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import { type EventText, sourceTimeline } from "../../../sharding/cluster/state/meta_state.ts";
 import type { AdminGroup, MetaProposer } from "../../../sharding/cluster/parts.ts";
+import { retryScopeOf } from "../../../sharding/cluster/state/retry_scope.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type GroupCalls, jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ReadGate } from "../../../sharding/shard/replica/read_gate.ts";
@@ -427,6 +428,7 @@ export class Archiver {
     const shipping = new LogShipping({
       archive,
       work: given,
+      retryScope: () => retryScopeOf(node),
       state,
       isNew,
       lastWindow,

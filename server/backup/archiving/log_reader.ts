@@ -35,6 +35,7 @@ import {
   type ShardRead,
 } from "../../../sharding/shard/reads/dispatcher.ts";
 import type { ReplicaView } from "../../../sharding/shard/replica/replica_view.ts";
+import { readRecords } from "./record_reader.ts";
 
 /** A span of versions that is read. */
 export interface LogSpan {
@@ -47,6 +48,8 @@ export interface LogSpan {
 /** The writes of a span, or of its beginning. */
 export interface LogPart {
   readonly writes: readonly PieceWrite[];
+  /** The idempotency records. Absent unless all were read; an older member sends none. */
+  readonly records?: readonly PieceWrite[];
   /** Left out if the catalog has not changed. */
   readonly changes?: CatalogChanges;
   /** All commits up to it were read. */
@@ -100,7 +103,9 @@ export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
     const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
     const all = joinedChanges(read.map((part) => part.changes));
     const changes = changesWithin(all, { after: span.after, to: through });
-    return { writes, through, ...changes && { changes } };
+    const records = read.every((part) => part.records !== undefined) &&
+      read.flatMap((part) => part.records ?? []).filter(({ version }) => version <= through);
+    return { writes, through, ...records && { records }, ...changes && { changes } };
   },
 };
 
@@ -117,11 +122,17 @@ export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPa
   return await dispatch(logRead, span, context);
 }
 
+/** Tells whether a part has nothing to archive. A failed condition leaves a record, but no write. */
+export function isEmptyPart({ writes, records = [], changes }: LogPart): boolean {
+  return writes.length === 0 && records.length === 0 && changes === undefined;
+}
+
 async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
   const hold = holdAt(reading, span.after);
   if (hold === undefined) return undefined;
   try {
-    const part = await readHeld(reading, span);
+    const written = await readHeld(reading, span);
+    const part = written && await withRecords(written, span, reading);
     const nothing = { writes: [], through: span.after };
     // From now on only the holders of the shards know their catalog.
     if (isPlaced(reading.placed)) return nothing;
@@ -138,6 +149,24 @@ async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | 
   } finally {
     hold.release();
   }
+}
+
+/** Adds the idempotency records. If they are large, the part ends earlier. */
+async function withRecords(
+  part: LogPart,
+  span: LogSpan,
+  { replica, clock, share = 1 }: LogContext,
+): Promise<LogPart> {
+  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  const found = await readRecords(replica.store, {
+    after: span.after,
+    through: part.through,
+    task,
+    sizeBytesMax: share * sizeBytesMax,
+    isBacklog: part.through < span.through,
+  });
+  if (found === undefined) return part;
+  return { ...found, writes: part.writes.filter(({ version }) => version <= found.through) };
 }
 
 function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext): LogPart {

@@ -26,6 +26,7 @@
 import type { Timer } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
+  EntryKind,
   hasPast,
   type Piece,
   pieceName,
@@ -39,14 +40,21 @@ import {
 } from "../../../storage/mod.ts";
 import type { ArchiveState, PastBeginning } from "../../../sharding/cluster/state/archive_state.ts";
 import type { EventText, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import type { RetryScope } from "../../../sharding/cluster/state/retry_scope.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
 import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
 import { OffsetLog } from "../archived_offsets.ts";
+import { coverageKey, encodeCoverage } from "../record_coverage.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
 import { compareLog } from "./log_comparison.ts";
-import { type LogPart, readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
+import {
+  isEmptyPart,
+  type LogPart,
+  readLog,
+  shippingThreadShare as threadShare,
+} from "./log_reader.ts";
 import { PatientStore } from "./patient_store.ts";
 import { PendingShipping } from "./pending_shipping.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
@@ -63,6 +71,7 @@ export interface ShippingConfig {
   /** No version above it was given out before all nodes were started. */
   readonly lastWindow: number;
   readonly written: WrittenBytes;
+  retryScope(): RetryScope;
   /** Returns the free bytes of the data disk. */
   roomBytes(): number;
   /** Commits a change. @throws {PlaceLostError} @throws {ShardError} */
@@ -453,7 +462,7 @@ export class LogShipping {
     if (part.through === after) return false;
     if (part.through === through) await this.#pending?.stop();
     part = this.#pending?.aligned(part, after) ?? part;
-    if (part.writes.length === 0 && part.changes === undefined && !isDue) {
+    if (isEmptyPart(part) && !isDue) {
       this.#quiet = part.through;
       return false;
     }
@@ -498,10 +507,18 @@ export class LogShipping {
     await this.#store.call(() => this.#offsets.write(store, { folder, samples }));
   }
 
-  #encode(piece: Piece, { writes, changes }: LogPart): Promise<Uint8Array> {
+  #encode(piece: Piece, { writes, records, changes }: LogPart): Promise<Uint8Array> {
     const { scratch, clock, replica, cluster: { clusterId } } = this.#config.work;
     const note = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
-    return writeLogPiece(piece, writes, { scratch, clock, note, threadShare });
+    const from = records === undefined ? piece.to : piece.from;
+    const value = encodeCoverage({ from, scope: this.#config.retryScope() });
+    const coverage = { key: coverageKey, version: piece.to, kind: EntryKind.value, value };
+    return writeLogPiece(piece, writes.concat(coverage, records ?? []), {
+      scratch,
+      clock,
+      note,
+      threadShare,
+    });
   }
 
   async #put(piece: Piece, part: LogPart): Promise<number> {

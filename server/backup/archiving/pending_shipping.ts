@@ -24,7 +24,7 @@ import { OffsetLog } from "../archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { endingStore, unlessAborted } from "../ending_store.ts";
 import { type ComparedWork, compareLog } from "./log_comparison.ts";
-import { type LogPart, readLog } from "./log_reader.ts";
+import { isEmptyPart, type LogPart, readLog } from "./log_reader.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
@@ -111,7 +111,13 @@ export class PendingShipping {
     const through = this.#ends.findLast((end) => end > after && end <= part.through);
     if (part.through >= this.#attempted || through === undefined) return part;
     const writes = part.writes.filter(({ version }) => version <= through);
-    return { writes, changes: changesWithin(part.changes, { after, to: through }), through };
+    const records = part.records?.filter(({ version }) => version <= through);
+    return {
+      writes,
+      records,
+      changes: changesWithin(part.changes, { after, to: through }),
+      through,
+    };
   }
 
   async #run(): Promise<void> {
@@ -176,7 +182,7 @@ export class PendingShipping {
     const part = await readLog({ ...work, owner: work.target }, { after, through });
     if (part === undefined || part.through === after) return false;
     const span = { from: after, to: part.through };
-    if (part.writes.length > 0 || part.changes !== undefined || isDue) {
+    if (!isEmptyPart(part) || isDue) {
       // Its checksums are those of a piece of the timeline, which is how readers see it.
       const bytes = await encode({ ...span, folder: work.folder, job: undefined }, part);
       await configuration.write(this.#store, { ...span, folder });

@@ -91,6 +91,7 @@ import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "../../../sharding/shard/model/pause.ts";
 import type { ReplayPlace } from "./promotion_check.ts";
 import { hasUnusedPendingLog, type PromotionMeans, PromotionRun } from "./promotion_run.ts";
+import { chooseRetryScope, importRecords, type RetryScopeStore } from "./record_import.ts";
 import type { ReplayPace } from "./replay_pace.ts";
 import { indexWarnings, pausedText } from "../restore/restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
@@ -148,6 +149,7 @@ export interface FollowerConfig {
     /** Commits the move to another timeline, which the next worker replays. */
     follow(next: NextTimeline, position: number): Promise<void>;
   };
+  readonly retryScope: RetryScopeStore;
   /** Returns the state as this node knows it now; undefined once the replay has ended. */
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
@@ -516,6 +518,7 @@ export class ArchiveFollower {
         await replayed?.add(write);
       },
     });
+    await importRecords(this.#config, route, { from, add: (write) => this.#add(write) });
     for await (const record of replayed?.records() ?? []) await this.#add(record);
     if (!isIndexing && catalog !== undefined) await this.#end("none", { catalog });
     if (!isWhole) {
@@ -737,6 +740,11 @@ export class ArchiveFollower {
   /** Lets the cluster go on by itself. All shards have everything up to `position`. */
   async #release(position: number): Promise<void> {
     if (this.#historyFrom !== undefined) await this.#completeUniqueIndexes(position);
+    await chooseRetryScope(this.#config, {
+      position,
+      now: this.#versionNow,
+      isSwitchover: this.#config.promotion.isSwitchover(),
+    });
     const to = await this.#lastAbandoned(position);
     const catalog = this.#releasedCatalog(position);
     await this.#end(this.#isLossless ? "takeover" : "release", {

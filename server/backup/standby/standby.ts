@@ -64,6 +64,7 @@ import { lazyStore } from "../lazy_store.ts";
 import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
 import { assessPromotion } from "./promotion_check.ts";
 import { finalReport } from "./promotion_run.ts";
+import { retryScopeStore } from "./record_import.ts";
 import { ReplayPace } from "./replay_pace.ts";
 import { ReplayStalls, watchPeriodMs } from "./replay_stalls.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
@@ -640,6 +641,7 @@ export class Standby {
       },
       progress: this.#progress,
       pace: this.#pace,
+      retryScope: retryScopeStore(this.#config, commit),
       promotion: {
         isSwitchover,
         selectPendingLog: (place) => metadata.selectPendingLog(place),

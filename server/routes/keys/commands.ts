@@ -21,6 +21,7 @@ import { finishSteps, latin1Bytes, readValidJson, type Steps } from "../../../st
 import { submit } from "../../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { requestedScope } from "../../middleware/retry_scope.ts";
 import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { oldestDetails, versionstampText } from "../../wire/times.ts";
@@ -107,9 +108,11 @@ export function* identityInSteps(
     );
   }
   const { scope, content, body } = parts();
+  const retryScope = requestedScope(exchange);
   return {
     id: yield* digest([exchange.caller.id, idempotencyKey, ...scope]),
     fingerprint: yield* digest(content, body),
+    ...retryScope !== undefined && { scope: retryScope },
   };
 }
 

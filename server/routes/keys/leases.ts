@@ -210,7 +210,7 @@ export function grantLease(
   const { random } = exchange.context;
   const id = (identity?.id ?? random?.bytes(16) ?? crypto.getRandomValues(new Uint8Array(16)))
     .toHex();
-  const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
+  const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id, scope: identity?.scope };
   const { caller: { id: token, tenant }, isShared } = exchange;
   const lease = etcdId === undefined ? id.slice(0, 8) : leaseIdOfEtcd(etcdId);
   return run(exchange, { op: "grant", lease, token, ttlMs, tenant, isShared, request });

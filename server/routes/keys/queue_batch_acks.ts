@@ -49,9 +49,12 @@ export async function orEarlierResults(
   const hasDeleted = results.some((one) =>
     one.kind === "write" && one.result.outcome === "committed" && isAcknowledged(one.result)
   );
-  if (request === undefined || hasDeleted || results.every(({ kind }) => kind === "failed")) {
-    return results;
-  }
+  // Outside its retry scope, a request that ran as one transaction finds no record of the single operations.
+  const hasFailed = results.every((one) =>
+    one.kind === "failed" &&
+    !(one.error instanceof ShardError && one.error.code === "retry_scope_changed")
+  );
+  if (request === undefined || hasDeleted || hasFailed) return results;
   return await resultsOf(exchange, keys, recallTogether(storeOf(exchange), keys, request)) ??
     results;
 }

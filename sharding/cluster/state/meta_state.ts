@@ -55,6 +55,7 @@ import {
 } from "./shards_state.ts";
 import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
 import { type RoleCommand, transition } from "./role_transitions.ts";
+import type { RetryScope } from "./retry_scope.ts";
 
 /** The replicated state. Plain data, stored and sent as JSON. */
 export interface MetaState extends RoleState {
@@ -74,6 +75,8 @@ export interface MetaState extends RoleState {
   readonly access?: AccessState;
   /** Absent until a link has needed the log. */
   readonly links?: readonly LinkPosition[];
+  /** Set by a promotion. Read it with `retryScopeOf`. */
+  readonly retryScope?: RetryScope;
   /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
   readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
@@ -166,6 +169,8 @@ export type MetaCommand =
   | { readonly kind: "access"; readonly change: AccessChange }
   /** Known since version 15. */
   | { readonly kind: "feature"; readonly feature: string }
+  /** Proposed by the worker of a standby before it releases the shards. Known since version 17. */
+  | { readonly kind: "retry_scope"; readonly scope: RetryScope }
   /** Proposed by the worker of a standby. Known since version 14. */
   | {
     readonly kind: "import";
@@ -313,6 +318,9 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       const changed = { ...state, archives };
       return done(event === undefined ? changed : withEvent(changed, event, atMicros));
     }
+    case "retry_scope":
+      // The proposal of an earlier worker may arrive after the promotion.
+      return done(roleOf(state).replays ? { ...state, retryScope: command.scope } : state);
     case "feature":
       return done({ ...state, features: [...new Set(state.features).add(command.feature)] });
     case "links":

@@ -23,7 +23,11 @@ export type LeaseRequest =
       /** Set if there are other tenants. Then it may hold no more of a shard's leases than remain free. */
       readonly isShared?: boolean;
       /** The identity of the request, in hex. A repeat gets the same lease, renewed. */
-      readonly request: { readonly id: string; readonly fingerprint: string };
+      readonly request: {
+        readonly id: string;
+        readonly fingerprint: string;
+        readonly scope?: string;
+      };
     }
     /** `sweep` removes the members whose keys are no longer attached. */
     | { readonly op: "renew" | "inspect" | "revoke" | "sweep" }

@@ -40,6 +40,7 @@ import {
   indexSpace,
   joinedChanges,
   linkSpace,
+  requestSpace,
   userSpace,
   versionMax,
 } from "../../../storage/mod.ts";
@@ -52,12 +53,13 @@ import { carriedKeyOf, encodeUserKey, encodeVersion, treeKeyOf } from "../model/
 import { valueBodyStart, valueExpiry } from "../model/value.ts";
 import { indexWrite, isIndexed } from "../indexes/maintenance.ts";
 import { withOwnProgress, withRestartedBuilds } from "../indexes/replayed_catalog.ts";
+import { firstKeyOfRequest } from "../model/request_memory.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** A write of an archive. */
 export interface ImportedWrite {
   readonly key: string;
-  /** Of an entry of links that belongs to the key: its tree key. */
+  /** Of a link entry or an idempotency record that belongs to the key: its tree key. */
   readonly entry?: string;
   readonly version: number;
   readonly kind: EntryKind;
@@ -184,6 +186,7 @@ export const importing: CommandKind<Import> = {
 
 /** Returns the names that the write of a tree key has. @throws {MalformedBytesError} */
 export function importedName(treeKey: string): Pick<ImportedWrite, "key" | "entry"> {
+  if (treeKey[0] === requestSpace) return { key: firstKeyOfRequest(treeKey), entry: treeKey };
   const key = carriedKeyOf(treeKey);
   if (treeKey[0] === linkSpace) return { key, entry: treeKey };
   if (treeKey[0] === userSpace && key !== "") return { key };

@@ -19,6 +19,7 @@
  *  - `version_to_come`: this version lies ahead of the clock.
  *  - `standby`: the cluster follows an archive: it takes no writes, or has no data yet; waiting helps.
  *  - `read_only`: a switchover has fenced the cluster; its successor takes the writes.
+ *  - `retry_scope_changed`: the request names another retry scope, and has no record here.
  *  - `upgrading`: a member runs an older version, and would stop at this operation; waiting helps.
  *  - `repairing`: bytes on the disk are damaged, and being fetched from another member; waiting helps.
  *  - `storage_failed`: bytes on the disk are damaged, or the disk fails; an operator is needed.
@@ -39,6 +40,7 @@ export const shardErrorCodes = [
   "version_to_come",
   "standby",
   "read_only",
+  "retry_scope_changed",
   "upgrading",
   "repairing",
   "storage_failed",

@@ -80,6 +80,8 @@ export interface ReadStore {
   ): Iterable<StoreEntry | undefined>;
   /** See `Engine.hasWrites`. Returns undefined if it cannot tell. Applying a command never needs it. */
   hasWrites?(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined>;
+  /** See `Engine.recentEntries`. Only archiving needs it. */
+  recentEntries?: Engine["recentEntries"];
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */

@@ -27,7 +27,7 @@ import {
   latin1Decode,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
-import { EntryKind, requestSpace } from "../../../storage/mod.ts";
+import { EntryKind, requestMemoryMicros, requestSpace } from "../../../storage/mod.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "./command_result.ts";
 import type { ReadStore, ReplicaStore } from "./replica_store.ts";
 
@@ -37,6 +37,8 @@ export interface RequestIdentity {
   readonly id: Uint8Array;
   /** 16 bytes that stand for the request's content. */
   readonly fingerprint: Uint8Array;
+  /** The retry scope outside which the request only gets its recorded result. It does not enter the log. */
+  readonly scope?: string;
 }
 
 /** Size of a request's id, and of its fingerprint. */
@@ -45,8 +47,10 @@ export const identitySizeBytes = 16;
 const recordFormat = 1;
 const decisionFormat = 2;
 
-/** Time for which a request is remembered, in microseconds of versions: ten minutes. */
-export const requestMemoryMicros = 600_000_000;
+export { requestMemoryMicros };
+
+/** The fingerprint of a request without an idempotency key. Only the node that has drawn its ID repeats it. */
+export const drawnFingerprint: Uint8Array = new TextEncoder().encode("drawn by a node.");
 
 /** Returns the version up to which records may be dropped once `lastVersion` is committed. */
 export function requestHorizon(lastVersion: number): number {
@@ -63,6 +67,18 @@ export function requestTreeKey(firstKey: string, { id }: Pick<RequestIdentity, "
 /** Returns the first key of the command of a record. */
 export function firstKeyOfRequest(treeKey: string): string {
   return treeKey.slice(requestSpace.length + 2, -identitySizeBytes);
+}
+
+/** Tells whether a client can ask for a record. The fingerprint of an internal one is drawn, or repeats its ID. */
+export function isClientRecord(treeKey: string, record: Uint8Array): boolean {
+  const idStart = treeKey.length - identitySizeBytes;
+  let isDrawn = true;
+  let isId = true;
+  for (let at = 0; at < identitySizeBytes && (isDrawn || isId); at++) {
+    isDrawn &&= record[1 + at] === drawnFingerprint[at];
+    isId &&= record[1 + at] === treeKey.charCodeAt(idStart + at);
+  }
+  return !isDrawn && !isId;
 }
 
 /** Remembers the answers of requests in a replica's tree. */

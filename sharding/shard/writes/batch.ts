@@ -320,7 +320,7 @@ function requestOfOperation(request: RequestIdentity, index: number): RequestIde
   const id = request.id.slice();
   // A `DataView` would move the bytes off the heap, which takes a twentieth of the whole operation.
   for (let place = 0; place < 4; place++) id[id.length - 1 - place] ^= index >>> 8 * place;
-  return { id, fingerprint: request.fingerprint };
+  return { id, fingerprint: request.fingerprint, scope: request.scope };
 }
 
 function complete(results: Results): readonly BatchOperationResult[] {

@@ -75,6 +75,8 @@ export interface CommandWriterConfig {
   standbyReason?(): string | undefined;
   /** Returns the error for new writes and watches once a switchover has fenced all shards. */
   switchoverRefusal?(): ShardError | undefined;
+  /** Returns the ID of the retry scope in which the cluster executes writes. */
+  retryScope?(): string | undefined;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
   identify?(touched: Footprint): RequestIdentity | undefined;
 }
@@ -273,6 +275,11 @@ export class CommandWriter {
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
     const standby = this.standbyRefusal("write");
     if (standby !== undefined) return Promise.reject(standby);
+    if (
+      options.request?.scope !== undefined && options.request.scope !== this.#config.retryScope?.()
+    ) {
+      return this.#replay(given, { ...options, request: options.request }, order);
+    }
     const { valueSizeBytesMax, leader, gate } = this.#config;
     const refusal = refusalOf(command, valueSizeBytesMax);
     if (refusal !== undefined) return Promise.resolve(refusal);
@@ -306,6 +313,23 @@ export class CommandWriter {
       if (past !== undefined) checkKept(this.#config.replica.abandoned, past.version);
       return leader.run(offer, { deadlineMs });
     });
+  }
+
+  /** Returns the recorded result of a request from another retry scope, without ever executing it. */
+  async #replay(
+    command: Command,
+    options: WriteOptions & { readonly request: RequestIdentity },
+    order?: KeyOrder,
+  ): Promise<CommandResult> {
+    const { request: { id, fingerprint }, deadlineMs } = options;
+    if (await this.#reader.remembers(firstKey(footprint(command)), { id, deadlineMs })) {
+      return await this.#submit(command, { ...options, request: { id, fingerprint } }, order);
+    }
+    throw new ShardError(
+      "retry_scope_changed",
+      "Cannot write: the request names another retry scope, and this cluster has no record of it; " +
+        "another cluster may have applied an earlier attempt",
+    );
   }
 
   /** Returns a move as an ordinary transaction while an older member is reachable. */

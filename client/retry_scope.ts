@@ -1,0 +1,172 @@
+/**
+ * Keeps the retries of a write from being applied by a second cluster.
+ *
+ * Each attempt names a retry scope. A cluster in another scope returns the recorded result if it has one, and otherwise
+ * refuses. The write then moves to that scope only if no earlier attempt is in doubt. A write that knows no scope asks
+ * for one, and is not executed until it names it. Servers before 0.4.0 ignore both.
+ *
+ * @module
+ */
+import { AnkyloError, isFinal } from "./errors.ts";
+import { now } from "./time.ts";
+
+/** The scope that a response states. */
+interface StatedScope {
+  readonly id: string;
+  /** The time of the promotion or restore that began it, on this client's clock. */
+  readonly beganAt: number;
+  /** The scope of the cluster that it has replaced. */
+  readonly previous: string | undefined;
+}
+
+/** The attempts that may have been applied. */
+interface Doubt {
+  readonly firstSentAt: number;
+  /** True if all of them ended with a refused connection. */
+  isRefused: boolean;
+}
+
+const header = "ankylo-retry-scope";
+/** The scope of no cluster, in which a write can only get its recorded result. */
+const noScope = "0".repeat(16);
+/** An attempt that a promotion overtakes by more than this may have been sent elsewhere first, by a proxy. */
+const transitMsMax = 1_000;
+const moveCountMax = 4;
+const unresolvedCountMax = 1_024;
+
+/** What one client knows about scopes. */
+export class RetryScopes {
+  /** The scope in which new writes begin. */
+  current: string | undefined;
+  readonly urlCount: number;
+  readonly #repeatable = new Map<string, ScopedWrite>();
+
+  constructor(urlCount: number) {
+    this.urlCount = urlCount;
+  }
+
+  /** Begins a write. @param key Set if the caller may send the write again with this `Idempotency-Key`. */
+  begin(key?: string): ScopedWrite {
+    if (key === undefined) return new ScopedWrite(this);
+    const earlier = this.#repeatable.get(key);
+    if (earlier?.isInDoubt) return earlier;
+    const write = new ScopedWrite(this);
+    this.#repeatable.set(key, write);
+    const [oldest] = this.#repeatable.keys();
+    if (this.#repeatable.size > unresolvedCountMax) this.#repeatable.delete(oldest);
+    return write;
+  }
+}
+
+/** The attempts of one write. */
+export class ScopedWrite {
+  readonly #scopes: RetryScopes;
+  #scope: string | undefined;
+  #stated: StatedScope | undefined;
+  #doubt: Doubt | undefined;
+  #sentAt = 0;
+  #moveCount = 0;
+  #refusalCount = 0;
+
+  constructor(scopes: RetryScopes) {
+    this.#scopes = scopes;
+    this.#scope = scopes.current;
+  }
+
+  get isInDoubt(): boolean {
+    return this.#doubt !== undefined;
+  }
+
+  /** True if the last response came from a cluster that cannot know an attempt in doubt. */
+  get isStranded(): boolean {
+    return this.#stated !== undefined && !this.#mayMoveTo(this.#stated);
+  }
+
+  /** Begins an attempt, and returns its headers. */
+  attempt(headers: Record<string, string>): Record<string, string> {
+    this.#sentAt = now();
+    this.#stated = undefined;
+    return this.#scope === undefined
+      ? { ...headers, prefer: headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope" }
+      : { ...headers, [header]: this.#scope };
+  }
+
+  /** Notes the response to the attempt. */
+  received({ headers }: Response): void {
+    const text = headers.get(header);
+    if (text === null) return;
+    const ageMs = Number(/; age=(\d+)/.exec(text)?.[1] ?? Infinity);
+    const previous = /; previous=(\w+)/.exec(text)?.[1];
+    this.#stated = { id: text.split(";")[0], beganAt: now() - ageMs, previous };
+    this.#scopes.current = this.#stated.id;
+  }
+
+  /**
+   * Notes the failure of the attempt.
+   *
+   * @returns True if the write has moved to the server's scope, and should be sent there again at once.
+   * @throws {AnkyloError} `unknown` if no further attempt can find out what has happened.
+   */
+  failed(error: AnkyloError): boolean {
+    const stated = this.#stated;
+    if (error.code === "unknown") {
+      this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: true };
+      this.#doubt.isRefused &&= isConnectionRefused(error);
+      // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
+      if (!error.problem?.code) this.#scopes.current = undefined;
+    }
+    if (stated === undefined) return false;
+    if (!isScopeRefusal(error)) {
+      // Such a failure says nothing about an attempt on another cluster.
+      if (isFinal(error) && this.isStranded) throw unknownOutcome(error);
+      return false;
+    }
+    if (this.#scope !== undefined && stated.beganAt > this.#sentAt + transitMsMax) {
+      this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: false };
+    }
+    if (this.#mayMoveTo(stated)) {
+      // An attempt without a scope stays in doubt: an older node of this cluster may have executed it.
+      if (this.#scope !== undefined) this.#doubt = undefined;
+      this.#scope = stated.id;
+    } else if (this.#scope === undefined) {
+      this.#scope = noScope;
+    } else {
+      // Another URL may still lead to the original cluster.
+      if (++this.#refusalCount > this.#scopes.urlCount) throw unknownOutcome(error);
+      return false;
+    }
+    return ++this.#moveCount <= moveCountMax;
+  }
+
+  #mayMoveTo({ beganAt, previous }: StatedScope): boolean {
+    if (this.#doubt === undefined) return true;
+    const isOlder = beganAt < this.#doubt.firstSentAt;
+    // Only an older release executes a write without a scope, and its successor names no previous scope.
+    if (this.#scope === undefined) return isOlder || previous !== undefined;
+    // A refusal alone proves nothing, since `fetch` may have sent the request twice. But this cluster had taken over.
+    return this.#doubt.isRefused && isOlder && previous === this.#scope;
+  }
+}
+
+/** Tells whether a server has refused an attempt because it named no scope, or another one. */
+export function isScopeRefusal({ problem }: AnkyloError): boolean {
+  return problem?.code === "retry_scope_required" || problem?.code === "retry_scope_changed";
+}
+
+function isConnectionRefused({ problem, message, cause }: AnkyloError): boolean {
+  const failure = cause as { code?: string; cause?: { code?: string } } | undefined;
+  const text = `${message} ${failure?.code} ${failure?.cause?.code}`;
+  return problem === undefined && /ECONNREFUSED|connection ?refused/i.test(text);
+}
+
+function unknownOutcome(cause: AnkyloError): AnkyloError {
+  const detail =
+    "The write may or may not have been applied: an attempt got no response, and the cluster " +
+    "that responds now cannot know its outcome. Read the data before you repeat the write";
+  return new AnkyloError(
+    "unknown",
+    detail,
+    { status: 504, code: "outcome_unknown", detail },
+    cause,
+  );
+}

@@ -1,0 +1,28 @@
+/**
+ * The coverage entry of a log segment, which states for which versions the segment has all idempotency records.
+ *
+ * It lies among the records, so an older release that consolidates segments drops it together with them.
+ *
+ * @module
+ */
+import type { RetryScope } from "../../sharding/cluster/state/retry_scope.ts";
+import { requestSpace } from "../../storage/mod.ts";
+
+/** All records above `from` are present, up to the version of the entry. */
+export interface RecordCoverage {
+  readonly from: number;
+  /** That of the archived cluster, if known. */
+  readonly scope?: RetryScope;
+}
+
+/** In archives: never change. It is shorter than the key of any record. */
+export const coverageKey: string = requestSpace;
+
+export function encodeCoverage({ from, scope }: RecordCoverage): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify({ from, scope }));
+}
+
+/** @param bytes Verified by the checksum of their table. */
+export function decodeCoverage(bytes: Uint8Array): RecordCoverage {
+  return JSON.parse(new TextDecoder().decode(bytes));
+}

@@ -1,0 +1,82 @@
+/**
+ * The header `Ankylo-Retry-Scope`, with which a write is executed only by a cluster that would know its earlier
+ * attempts. The write path compares it (`sharding/shard/writes/writer.ts`).
+ *
+ * A client that knows no scope sends `Prefer: retry-scope` instead. Older releases ignore that, and already allow it
+ * in cross-origin requests.
+ *
+ * @module
+ */
+import { RequestError } from "../wire/errors.ts";
+import { batchSizeBytesMax } from "../wire/limits.ts";
+import type { Exchange } from "./exchange.ts";
+import type { Route } from "./route.ts";
+
+const header = "ankylo-retry-scope";
+const preference = /(?:^|,)\s*retry-scope\s*(?:,|$)/i;
+const scopePattern = /^[0-9a-f]{16}(?:;|$)/;
+const idLength = 16;
+/** The scope of no cluster. */
+const noScope = "0".repeat(idLength);
+
+/** Returns the scope to which a write with an `Idempotency-Key` is restricted, if any. */
+export function requestedScope(exchange: Pick<Exchange, "header">): string | undefined {
+  return exchange.header(header)?.slice(0, idLength) ?? (asks(exchange) ? noScope : undefined);
+}
+
+/** Checks the header of a write. @throws {RequestError} `invalid_request`. */
+export function checkRetryScope(exchange: Exchange): void {
+  const given = exchange.header(header);
+  if (given === null) return;
+  const reason = !scopePattern.test(given)
+    ? "it must repeat the header of an earlier response"
+    : exchange.header("idempotency-key") === null
+    ? "it needs an Idempotency-Key"
+    : undefined;
+  if (reason === undefined) return;
+  throw new RequestError("invalid_request", `Cannot use Ankylo-Retry-Scope: ${reason}`, {
+    header: "Ankylo-Retry-Scope",
+  });
+}
+
+/** Tells whether a write only asks for the scope. A read-only cluster has none, and refuses the write as usual. */
+export function isScopeDiscovery(route: Route, exchange: Exchange): boolean {
+  return route.method !== "GET" && asks(exchange) && exchange.header(header) === null &&
+    exchange.header("idempotency-key") !== null &&
+    route.headers?.includes("Idempotency-Key") === true &&
+    exchange.context.cluster.retryScope !== undefined;
+}
+
+/** Responds to such a write without executing it. */
+export async function answerDiscovery(exchange: Exchange): Promise<Response> {
+  // A client that is still sending its body may miss an early response.
+  if (exchange.request.body !== null) {
+    await exchange.resources.readBody({
+      sizeBytesMax: batchSizeBytesMax,
+      code: "request_too_large",
+    });
+  }
+  return exchange.problem(
+    "retry_scope_required",
+    "Send the request again with the Ankylo-Retry-Scope header of this response",
+  );
+}
+
+/** States the cluster's scope if the request has asked for it, or has named another. */
+export function stateRetryScope(exchange: Exchange, response: Response): void {
+  const requested = requestedScope(exchange);
+  if (requested === undefined) return;
+  const { cluster: { retryScope }, database } = exchange.context;
+  if (retryScope === undefined || retryScope.id === requested) return;
+  // A restore into a directory begins a scope without a promotion.
+  const { id, previous, since = database.abandoned?.before } = retryScope;
+  const age = since
+    ? `; age=${Math.max(0, Math.floor((database.versionNow - since) / 1_000))}`
+    : "";
+  response.headers.set(header, id + age + (previous === undefined ? "" : `; previous=${previous}`));
+}
+
+function asks(exchange: Pick<Exchange, "header">): boolean {
+  const prefer = exchange.header("prefer");
+  return prefer !== null && preference.test(prefer);
+}

@@ -1,0 +1,41 @@
+/**
+ * The retry scope: a name for a set of clusters that share their idempotency records.
+ *
+ * Invariant: a cluster that executes writes in a scope has the record of every request that any cluster has executed
+ * in that scope, until the record expires. So a switchover passes the scope on, and any other promotion begins a new
+ * one.
+ *
+ * @module
+ */
+import { hash } from "node:crypto";
+
+/** Plain data, stored as JSON in the meta group and in archives. */
+export interface RetryScope {
+  readonly id: string;
+  /** The version at which a promotion began it; 0 or absent if none did. */
+  readonly since?: number;
+  /** The scope that it has replaced, if the archive named one. */
+  readonly previous?: string;
+}
+
+interface ScopedNode {
+  readonly identity: { readonly clusterId: string };
+  readonly machine: { readonly state: { readonly retryScope?: RetryScope } };
+}
+
+/** Saves a hash for each write. */
+const initialScopes = new WeakMap<ScopedNode["identity"], RetryScope>();
+
+/** Returns the scope in which a cluster executes writes, or last did. */
+export function retryScopeOf({ identity, machine: { state } }: ScopedNode): RetryScope {
+  let scope = state.retryScope ?? initialScopes.get(identity);
+  if (scope === undefined) {
+    initialScopes.set(identity, scope = { id: retryScopeId(identity.clusterId, 0) });
+  }
+  return scope;
+}
+
+/** Returns the ID of the scope that a cluster begins at a version. It does not reveal the cluster ID. */
+export function retryScopeId(clusterId: string, version: number): string {
+  return hash("sha256", `retry scope ${version} of ${clusterId}`).slice(0, 16);
+}
