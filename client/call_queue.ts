@@ -32,6 +32,9 @@ const frontCountMax = 1_024;
 /** Failures that may be those of one shard. */
 const shardCodes = /no_leader|outcome_unknown|contended/;
 
+/** Failures after which the next attempt may reach a cluster without the records of the settled writes. */
+const clusterCodes = /read_only|standby|retry_scope/;
+
 /** A call about one key, on its way into a batch. */
 interface KeyCall {
   readonly key: string;
@@ -307,7 +310,15 @@ export class CallQueue {
         keepOnly(results.open);
         throw failure;
       },
-      failed: (failure) => {
+      failed: (failure, isInDoubt) => {
+        const { open } = results;
+        const mayLeave = isWrite && !isInDoubt && clusterCodes.test(failure.problem?.code ?? "");
+        if (mayLeave && open.length < calls.length) {
+          // None of them was applied, so they continue as a new request.
+          this.#send(open, hasPlace);
+          held.clear();
+          throw failure;
+        }
         if (!shardCodes.test(failure.problem?.code ?? "")) return;
         // Without any leader, each call would come to have a connection of its own.
         if (this.#openCount + (isWrite ? 0 : held.size) > openCountMax) return;

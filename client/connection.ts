@@ -20,6 +20,7 @@ import {
 import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 import { needsPrimary, PrimarySearch } from "./primary_search.ts";
+import { RetryScopes } from "./retry_scope.ts";
 import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
@@ -52,7 +53,7 @@ export interface RouteRequest<Answer> {
    */
   readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
   /** Hears of each try that has failed, and is worth another. It may throw to end them. */
-  readonly failed?: (failure: AnkyloError) => void;
+  readonly failed?: (failure: AnkyloError, isInDoubt: boolean) => void;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
    * without a time limit, a session or a search for the leader.
@@ -98,6 +99,7 @@ export class Connection {
   /** Beginning of the idempotency keys. */
   readonly #name = host.randomWords(4).join("-");
   #writeCount = 0;
+  readonly #scopes: RetryScopes;
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
   /** Undefined with a single URL: there is no other node to turn to. */
@@ -120,6 +122,7 @@ export class Connection {
     }
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;
+    this.#scopes = new RetryScopes(urls.length);
     this.json = new JsonCodec(options.bigint);
     this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
     this.session = options.session ?? noSession;
@@ -184,6 +187,7 @@ export class Connection {
     // One for all tries: the cluster knows a write again by its key and its token.
     const secret = typeof token === "function" ? token() : token;
     if (secret) headers.authorization = `Bearer ${secret}`;
+    const write = isWrite ? this.#scopes.begin(isLast && headers["idempotency-key"]) : undefined;
     if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
     const leader = isStale || request.url ? undefined : this.routing.routes()?.urlOf(request.key);
     let doubt: unknown;
@@ -226,7 +230,7 @@ export class Connection {
       try {
         const answer = await fetch(url + path, {
           method,
-          headers: insists ? preferringPrimary(headers) : headers,
+          headers: insists ? preferringPrimary(headers) : write?.attempt(headers) ?? headers,
           body,
           signal: late.signal,
         });
@@ -239,6 +243,7 @@ export class Connection {
           // Its data no longer changes.
           if (url === this.#nextUrl) this.#failureCount++;
         }
+        write?.received(answer);
         this.saw(answer.headers.get("ankylo-session"));
         if (isStale) this.#senders.set(answer, url);
         // An error in it is the program's, and no reason for another try.
@@ -255,7 +260,9 @@ export class Connection {
           retryAfterSeconds(answer.headers.get("retry-after"));
         const problem = await answer.json().catch(() => {});
         // The cluster was restored to before what this client has seen. The program hears of it once.
-        if (answer.status === 410 && problem?.header) this.session = noSession;
+        if (answer.status === 410 && problem?.header && !write?.isStranded) {
+          this.session = noSession;
+        }
         throw errorOf(
           { ...problem, ...retryAfter && { retryAfter }, status: answer.status },
           isWrite,
@@ -269,6 +276,11 @@ export class Connection {
           undefined,
           cause,
         );
+        if (write?.failed(error) && now() < endsAt) {
+          request.failed?.(error, write.isInDoubt);
+          tryCount--;
+          continue;
+        }
         // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
         const isBlind = error.code === "denied" || error.code === "quota_exceeded" ||
           (error.code === "invalid" && !error.problem?.code);
@@ -287,7 +299,7 @@ export class Connection {
         // Forwarding through another node would not relieve an overloaded leader.
         if (isRouted && error.problem?.status !== 429) this.routing.suspend(url);
         // What it sends goes to the next node.
-        request.failed?.(error);
+        request.failed?.(error, doubt !== undefined);
         const isSkipped = /^(standby|read_only)$/.test(error.problem?.code ?? "");
         this.#hasLostPrimary ||= isSkipped;
         // The holder of a lock must hear of the failure when its lease ends, not later.

@@ -82,7 +82,7 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     // These have the status of a conflict, after which a transaction would run again.
     : code === "lease_limit_exceeded" || (code === "refused" && "lease" in problem)
     ? "invalid"
-    : code === "retry_scope_required"
+    : status === 428
     ? "unavailable"
     : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"

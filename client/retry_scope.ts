@@ -149,8 +149,9 @@ export class ScopedWrite {
 }
 
 /** Tells whether a server has refused an attempt because it named no scope, or another one. */
-export function isScopeRefusal({ problem }: AnkyloError): boolean {
-  return problem?.code === "retry_scope_required" || problem?.code === "retry_scope_changed";
+function isScopeRefusal({ problem }: AnkyloError): boolean {
+  // The body of the response may have been cut off.
+  return problem?.status === 428 || problem?.code === "retry_scope_changed";
 }
 
 function isConnectionRefused({ problem, message, cause }: AnkyloError): boolean {

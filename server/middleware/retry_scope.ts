@@ -44,7 +44,7 @@ export function isScopeDiscovery(route: Route, exchange: Exchange): boolean {
   return route.method !== "GET" && asks(exchange) && exchange.header(header) === null &&
     exchange.header("idempotency-key") !== null &&
     route.headers?.includes("Idempotency-Key") === true &&
-    exchange.context.cluster.retryScope !== undefined;
+    exchange.context.database.retryScope !== undefined;
 }
 
 /** Responds to such a write without executing it. */
@@ -66,7 +66,8 @@ export async function answerDiscovery(exchange: Exchange): Promise<Response> {
 export function stateRetryScope(exchange: Exchange, response: Response): void {
   const requested = requestedScope(exchange);
   if (requested === undefined) return;
-  const { cluster: { retryScope }, database } = exchange.context;
+  const { database } = exchange.context;
+  const { retryScope } = database;
   if (retryScope === undefined || retryScope.id === requested) return;
   // A restore into a directory begins a scope without a promotion.
   const { id, previous, since = database.abandoned?.before } = retryScope;

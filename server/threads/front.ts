@@ -70,7 +70,6 @@ export class Front {
     access: { isClosed: true, tokens: [], quotas: [], seals: [] } as ClusterAdmin["access"],
     isAccessBehind: true,
     removal: undefined as string | undefined,
-    retryScope: undefined as ClusterAdmin["retryScope"],
     shardMap: new ShardMap(1, { kind: "tag" }),
     isDataLeader: false,
     resharding: undefined as ClusterAdmin["resharding"],
@@ -197,7 +196,6 @@ export class Front {
     if (map !== undefined) cluster.shardMap = new ShardMap(map.shards, map.rule);
     cluster.isAccessBehind = state.isAccessBehind === true;
     cluster.removal = state.removal;
-    cluster.retryScope = state.retryScope;
     cluster.resharding = state.resharding;
     cluster.isDataLeader = state.isSole === true;
     if (uses !== undefined) this.server.quotas.take(uses);

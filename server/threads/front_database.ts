@@ -149,6 +149,10 @@ export class FrontDatabase implements AppDatabase {
     return await this.#call(port, "confirmRole", [], options);
   }
 
+  get retryScope(): Database["retryScope"] {
+    return this.#time.retryScope;
+  }
+
   get isRestoreUnknown(): boolean {
     return this.#time.isRestoreUnknown === true;
   }

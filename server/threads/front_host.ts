@@ -49,7 +49,6 @@ export interface NodeState {
   readonly isClosed: boolean;
   readonly isAccessBehind: boolean;
   readonly removal: string | undefined;
-  readonly retryScope: ClusterAdmin["retryScope"];
   /** True if the node leads all data, and has no other member. */
   readonly isSole: boolean;
   readonly resharding: ClusterAdmin["resharding"];
@@ -185,7 +184,6 @@ export class FrontHost implements FrontsView {
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,
-      retryScope: cluster.retryScope,
       isSole: cluster.isDataLeader && cluster.members().length <= 1,
       resharding: cluster.resharding,
       isClosing: closing.aborted,

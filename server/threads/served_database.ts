@@ -78,6 +78,7 @@ export interface DatabaseTime {
   readonly isStill: boolean | undefined;
   readonly abandoned: AbandonedSpan | undefined;
   readonly isRestoreUnknown?: boolean;
+  readonly retryScope?: Database["retryScope"];
 }
 
 /** The same, with all that costs more to tell. */
@@ -117,12 +118,14 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   let awaitsPromotion = false;
   let toldAbandoned: DatabaseTime["abandoned"];
   let wasRestoreUnknown: boolean | undefined;
+  let toldScope: Database["retryScope"];
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
     awaitsPromotion = database.mayFollow === true;
     toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
-    return { versionNow, isStill, abandoned, isRestoreUnknown };
+    toldScope = database.retryScope;
+    return { versionNow, isStill, retryScope: toldScope, abandoned, isRestoreUnknown };
   };
   const hasNews = () =>
     database.abandoned?.before !== toldAbandoned?.before ||
@@ -132,7 +135,9 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     // Likewise, it must know of a change of role before it sees the data.
     const { role } = database;
     if (role !== toldRole) port.note("database_role", toldRole = role);
-    if (awaitsPromotion && hasNews()) port.note("database_state", time());
+    if (database.retryScope !== toldScope || (awaitsPromotion && hasNews())) {
+      port.note("database_state", time());
+    }
   };
   const tell = () => {
     const state = { ...time(), retention: database.retention(), standings: config.standings?.() };

@@ -150,6 +150,10 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#config.roles?.confirmRole(options) ?? Promise.resolve(primaryRole);
   }
 
+  get retryScope(): Database["retryScope"] {
+    return this.#config.retryScope?.();
+  }
+
   get isRestoreUnknown(): boolean {
     return this.#config.isRestoreUnknown?.() === true;
   }

@@ -5,7 +5,6 @@
  *
  * @module
  */
-import { retryScopeOf } from "../../../sharding/cluster/state/retry_scope.ts";
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
 import {
@@ -213,11 +212,6 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   get successor(): string | undefined {
     const { isReadOnly, successor } = roleOf(this.#parts.machine.state);
     return isReadOnly ? successor : undefined;
-  }
-
-  get retryScope(): ClusterAdmin["retryScope"] {
-    const { replays, isReadOnly } = this.#parts.role();
-    return replays || isReadOnly ? undefined : retryScopeOf(this.#parts);
   }
 
   get keeperFailures(): ReadonlyMap<number, string> {

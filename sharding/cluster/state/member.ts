@@ -3,7 +3,6 @@
  *
  * @module
  */
-import type { RetryScope } from "./retry_scope.ts";
 import type { NodeId } from "../../../consensus/mod.ts";
 import type { ClusterFeatures } from "../../shard/api/features.ts";
 import type { LeaderView } from "../../shard/rpc/group_calls.ts";
@@ -422,8 +421,6 @@ export interface ClusterAdmin {
   readonly successor?: string;
   /** Set while a switchover keeps some shard from accepting writes. */
   readonly switchover?: { readonly successor: string; readonly isDone: boolean };
-  /** The scope in which the cluster executes writes; undefined while it accepts none. */
-  readonly retryScope?: RetryScope;
   /** The voters that are there, while this node knows no leader of a group. */
   readonly leaderless: string | undefined;
   /** The damage of this node's data; undefined while none is known. */

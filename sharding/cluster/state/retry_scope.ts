@@ -8,15 +8,9 @@
  * @module
  */
 import { hash } from "node:crypto";
+import type { RetryScope } from "../../shard/model/request_memory.ts";
 
-/** Plain data, stored as JSON in the meta group and in archives. */
-export interface RetryScope {
-  readonly id: string;
-  /** The version at which a promotion began it; 0 or absent if none did. */
-  readonly since?: number;
-  /** The scope that it has replaced, if the archive named one. */
-  readonly previous?: string;
-}
+export type { RetryScope };
 
 interface ScopedNode {
   readonly identity: { readonly clusterId: string };

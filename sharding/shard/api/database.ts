@@ -21,7 +21,7 @@ import type { KeyRange } from "../model/key_codec.ts";
 import type { ConflictPage, ConflictQuestion } from "../conflicts/conflicts.ts";
 import type { FieldValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
-import type { RequestIdentity } from "../model/request_memory.ts";
+import type { RequestIdentity, RetryScope } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
 import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
 import type { TotalsState } from "./totals_state.ts";
@@ -47,6 +47,8 @@ export interface Database extends RoleSource {
   readonly abandoned: AbandonedSpan | undefined;
   /** True while this node has heard of no shard, so that `abandoned` may be missing. */
   readonly isRestoreUnknown?: boolean;
+  /** The scope in which the cluster executes writes; undefined while it accepts none. */
+  readonly retryScope?: RetryScope;
   /**
    * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
    * may stand still while nobody writes.

@@ -174,7 +174,6 @@ export class LeaseKeeper {
       request: {
         id: Uint8Array.fromHex(request.id),
         fingerprint: Uint8Array.fromHex(request.fingerprint),
-        scope: request.scope,
       },
     });
     if (result.outcome === "refused") return { outcome: "lease_exists" };

@@ -41,6 +41,15 @@ export interface RequestIdentity {
   readonly scope?: string;
 }
 
+/** Names the clusters that share their records. Stored as JSON in the meta group and in archives. */
+export interface RetryScope {
+  readonly id: string;
+  /** The version at which a promotion began it; 0 or absent if none did. */
+  readonly since?: number;
+  /** The scope that it has replaced, if the archive named one. */
+  readonly previous?: string;
+}
+
 /** Size of a request's id, and of its fingerprint. */
 export const identitySizeBytes = 16;
 

@@ -5,6 +5,7 @@
  * @module
  */
 import { type ByteWriter, type Clock, invariant } from "../../../storage/env/mod.ts";
+import { leaseKeyOf } from "../../../storage/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -75,8 +76,8 @@ export interface CommandWriterConfig {
   standbyReason?(): string | undefined;
   /** Returns the error for new writes and watches once a switchover has fenced all shards. */
   switchoverRefusal?(): ShardError | undefined;
-  /** Returns the ID of the retry scope in which the cluster executes writes. */
-  retryScope?(): string | undefined;
+  /** See `Database.retryScope`. */
+  retryScope?(): Database["retryScope"];
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
   identify?(touched: Footprint): RequestIdentity | undefined;
 }
@@ -135,7 +136,12 @@ export class CommandWriter {
     invariant(leases !== undefined, "A database that serves clients has leases");
     const standby = this.standbyRefusal("use leases");
     if (standby !== undefined) return Promise.reject(standby);
-    return this.#attempt(options, () => leases.call(request, options.deadlineMs));
+    const { deadlineMs } = options;
+    const call = (): Promise<LeaseResult> =>
+      this.#attempt(options, () => leases.call(request, deadlineMs));
+    if (request.op !== "grant" || !this.#isForeign(request.request)) return call();
+    const id = Uint8Array.fromHex(request.request.id);
+    return this.#checkRecorded(leaseKeyOf(request.lease), { id, deadlineMs }).then(call);
   }
 
   /** Returns the error for an action that is not allowed while the cluster follows an archive. */
@@ -275,10 +281,13 @@ export class CommandWriter {
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
     const standby = this.standbyRefusal("write");
     if (standby !== undefined) return Promise.reject(standby);
-    if (
-      options.request?.scope !== undefined && options.request.scope !== this.#config.retryScope?.()
-    ) {
-      return this.#replay(given, { ...options, request: options.request }, order);
+    if (options.request !== undefined && this.#isForeign(options.request)) {
+      const { id, fingerprint } = options.request;
+      return this.#checkRecorded(firstKey(footprint(command)), {
+        id,
+        deadlineMs: options.deadlineMs,
+      })
+        .then(() => this.#submit(given, { ...options, request: { id, fingerprint } }, order));
     }
     const { valueSizeBytesMax, leader, gate } = this.#config;
     const refusal = refusalOf(command, valueSizeBytesMax);
@@ -315,17 +324,14 @@ export class CommandWriter {
     });
   }
 
-  /** Returns the recorded result of a request from another retry scope, without ever executing it. */
-  async #replay(
-    command: Command,
-    options: WriteOptions & { readonly request: RequestIdentity },
-    order?: KeyOrder,
-  ): Promise<CommandResult> {
-    const { request: { id, fingerprint }, deadlineMs } = options;
-    if (await this.#reader.remembers(firstKey(footprint(command)), { id, deadlineMs })) {
-      return await this.#submit(command, { ...options, request: { id, fingerprint } }, order);
-    }
-    throw new ShardError(
+  #isForeign({ scope }: Pick<RequestIdentity, "scope">): boolean {
+    return scope !== undefined && scope !== this.#config.retryScope?.()?.id;
+  }
+
+  /** A request from another retry scope may get its recorded result, but must not be executed. */
+  async #checkRecorded(key: string, options: Parameters<Reader["remembers"]>[1]): Promise<void> {
+    if (await this.#reader.remembers(key, options)) return;
+    throw this.#config.switchoverRefusal?.() ?? new ShardError(
       "retry_scope_changed",
       "Cannot write: the request names another retry scope, and this cluster has no record of it; " +
         "another cluster may have applied an earlier attempt",

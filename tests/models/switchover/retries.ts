@@ -113,13 +113,14 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
       const { client } = next;
       const outcome = serve(next, at, client.scope);
       client.attemptsLeft = outcome === "result" ? 0 : client.attemptsLeft - 1;
-      if (outcome !== "other_scope") return;
+      if (outcome !== "other_scope") return undefined;
       if (next.isSeamless && at === 1 && client.scope === "a") {
         return mistakes.switchover_changes_scope;
       }
       if (!client.isInDoubt || mistake === "adopts_in_doubt") {
         client.scope = next.clusters[at].scope;
       }
+      return undefined;
     });
   }
   if (state.client.attemptsLeft > 0) {

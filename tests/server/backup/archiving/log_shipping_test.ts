@@ -389,6 +389,7 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
   const store = new TestStore();
   const settled = replica.lastVersion + 7;
   const shipping = new LogShipping({
+    retryScope: () => ({ id: "0123456789abcdef" }),
     archive: { target, store, everyMs: 1_000, backlogBytesMax: 1_000 },
     work: {
       target,

@@ -273,6 +273,11 @@ function bareFollower(
   { onImport, ...given }: BareConfig,
 ): ArchiveFollower {
   return new ArchiveFollower({
+    retryScope: {
+      enable: () => Promise.resolve(true),
+      get: () => ({ id: "0123456789abcdef" }),
+      set: () => Promise.resolve(),
+    },
     worker: 2,
     clusterId: "ab",
     map: new ShardMap(shards.length, { kind: "whole" }),
