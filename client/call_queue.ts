@@ -310,6 +310,7 @@ export class CallQueue {
         keepOnly(results.open);
         throw failure;
       },
+      isPartlyApplied: () => results.open.length < calls.length,
       failed: (failure, isInDoubt) => {
         const { open } = results;
         const mayLeave = isWrite && !isInDoubt && clusterCodes.test(failure.problem?.code ?? "");

@@ -41,8 +41,16 @@ export interface Watching extends Call {
   readonly from?: Moment;
   /** Starts with a `set` for each existing key. */
   readonly initial?: boolean;
-  /** Called after the last of those, with the version from which a later watch can resume. */
+  /**
+   * Called once a watch without `from` has started, after its initial entries if any. It yields every change after
+   * this version.
+   */
   readonly onReady?: (version: string) => void;
+  /**
+   * Called when the watch has started, and every few seconds while nothing changes. Save this cursor like that of a
+   * change, or the saved one expires while the range is quiet. The watch waits for a returned promise.
+   */
+  readonly onProgress?: (cursor: string) => unknown;
   /** Adds the previous entry, or null, to each change. */
   readonly prev?: boolean;
   readonly conflicts?: boolean;

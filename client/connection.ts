@@ -10,6 +10,8 @@ import { host } from "./host.ts";
 import { Liveness, type SilenceWatch } from "./liveness.ts";
 import {
   alarm,
+  type Instant,
+  instant,
   millisecondsOf,
   now,
   overloadDelayMs,
@@ -21,6 +23,7 @@ import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 import { needsPrimary, PrimarySearch } from "./primary_search.ts";
 import { RetryScopes } from "./retry_scope.ts";
+import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
@@ -52,6 +55,8 @@ export interface RouteRequest<Answer> {
    * earlier try that may have been applied.
    */
   readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
+  /** Returns whether an attempt has applied a part of the write, which a retry must not repeat. */
+  readonly isPartlyApplied?: () => boolean;
   /** Hears of each try that has failed, and is worth another. It may throw to end them. */
   readonly failed?: (failure: AnkyloError, isInDoubt: boolean) => void;
   /**
@@ -66,9 +71,6 @@ const jsonHeaders = {
   // Programs are near: to compress takes longer than to send. Browsers do not let this through.
   "accept-encoding": "identity",
 };
-
-/** Time for the tries of a write. The cluster forgets an `Idempotency-Key` after twice as long. */
-const writeMsMax = 300_000;
 
 /** An attempt without a response by then is abandoned if its node does not answer a probe. */
 const probeAfterMs = 500;
@@ -177,11 +179,12 @@ export class Connection {
     const isStale = isLast || /consistency|watch|cluster/.test(path);
     const { waitMs = 0 } = request;
     const { signal } = options;
-    let { attemptMsMax = 6e5 } = options;
-    const endsAt = Math.min(
-      isLast ? Infinity : this.endOf(options),
-      isWrite ? now() + writeMsMax : Infinity,
-    );
+    let { attemptMsMax = isWrite ? retryWindowMs : 6e5 } = options;
+    let endsAt = isLast ? Infinity : this.endOf(options);
+    /** When the first attempt that may have had an effect was sent. */
+    let appliedSince: Instant | undefined;
+    /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
+    let refusedCount = 0;
     const { token, fetch = defaultFetch } = this.#options;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.
@@ -207,9 +210,14 @@ export class Connection {
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(
         1,
-        Math.min(endsAt - now(), 1_000 * 2 ** (tryCount - skippedCount) + waitMs, attemptMsMax),
+        Math.min(
+          endsAt - now(),
+          1_000 * 2 ** (tryCount - skippedCount - refusedCount) + waitMs,
+          attemptMsMax,
+        ),
       );
-      const triedAt = now();
+      const tried = instant();
+      const triedAt = tried.monotonicMs;
       const late = alarm(isLast ? Infinity : tryMs, signal);
       // On a congested link probes are slow too, so each round of silence doubles their time.
       const probeMs = probeMsMin * 2 ** Math.floor(silentCount / this.#urls.length);
@@ -288,6 +296,8 @@ export class Connection {
         const isBypassRefused = isRouted && url !== this.#nextUrl && refusesAddress(error);
         if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
+        if (isWrite && (doubt || request.isPartlyApplied?.())) appliedSince ??= tried;
+        if (!error.problem && !late.signal.aborted) refusedCount++;
         // A write that the deadline cuts short would turn a definite failure into an unknown outcome.
         // Only contention predicts the next try: after other failures, another node may respond at once.
         const isContended = isWrite && !doubt && error.problem?.code === "contended";
@@ -316,6 +326,12 @@ export class Connection {
           await sleep(delayMs, signal);
           if (delayMs > leftMs) throw doubt ?? error;
           retryAfterMs = undefined;
+        }
+        if (appliedSince) {
+          endsAt = Math.min(
+            endsAt,
+            now() + retryMsLeft(appliedSince, (doubt ?? error) as AnkyloError),
+          );
         }
         // No primary is listed after all, so the standby is asked again without the preference.
         const isWithdrawn = insists && isSkipped && this.#primary?.isAbsent;

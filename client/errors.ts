@@ -110,6 +110,12 @@ export function asConflict(error: unknown): unknown {
   return new AnkyloError("conflict", error.message, error.problem);
 }
 
+/** Adds the next step to the error for a version or a cursor that has expired. */
+export function withExpiryAdvice(error: unknown, advice: string): unknown {
+  if (!(error instanceof AnkyloError) || error.code !== "gone") return error;
+  return new AnkyloError("gone", `${error.message}. To recover, ${advice}`, error.problem, error);
+}
+
 /** Tells whether another try would change nothing. */
 export function isFinal(error: unknown): boolean {
   return error instanceof AnkyloError &&

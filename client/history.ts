@@ -6,6 +6,7 @@
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { ask } from "./range.ts";
+import { jsonSizeOf, readAhead } from "./read_ahead.ts";
 import { checkStored } from "./schema_checks.ts";
 import { schemaOf } from "./schemas.ts";
 import type { Call, Duration, Entry, Getting, Key, Moment, Reading, Revision } from "./types.ts";
@@ -41,17 +42,15 @@ export async function* historyOf(
   named: Key,
   options: Reading & { readonly limit?: number; readonly values?: boolean },
 ): AsyncGenerator<Revision> {
-  const { maxStaleness, values } = options;
+  const { values } = options;
   const key = nameOf(named);
-  let cursor: string | null | undefined;
-  for (let left = options.limit ?? Infinity; left > 0 && cursor !== null;) {
-    const query = { cursor, values, maxStaleness, limit: Math.min(left, 100) };
-    const page: HistoryPage = await connection
-      .send<HistoryPage>({ path: pathOf(historyPath(key), query), key, options })
-      .catch((error) => {
-        if (error?.problem?.code === "key_not_found") return { versions: [], cursor: null };
-        throw error;
-      });
+  // The oldest versions may be vacuumed while the consumer is busy.
+  const pages = readAhead((signal) => historyPages(connection, key, { ...options, signal }), {
+    sizeOf: jsonSizeOf,
+    signals: [options.signal],
+    closing: connection.closing.signal,
+  });
+  for await (const page of pages) {
     for (const found of page.versions) {
       const { op: type, versionstamp: version, time, node, token, label, cluster } = found;
       const origin = {
@@ -65,6 +64,25 @@ export async function* historyOf(
         ? { type, ...await entryOf(values === false ? key : named, { ...found, key }), ...origin }
         : { type, key, version, ...origin };
     }
+  }
+}
+
+async function* historyPages(
+  connection: Connection,
+  key: string,
+  options: Parameters<typeof historyOf>[2],
+): AsyncGenerator<HistoryPage> {
+  const { maxStaleness, values } = options;
+  let cursor: string | null | undefined;
+  for (let left = options.limit ?? Infinity; left > 0 && cursor !== null;) {
+    const query = { cursor, values, maxStaleness, limit: Math.min(left, 100) };
+    const page: HistoryPage = await connection
+      .send<HistoryPage>({ path: pathOf(historyPath(key), query), key, options })
+      .catch((error) => {
+        if (error?.problem?.code === "key_not_found") return { versions: [], cursor: null };
+        throw error;
+      });
+    yield page;
     left -= page.versions.length;
     cursor = page.cursor;
   }

@@ -5,9 +5,9 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { elapsedMs, graceMsOf, instant, Renewal } from "./renewal.ts";
+import { graceMsOf, Renewal } from "./renewal.ts";
 import { RenewalSlots } from "./renewal_slots.ts";
-import { millisecondsOf } from "./time.ts";
+import { elapsedMs, instant, millisecondsOf } from "./time.ts";
 import type { Call, Duration, Lease, LeaseOptions } from "./types.ts";
 import { checkOptions } from "./warnings.ts";
 

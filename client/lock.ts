@@ -12,8 +12,16 @@ import { host, type Timer } from "./host.ts";
 import { type Arrival, beginArrival } from "./lock_arrivals.ts";
 import { renewalLabelOf } from "./lock_fence.ts";
 import { isWaiter, LockQueue } from "./lock_queue.ts";
-import { elapsedMs, graceMsOf, type Instant, instant, Renewal } from "./renewal.ts";
-import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import { graceMsOf, Renewal } from "./renewal.ts";
+import {
+  alarm,
+  elapsedMs,
+  type Instant,
+  instant,
+  millisecondsOf,
+  now,
+  pauseBefore,
+} from "./time.ts";
 import type { Client, HeldLock, LockOptions } from "./types.ts";
 import type { Shown } from "./wire.ts";
 

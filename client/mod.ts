@@ -134,8 +134,15 @@ export type {
   Watching,
   WorkOptions,
 } from "./types.ts";
+export { readAhead } from "./read_ahead.ts";
 export { type Commit, commitsOf } from "./watch.ts";
-export { type WatchPosition, watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
+export {
+  progressCursorOf,
+  type WatchPosition,
+  watchPositionOf,
+  watchStartOf,
+  withCursors,
+} from "./watch_cursor.ts";
 
 const connectOptions = ["token", "timeout", "session", "bigint", "routing", "onWarning", "fetch"];
 const filtering = ["where", "index", ...versionOptions];

@@ -5,6 +5,7 @@
  */
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { jsonSizeOf, readAhead } from "./read_ahead.ts";
 import { skipInvalid } from "./schemas.ts";
 import { now } from "./time.ts";
 import type {
@@ -153,7 +154,7 @@ export async function countOf(
   let position: Record<string, unknown> = { ...query, index: undefined };
   for (let count = 0;;) {
     const read = (shape: object) =>
-      ask(connection, { ...position, keys_only: true, ...shape }, options);
+      readPage(connection, { ...position, keys_only: true, ...shape }, options);
     const page = await read({ count_only: true, paged: true }).catch((error) => {
       // An older node has no paged counts.
       if (error?.problem?.parameter !== "paged") throw error;
@@ -169,24 +170,53 @@ export async function countOf(
 }
 
 /** Lists a range page by page. All pages show one version. */
-export async function* pagesOf(
+export function pagesOf(
   connection: Connection,
   range: Range,
   options: Selecting,
+): AsyncGenerator<RangeAnswer> {
+  return readAhead(
+    (signal, isFull) => readPages(connection, range, { ...options, signal, isFull }),
+    {
+      sizeOf: jsonSizeOf,
+      renews: true,
+      signals: [options.signal],
+      closing: connection.closing.signal,
+    },
+  );
+}
+
+async function* readPages(
+  connection: Connection,
+  range: Range,
+  options: Selecting & { isFull(): boolean },
 ): AsyncGenerator<RangeAnswer> {
   let query = listQueryOf(range, options);
   let left = options.limit ?? Infinity;
   let size = 100;
   while (left > 0) {
-    const page = await ask(connection, { ...query, limit: Math.min(left, size) }, options);
-    const from = now();
+    const limit = options.isFull() ? 1 : Math.min(left, size);
+    const page = await readPage(connection, { ...query, limit }, options);
     yield page;
     if (!page.cursor) return;
     query = { cursor: page.cursor };
     left -= page.entries.length;
-    // A cursor lasts for a minute: who takes long over an entry gets fewer of them.
-    size = Math.min(1_000, Math.ceil(size * 20_000 / (now() - from)));
+    size = 1_000;
   }
+}
+
+/** Reads a page, and renews its cursor if that has expired. */
+function readPage(
+  connection: Connection,
+  query: Record<string, unknown>,
+  options: Call,
+): Promise<RangeAnswer> {
+  return ask(connection, query, options).catch((expired) => {
+    if (expired?.problem?.code !== "cursor_expired") throw expired;
+    // Older servers cannot renew a cursor.
+    return ask(connection, { ...query, renew: true }, options)
+      .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
+  });
 }
 
 /** Reads one page. With a cursor it sends the query too, so that the server rejects the cursor of another. */
@@ -197,18 +227,23 @@ export async function pageOf(
 ): Promise<Page<never>> {
   const cursor = options.cursor || undefined;
   const query = { ...listQueryOf(range, options), limit: options.limit ?? 100, cursor };
-  const page = await ask(connection, query, options).catch((expired) => {
-    if (expired?.problem?.code !== "cursor_expired") throw expired;
-    // Older servers cannot renew a cursor.
-    return ask(connection, { ...query, renew: true }, options)
-      .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
-  });
+  const page = await readPage(connection, query, options);
   const entries = await entriesOf([page], range, options).toArray();
   return { entries, cursor: page.cursor, version: page.versionstamp };
 }
 
 /** Lists the folders and keys directly below a prefix. All pages show one version. */
-export async function* childrenOf(
+export function childrenOf(
+  ...[connection, prefix, options]: Parameters<typeof readChildren>
+): AsyncGenerator<Child> {
+  return readAhead((signal) => readChildren(connection, prefix, { ...options, signal }), {
+    sizeOf: jsonSizeOf,
+    signals: [options.signal],
+    closing: connection.closing.signal,
+  });
+}
+
+async function* readChildren(
   connection: Connection,
   prefix: string,
   options: Reading & Pick<Filtering, "at"> & { readonly delimiter?: string },

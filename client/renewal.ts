@@ -10,14 +10,16 @@ import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isFinal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import type { RenewalSlots } from "./renewal_slots.ts";
-import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import {
+  alarm,
+  elapsedMs,
+  type Instant,
+  instant,
+  millisecondsOf,
+  now,
+  pauseBefore,
+} from "./time.ts";
 import type { Duration, Holding } from "./types.ts";
-
-/** A moment on both clocks: the monotonic one may stand still while the machine is suspended. */
-export interface Instant {
-  readonly monotonicMs: number;
-  readonly wallMs: number;
-}
 
 /** Options of a {@linkcode Renewal}. */
 export interface RenewalOptions {
@@ -42,14 +44,6 @@ const attemptMsMin = 250;
 
 /** The renewals of each client. One listener serves them all, since Node warns about more than ten. */
 const running = new WeakMap<Connection, Set<Renewal>>();
-
-export function instant(): Instant {
-  return { monotonicMs: now(), wallMs: host.wallMs() };
-}
-
-export function elapsedMs({ monotonicMs, wallMs }: Instant): number {
-  return Math.max(now() - monotonicMs, host.wallMs() - wallMs);
-}
 
 /** Reads the `grace` option. @throws {AnkyloError} if it leaves no time for renewals. */
 export function graceMsOf(grace: Duration | undefined, ttlMs: number): number {

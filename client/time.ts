@@ -11,6 +11,20 @@ import type { Duration } from "./types.ts";
 /** Milliseconds that only grow. */
 export const now = () => host.monotonicMs();
 
+/** A moment on both clocks: the monotonic one may stand still while the machine is suspended. */
+export interface Instant {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+export function instant(): Instant {
+  return { monotonicMs: now(), wallMs: host.wallMs() };
+}
+
+export function elapsedMs({ monotonicMs, wallMs }: Instant): number {
+  return Math.max(now() - monotonicMs, host.wallMs() - wallMs);
+}
+
 const unitsMs = [6048e5, 864e5, 36e5, 6e4, 1e3, 1];
 const durationPattern =
   /^(?=.)(?!.*\.\D)([\d.]+w)?([\d.]+d)?([\d.]+h)?([\d.]+m)?([\d.]+s)?([\d.]+ms)?$/;

@@ -157,7 +157,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     // What was only read has been true together at the last read.
     if (request.isEmpty) return;
     if (!budget.canCommit) {
-      throw new AnkyloError("unavailable", "Cannot commit: too little of the timeout is left");
+      throw new AnkyloError(
+        "unavailable",
+        "Cannot commit: too little of the timeout is left; it includes the time of the callback, so raise `timeout` for a slow one",
+      );
     }
     try {
       await budget.measure(() => request.send(given, { moreChecks }));

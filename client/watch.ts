@@ -4,14 +4,15 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
-import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { AnkyloError, errorOf, isFinal, withExpiryAdvice } from "./errors.ts";
 import { host } from "./host.ts";
 import type { SilenceWatch } from "./liveness.ts";
+import { jsonSizeOf, readAhead } from "./read_ahead.ts";
 import { skipInvalid } from "./schemas.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
 import { checkOptions, checkRange, warningsOf } from "./warnings.ts";
-import { watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
+import { progressCursorOf, watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
 import { entryOf, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
@@ -38,12 +39,22 @@ export async function* changesOf(
   options: Watching = {},
 ): AsyncGenerator<Change<never>> {
   refuseWhere(range, options);
-  checkOptions("watch", options, ["from", "initial", "onReady", "prev", "conflicts", "onInvalid"]);
+  checkOptions("watch", options, [
+    "from",
+    "initial",
+    "onReady",
+    "onProgress",
+    "prev",
+    "conflicts",
+    "onInvalid",
+  ]);
   if (options.initial && options.from !== undefined) {
     throw new AnkyloError("invalid", "Cannot use from with initial");
   }
   const from = options.initial ? null : momentOf(options.from);
-  for await (const { changes, isWhole, version } of follow(connection, range, options, from)) {
+  let isStarting = from === undefined;
+  for await (const { changes, isWhole, version } of followAhead(connection, range, options, from)) {
+    let hasYieldedLast = false;
     for (const change of changes) {
       const { type, key, prefix, versionstamp, cluster, cursor } = change;
       let prev: Entry<never> | null | undefined;
@@ -62,8 +73,31 @@ export async function* changesOf(
       if (type === "drop") yield { type, prefix, version: versionstamp, cursor };
       else if (type !== "set") yield { type, key, version: versionstamp, ...more };
       else if (entry) yield { type, ...entry, ...more };
+      hasYieldedLast = type !== "set" || entry !== undefined;
     }
-    if (isWhole) options.onReady?.(version);
+    if (isWhole || isStarting) options.onReady?.(version);
+    if (isWhole || !hasYieldedLast) await options.onProgress?.(progressCursorOf(version, from));
+    isStarting = false;
+  }
+}
+
+/** As `follow`, but stays connected while the consumer is busy. */
+async function* followAhead(
+  ...[connection, range, options, from]: Parameters<typeof follow>
+): AsyncGenerator<News> {
+  const closing = connection.closing.signal;
+  try {
+    yield* readAhead((signal) => follow(connection, range, { ...options, signal }, from), {
+      sizeOf: ({ changes }) => changes.length && jsonSizeOf(changes),
+      signals: [options.signal, closing],
+    });
+  } catch (error) {
+    options.signal?.throwIfAborted();
+    if (closing.aborted) return;
+    throw withExpiryAdvice(
+      error,
+      "watch again with `initial: true`, and save the cursors of `onProgress` as well as those of changes",
+    );
   }
 }
 

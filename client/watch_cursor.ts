@@ -86,6 +86,11 @@ function numbered<Event extends RawEvent>(
   });
 }
 
+/** Returns the cursor for a progress event. A resumed stream starts before the position `from` within a commit. */
+export function progressCursorOf(id: string, from: string | null | undefined): string {
+  return from && id < (watchPositionOf(from)?.version ?? "") ? from : id;
+}
+
 function hex(word: number): string {
   return (word >>> 0).toString(16).padStart(8, "0");
 }

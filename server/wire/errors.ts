@@ -407,6 +407,9 @@ function withAdvice(code: ProblemCode, message: string): string {
   if (code === "deadline_exceeded") {
     return `${message}; to allow more time, send a header such as Ankylo-Timeout: 10m (the maximum)`;
   }
+  if (code === "version_vacuumed") {
+    return `${message}; start again from the current state, or keep versions longer with \`ankylo retention\``;
+  }
   return code === "outcome_unknown"
     ? `${message}; it may or may not have happened; with an Idempotency-Key a write can safely be ` +
       "sent again"

@@ -24,7 +24,7 @@ export async function runForEvent(
   },
 ): Promise<void> {
   const entry = JSON.parse(event.data);
-  const keyBase64 = entryKey({
+  const keyBase64 = event.type === "progress" ? "" : entryKey({
     key: entry.key ?? entry.prefix,
     keyBase64: entry.keyBase64 ?? entry.prefixBase64,
   }).toBase64();

@@ -8,6 +8,8 @@ import {
   AnkyloError,
   type Commit,
   commitsOf,
+  progressCursorOf,
+  readAhead,
   SilenceError,
   watchPositionOf,
   watchStartOf,
@@ -40,6 +42,7 @@ interface WatchVerbOptions extends ServerVerbOptions, KeyFormOptions {
   readonly initial?: boolean;
   readonly prev?: boolean;
   readonly conflicts?: boolean;
+  readonly progress?: boolean;
   readonly count?: number;
   readonly exec?: readonly string[];
 }
@@ -76,6 +79,10 @@ export function addWatch(program: Command, io: CliIo): void {
     )
     .addOption(new Option("--initial", "print the current values first").conflicts("from"))
     .option("--prev", "include the previous value")
+    .option(
+      "--progress",
+      "add a progress event with a cursor for --from when the watch has started, and every 5s while nothing changes",
+    )
     .option("--conflicts", "include conflicts with writes from linked clusters")
     .addOption(
       new Option(
@@ -136,24 +143,36 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
   });
   const stopping = new AbortController();
   const stop = () => stopping.abort();
-  const commits = watchedCommits(rangeClientOf(io, options), {
+  const client = rangeClientOf(io, options);
+  const request = {
     path: `/v1/watch${query}`,
     from: start.from,
-    signal: stopping.signal,
     clock: new SystemClock(),
-    onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
+    onCut: (reason: string) => io.writeError(`reconnecting: ${reason}\n`),
+  };
+  const commits = readAhead((signal) => watchedCommits(client, { ...request, signal }), {
+    sizeOf: ({ events }) => events.reduce((sum, { data }) => sum + data.length, 0),
+    signals: [stopping.signal],
   });
   const warn = streamWarner(io);
   let left = options.count ?? Infinity;
   using _signals = onSignals(["SIGINT"], stop);
   /** The position after the last event that was handled. */
   let cursor = options.from;
+  let hasStarted = false;
   try {
     for await (const commit of commits) {
+      if (!hasStarted && io.isErrorTerminal) io.writeError(`watching from ${commit.id}\n`);
+      hasStarted = true;
       const events = withCursors(commit, { isInitial: isState(commit), after });
       const shown = events.slice(0, left);
       left -= shown.length;
       for (const { data } of shown) warn(data);
+      if (options.progress === true && isState(commit) && left > 0) {
+        const data = JSON.stringify({ versionstamp: commit.id });
+        shown.push({ type: "progress", data, cursor: progressCursorOf(commit.id, options.from) });
+      }
+      if (shown.length === 0) continue;
       if (options.exec === undefined) {
         await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
         cursor = shown.at(-1)?.cursor ?? cursor;
@@ -167,6 +186,8 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
       }
       if (left === 0) break;
     }
+  } catch (error) {
+    if (error !== stopping.signal.reason) throw withRecovery(error);
   } finally {
     if (watchPositionOf(cursor) !== undefined && options.output !== "json") {
       io.writeError(`note: more events belong to this version; resume with --from ${cursor}\n`);
@@ -174,7 +195,16 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
   }
 }
 
-/** Returns true for the initial entries. Only the last event of a real commit has an ID. */
+/** Adds the next step to the error for a position that is no longer retained. */
+function withRecovery(error: unknown): unknown {
+  if (!(error instanceof CliError) || !/vacuumed$|^version_abandoned$/.test(error.code)) {
+    return error;
+  }
+  const advice = "To recover, watch with --initial, and save the cursors of --progress too";
+  return new CliError(error.code, `${error.message}. ${advice}`, { cause: error.cause });
+}
+
+/** Returns true for the initial entries, and for progress. Only the last event of a real commit has an ID. */
 function isState({ events }: Commit): boolean {
   return events.at(-1)?.id === undefined;
 }
@@ -188,6 +218,7 @@ function lineOf(
     const lead = id === undefined ? "" : `"id":${JSON.stringify(id)},`;
     return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1, -1)},"cursor":"${cursor}"}\n`;
   }
+  if (kind === "progress") return `${cursor} progress\n`;
   const { key, keyBase64, versionstamp, prev, ...rest } = parseExactJson(data) as EventData;
   const name = shownKey({ key: key ?? rest.prefix, keyBase64: keyBase64 ?? rest.prefixBase64 });
   const before = prev === undefined
@@ -212,9 +243,9 @@ interface FollowRequest {
 }
 
 /**
- * Yields the commits of a watch, over as many connections as it takes.
+ * Yields the commits of a watch, and its progress as empty ones, over as many connections as it takes.
  *
- * @throws {CliError} after a reset, after a failed first attempt, and for errors that a new attempt cannot
+ * @throws {CliError} if changes were lost, after a failed first attempt, and for errors that a new attempt cannot
  * solve.
  */
 export async function* watchedCommits(
@@ -236,10 +267,10 @@ export async function* watchedCommits(
       for await (const commit of commitsOf(answer, signal)) {
         hasHeard = true;
         headers["last-event-id"] = commit.id;
-        if (commit.events.length > 0) yield commit;
+        yield commit;
       }
     } catch (error) {
-      if (error instanceof AnkyloError) throw resetError(error);
+      if (error instanceof AnkyloError && !isPassing(error)) throw resetError(error);
       if (!signal.aborted && !(wasOpen && isPassing(error))) throw error;
       retryAfter = retryAfterOf(error);
       reason = oneLine(error instanceof Error ? error.message : String(error));
@@ -257,9 +288,11 @@ export async function* watchedCommits(
 /** Returns true if a new attempt may succeed. */
 function isPassing(error: unknown): boolean {
   if (error instanceof SilenceError) return true;
+  if (error instanceof AnkyloError) return error.problem?.code === "too_slow";
   if (!(error instanceof CliError)) return error instanceof TypeError;
   const problem = error.cause as { retryable?: unknown } | undefined;
-  return error.code === "unreachable" || problem?.retryable === true;
+  // A proxy responds with a bare status while it has no node.
+  return /^(unreachable|http_50[234])$/.test(error.code) || problem?.retryable === true;
 }
 
 function resetError({ message, problem }: AnkyloError): CliError {

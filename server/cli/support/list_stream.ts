@@ -1,11 +1,12 @@
 /**
- * Reads a streamed list, and resumes it on another node if its node fails.
+ * Reads a streamed list, and resumes it if its node fails, or has closed it because the consumer was slow.
  *
  * A stream has no cursor, and may be sorted by any field. So the list is requested again at the same
  * version, and the lines that were already delivered are skipped.
  *
  * @module
  */
+import { SilenceError } from "../../../client/mod.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import { readLines } from "../cli_io.ts";
 
@@ -31,6 +32,7 @@ export async function* listLines(source: ListSource, path: string): AsyncGenerat
   let cutCount = 0;
   while (response.body !== null) {
     let count = 0;
+    const skippedCount = deliveredCount;
     try {
       for await (const line of readLines(response.body)) {
         refuseProblem(line);
@@ -45,9 +47,12 @@ export async function* listLines(source: ListSource, path: string): AsyncGenerat
       return;
     } catch (error) {
       const cut = error instanceof CliError ? error : interrupted(error);
-      const isOfNode = cut !== error || cut.code === "stopping";
+      const isOfNode = cut !== error || cut.code === "stopping" || cut.code === "request_timeout";
       const canResume = version !== null || deliveredCount === 0;
-      if (!isOfNode || !canResume || ++cutCount >= source.urlCount) throw cut;
+      // A node or a proxy closes a stream that is not read, and then accepts a new one.
+      const mayHaveIdled = deliveredCount > skippedCount && !(error instanceof SilenceError);
+      const hasAttempt = ++cutCount < source.urlCount || mayHaveIdled;
+      if (!isOfNode || !canResume || !hasAttempt) throw cut;
       source.failOver(response);
       response = await source.open(version === null ? path : atVersion(path, version))
         .catch((failure) => {

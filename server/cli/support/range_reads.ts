@@ -39,6 +39,12 @@ export async function readRange(
   try {
     return await client.json(path);
   } catch (error) {
+    if (error instanceof CliError && error.code === "cursor_expired" && !/[?&]renew=/.test(path)) {
+      return await readRange(io, client, `${path}&renew=true`).catch((failure) => {
+        // Older servers cannot renew a cursor.
+        throw Object(failure.cause).parameter === "renew" ? error : failure;
+      });
+    }
     if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
     const limit = `${timeoutMsMax / 60_000}m`;
     io.writeError(`the read timed out, retrying with a limit of ${limit}\n`);

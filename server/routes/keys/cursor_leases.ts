@@ -116,7 +116,7 @@ export class CursorLeases {
     try {
       return await this.#open(leaseId, { owner, callerId, tenant, version, range });
     } catch (error) {
-      if (error instanceof ShardError && error.code === "version_vacuumed") throw expired();
+      if (error instanceof ShardError && error.code === "version_vacuumed") throw vacuumed();
       throw error;
     }
   }
@@ -296,7 +296,13 @@ export function cursorEnded(): RequestError {
 function expired(): RequestError {
   const message = `Cannot use the cursor: it expired ${
     cursorLeaseMs / 1_000
-  } s after its last page`;
+  } s after its last page; add renew=true to continue while its version is retained`;
+  return new RequestError("cursor_expired", message);
+}
+
+function vacuumed(): RequestError {
+  const message = "Cannot use the cursor: it expired, and its version is no longer retained; " +
+    "start a new list after the last key, or keep versions longer with `ankylo retention`";
   return new RequestError("cursor_expired", message);
 }
 

@@ -191,7 +191,10 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   onTimeout(reason: TimeoutReason): void {
     if (reason === "revoked") this.#fail(problemOf(tokenEnded()).problem);
     else if (reason === "closing") this.fail("stopping", "the server is stopping");
-    else this.fail("request_timeout", "the client stopped reading");
+    else {this.fail(
+        "request_timeout",
+        "the client stopped reading; read faster, list in pages, or raise --stream-idle",
+      );}
   }
 
   /** Ends the stream early. */

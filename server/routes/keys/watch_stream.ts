@@ -286,8 +286,8 @@ export function progressText(version: number): string {
 type Reset = Extract<WatchBatch, { kind: "reset" }>;
 
 const resetDetails: Readonly<Record<Reset["reason"], string>> = {
-  vacuumed: "Watch reset: the next changes have been vacuumed",
-  too_slow: "Watch reset: the client is reading too slowly",
+  vacuumed: "Watch reset: the next changes have been vacuumed; start again from the current state",
+  too_slow: "Watch reset: the client is reading too slowly; reconnect with the last event ID",
   released: "Watch reset: an operator released its snapshot",
 };
 

@@ -45,7 +45,28 @@ Deno.test("watch fails with the reason of a reset", async () => {
   await withStub(stream(`event: reset\ndata: ${JSON.stringify(data)}\n\n`), async (run) => {
     const { exitCode, stderr } = await run(["watch", "--key", "a"]);
     equal(exitCode, 1);
-    match(stderr, /^ankylo: vacuumed: Cannot go on/);
+    match(stderr, /^ankylo: vacuumed: Cannot go on.*--initial/);
+  });
+});
+
+Deno.test("watch --progress reports its start, and resumes after reading too slowly", async () => {
+  const start = "00000000000000020000";
+  const progress = `event: progress\nid: ${start}\ndata: {}\n\n`;
+  const texts = [`${progress}event: reset\ndata: {"reason":"too_slow"}\n\n`, removed];
+  await withStub(() => stream(texts.shift() ?? progress + removed)(), async (run, sent) => {
+    const { stdout } = await run(["watch", "--progress", "-o", "json", "--count", "1"]);
+    const lines = stdout.trim().split("\n").map((line) => JSON.parse(line));
+    deepEqual(lines.map(({ kind, cursor }) => [kind, cursor]), [["progress", start], [
+      "delete",
+      versionstamp,
+    ]]);
+    equal(sent.at(-1)?.headers.get("last-event-id"), start);
+    const script =
+      `test "$ANKYLO_WATCH_EVENT $ANKYLO_WATCH_CURSOR" != "progress ${start}" || exit 7`;
+    equal(
+      (await run(["watch", "--progress", "-n", "1", "--exec", "--", "sh", "-c", script])).exitCode,
+      7,
+    );
   });
 });
 
@@ -166,7 +187,7 @@ Deno.test("watchedCommits() comes again behind the last whole commit, and hands 
     event("set", "end", 4),
   ], "0");
   await ended;
-  deepEqual(commits, [["a", "b"], ["torn", "c"], ["end"]]);
+  deepEqual(commits, [[], ["a", "b"], ["torn", "c"], ["end"]]);
   deepEqual(client.lastIds, ["0", "2", "3"]);
   equal(client.failOverCount, 2);
   equal(cuts.length, 2);

@@ -1,0 +1,83 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Client } from "../../../client/mod.ts";
+import { simulation } from "../../../storage/env/mod.ts";
+import { isSweep } from "../../support/share.ts";
+import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
+import { type SiteOptions, Sites } from "../switchover/sites.ts";
+
+const shapes: readonly SiteOptions[] = [
+  { nodeCount: 3, shardCount: 4 },
+  { nodeCount: 3, shardCount: 1 },
+  { nodeCount: 4, shardCount: 2, replicaCount: 3 },
+  { nodeCount: 3, shardCount: 2, protocolVersion: 16 },
+];
+
+/** Checks that concurrent additions to a new key all succeed, once each and in the order of the calls. */
+async function addAtOnce(db: Client, key: string, count: number): Promise<void> {
+  const expected = Array.from({ length: count }, (_, at) => at + 1);
+  deepEqual(await Promise.all(expected.map(() => db.add(key, 1, { window: "10m" }))), expected);
+  equal(await db.get(key), count);
+}
+
+Deno.test("concurrent writes to one key succeed through every node of a distant cluster", async () => {
+  for (const shape of shapes) {
+    const sites = new Sites(1);
+    const clients = new SiteClients(sites);
+    await sites.run(() =>
+      clients.enter(async () => {
+        const site = await sites.open("east", { ...shape, isArchiving: false, peerDelayMs: 10 });
+        await sites.clock.sleep(10_000);
+        for (const url of urlsOf(site)) {
+          const db = clients.connect([url], { routing: false });
+          // One at a time, as under protocol 16, a thousand would outlast the default timeout.
+          await addAtOnce(db, url, shape.protocolVersion === 16 ? 60 : 1_000);
+        }
+      })
+    );
+  }
+});
+
+// Guarantee: REQ-3
+Deno.test("retries keep the order of a key's writes through locks, refusals, lost responses and crashes", async () => {
+  for (let seed = 0; seed < (isSweep ? 24 : 2); seed++) {
+    const sites = new Sites(seed);
+    const { clock, random } = sites;
+    const clients = new SiteClients(sites);
+    using _ = { [Symbol.dispose]: () => void delete simulation.takesRareWay };
+    await sites.run(() =>
+      clients.enter(async () => {
+        const site = await sites.open("east", {
+          ...shapes[seed % shapes.length],
+          isArchiving: false,
+          peerDelayMs: 5,
+        });
+        const [db, other] = [0, 1].map(() =>
+          clients.connect(urlsOf(site), { routing: false, timeout: "4m" })
+        );
+        simulation.takesRareWay = (point) =>
+          point === "proposal_refused" && random.below(150) === 0;
+        clients.losesResponse = () => random.below(8) === 0;
+        let round = 0;
+        let isOver = false;
+        const repeat = async (work: () => Promise<unknown>) => {
+          while (!isOver) await work().then(() => clock.sleep(random.below(60)));
+        };
+        const crash = async () => {
+          for (const name of site.names) {
+            await clock.sleep(2_000 + random.below(1_000));
+            await site.restart(500, [name]);
+          }
+          isOver = true;
+        };
+        await Promise.all([
+          repeat(() => addAtOnce(db, `hot/${round}`, 20).then(() => round++)),
+          repeat(() =>
+            other.atomic().add(`other/${random.below(9)}`, 1).add(`hot/${round}`, 0).commit()
+          ),
+          crash(),
+        ]);
+        ok(round > 1, `seed ${seed}`);
+      })
+    );
+  }
+});
