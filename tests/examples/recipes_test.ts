@@ -5,51 +5,19 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { pathToFileURL } from "node:url";
-import {
-  type Client,
-  connect,
-  type Duration,
-  type HeldLock,
-  type LockOptions,
-  type QueueWorker,
-} from "../../client/mod.ts";
+import { type Client, connect, type HeldLock } from "../../client/mod.ts";
 import { patient } from "../client/stand_ins.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { locked } from "../support/lockfile.ts";
 import { type ServerProcess, withServers } from "../support/server_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
-
-interface Order {
-  readonly id: string;
-  readonly item: string;
-  readonly quantity: number;
-}
-
-interface AccountEvent {
-  readonly account: string;
-}
-
-/** The exports of the page. */
-interface Recipes {
-  signIn(db: Client, user: string, idle?: Duration): Promise<string>;
-  resume(db: Client, id: string, idle?: Duration): Promise<object | undefined>;
-  setTheme(db: Client, id: string, theme: string): Promise<void>;
-  signOut(db: Client, id: string): Promise<void>;
-  admit(db: Client, caller: string, limit?: number, window?: Duration): Promise<boolean>;
-  buy(db: Client, order: Order): Promise<boolean>;
-  createAccount(db: Client, id: string, email: string): Promise<void>;
-  relay(db: Client, send: (event: AccountEvent, eventId: string) => Promise<void>): QueueWorker;
-  saveArticle(db: Client, id: string, text: string): Promise<void>;
-  indexArticles(db: Client, index: (id: string, text?: string) => Promise<void>): QueueWorker;
-  cancelOrder(db: Client, id: string): Promise<boolean>;
-  campaign(
-    db: Client,
-    lead: (lock: HeldLock) => Promise<void>,
-    options: LockOptions & { signal: AbortSignal; onError: (error: unknown) => void },
-  ): Promise<void>;
-  assignTask(db: Client, lock: HeldLock, task: string, worker: string): Promise<void>;
-}
+import {
+  type AccountEvent,
+  importSource,
+  type Order,
+  type Recipes,
+  recipesSource,
+} from "./recipe_module.ts";
 
 /** What the test of a recipe works with. */
 interface Setup {
@@ -68,7 +36,10 @@ Deno.test(
   { ignore: !isLongRun },
   (t) =>
     withServers(["--shards", "2"], async (start) => {
-      const recipes = await loadRecipes();
+      const recipes = await importSource<Recipes>(
+        await recipesSource(),
+        isSweep ? checkTypes : undefined,
+      );
       const server = new TestServer(start, await start());
       const checks: Record<string, (setup: Setup) => Promise<void>> = {
         "a session slides, expires, and stays ended after a sign-out": checkSessions,
@@ -308,21 +279,7 @@ class TestServer {
   }
 }
 
-/** Imports the code of the page. Checking its types takes seconds, so only whole runs do that. */
-async function loadRecipes(): Promise<Recipes> {
-  const page = await Deno.readTextFile(new URL("docs/recipes.md", root));
-  const source = [...page.matchAll(/^```ts.*\n([\s\S]*?)^```/gm)].map(([, code]) => code)
-    .join("\n").replaceAll('"ankylo/client"', `"${new URL("client/mod.ts", root)}"`);
-  const path = await Deno.makeTempFile({ suffix: ".ts" });
-  try {
-    await Deno.writeTextFile(path, source);
-    if (isSweep) await checkTypes(path);
-    return await import(pathToFileURL(path).href);
-  } finally {
-    await Deno.remove(path);
-  }
-}
-
+/** Takes seconds, so only the sweep does it. */
 async function checkTypes(path: string): Promise<void> {
   const { success, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["check", ...locked, "--config", new URL("deno.json", root).pathname, path],

@@ -5,6 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/node.ts";
+import type { NodeConfig } from "../../../server/node/node_config.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
@@ -31,6 +32,10 @@ export interface SiteOptions {
   readonly replicaCount?: number;
   readonly segmentSizeBytes?: number;
   readonly protocolVersion?: number;
+  /** The delay between its nodes; a millisecond by default. */
+  readonly peerDelayMs?: number;
+  readonly segmentSizeBytes?: number;
+  readonly options?: NodeConfig["options"];
   /** Set for a standby. */
   readonly delayMs?: number;
   readonly isArchiving?: boolean;
@@ -113,7 +118,7 @@ export class Site {
   constructor(sites: Sites, name: string, options: SiteOptions) {
     this.name = name;
     this.names = Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`);
-    this.hub = new MemoryHub(sites.clock, { delayMs: 1 });
+    this.hub = new MemoryHub(sites.clock, { delayMs: options.peerDelayMs ?? 1 });
     this.#sites = sites;
     this.#options = options;
   }
@@ -128,6 +133,7 @@ export class Site {
     const { world } = this.#sites;
     const {
       nodeCount: _,
+      peerDelayMs: _peerDelayMs,
       delayMs,
       isArchiving = true,
       archive: target = archiveUrl,

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Client } from "../../../client/mod.ts";
-import { simulation } from "../../../storage/env/mod.ts";
+import { simulation } from "../../../storage/env/buggify.ts";
 import { isSweep } from "../../support/share.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import { type SiteOptions, Sites } from "../switchover/sites.ts";

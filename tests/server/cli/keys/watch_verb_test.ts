@@ -63,10 +63,9 @@ Deno.test("watch --progress reports its start, and resumes after reading too slo
     equal(sent.at(-1)?.headers.get("last-event-id"), start);
     const script =
       `test "$ANKYLO_WATCH_EVENT $ANKYLO_WATCH_CURSOR" != "progress ${start}" || exit 7`;
-    equal(
-      (await run(["watch", "--progress", "-n", "1", "--exec", "--", "sh", "-c", script])).exitCode,
-      7,
-    );
+    const args = ["watch", "--progress", "-n", "1", "--exec", "--", "sh", "-c", script];
+    const environment = { ANKYLO_URL: `http://${sent[0].headers.get("host")}` };
+    equal((await cli(args, { environment })).exitCode, 7);
   });
 });
 

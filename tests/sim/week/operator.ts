@@ -1,0 +1,77 @@
+/**
+ * What an operator does to a primary and its standby during the week.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import { SwitchoverProcedure } from "../../../server/backup/switchover/switchover_procedure.ts";
+import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
+import type { Site, Sites } from "../switchover/sites.ts";
+
+/** Each method returns once its change is complete. */
+export class Operator {
+  readonly #sites: Sites;
+  readonly #fetch: typeof fetch;
+  #primary: Site;
+  #standby: Site;
+
+  constructor(sites: Sites) {
+    this.#sites = sites;
+    this.#fetch = new SiteClients(sites, "operator").fetch;
+    [this.#primary, this.#standby] = sites.all;
+  }
+
+  /** Restarts each node of the primary, after a clean stop or a crash. */
+  async restartNodes({ isClean }: { readonly isClean: boolean }): Promise<void> {
+    const { clock, random } = this.#sites;
+    for (const name of this.#primary.names) {
+      if (isClean) await this.#primary.members.get(name)?.node.close();
+      await this.#primary.restart(1_000 + random.below(3_000), [name]);
+      await clock.sleep(5_000);
+    }
+  }
+
+  /** Splits the first shard. */
+  async split(): Promise<void> {
+    const shards = async () => (await this.#send("GET", "/v1/shards")).shards as { id: number }[];
+    const before = await shards();
+    await this.#send("POST", "/v1/admin/cluster/split", { shard: before[0].id });
+    await this.#sites.until(async () => (await shards()).length > before.length);
+  }
+
+  /** Sets a quota on all keys that they already exceed, and removes it after a while. */
+  async limitSpace(durationMs: number): Promise<void> {
+    await this.#send("PUT", "/v1/admin/quotas?prefix=", { bytes: "1KiB" });
+    await this.#sites.clock.sleep(durationMs);
+    await this.#send("DELETE", "/v1/admin/quotas?prefix=");
+  }
+
+  /** Switches the standby off for a while, and gives it time to catch up. */
+  async restStandby(durationMs: number): Promise<void> {
+    await this.#standby.restart(durationMs);
+    await this.#sites.clock.sleep(10_000);
+  }
+
+  async switchOver(): Promise<void> {
+    const { clock } = this.#sites;
+    const procedure = new SwitchoverProcedure({
+      primary: this.#primary.peer,
+      clock,
+      timeoutMs: 30_000,
+    });
+    await procedure.switchOver(await procedure.plan(this.#standby.peer, urlsOf(this.#standby)[0]));
+    [this.#primary, this.#standby] = [this.#standby, this.#primary];
+  }
+
+  async #send(method: string, path: string, body?: object): Promise<Record<string, unknown>> {
+    const headers = { "content-type": "application/json" };
+    const response = await this.#fetch(urlsOf(this.#primary)[0] + path, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+    });
+    const text = await response.text();
+    ok(response.ok, `${path}: ${text}`);
+    return JSON.parse(text || "{}");
+  }
+}
