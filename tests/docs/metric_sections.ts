@@ -67,7 +67,8 @@ export const metricSections: readonly MetricSection[] = [
   },
   {
     title: "Cluster",
-    paths: /^(raft|member|replica|cluster|damage|host|transport|standby|switchover)_/,
+    paths:
+      /^(raft|member|replica|cluster|damage|host|transport|standby|switchover)_|^(fenced|split_brain)$/,
     note: "A single node reports these too. `group` is `meta` or `data`.",
   },
   {

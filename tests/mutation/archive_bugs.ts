@@ -40,8 +40,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire keeps the newest full backup only, whatever the window says",
-    find: "Math.min(nowMicros - keepMs * 1_000, keptFullEnd)",
-    replace: "Math.min(nowMicros, keptFullEnd)",
+    find: "Math.min(nowMicros - keepMs * 1_000, keptFullEnd,",
+    replace: "Math.min(nowMicros, keptFullEnd,",
   },
   {
     ...source("expire"),

@@ -146,8 +146,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "an empty folder is taken for the archive whose disk is not mounted",
     file: "server/backup/archiving/found_store.ts",
-    find: "!isFound && past !== undefined",
-    replace: "isFound === undefined && past !== undefined",
+    find: "!isFound && wanted",
+    replace: "isFound === undefined && wanted",
     tests: ["tests/server/backup/archiving/found_store_test.ts"],
   },
   {

@@ -4,7 +4,13 @@
  *
  * @module
  */
-import { type Clock, errorText, type Logger, withTimeLimit } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  errorText,
+  InvariantError,
+  type Logger,
+  withTimeLimit,
+} from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   type ObjectStore,
@@ -100,10 +106,11 @@ export class Succession {
         `the standby ${successor} was promoted from the same timeline: make sure that it is stopped`
       );
     } catch (error) {
-      if (!(error instanceof ArchiveError)) throw error;
+      // No failure to record it may hold up a failover.
+      if (error instanceof InvariantError) throw error;
       logger.log("warn", "promotion_unrecorded", { reason: errorText(error) });
       return [
-        `the promotion is not recorded in the archive yet (${error.code}), so the old primary ` +
+        `the promotion is not recorded in the archive yet (see promotion_unrecorded in the log), so the old primary ` +
         "cannot fence itself: keep it from restarting",
       ];
     }

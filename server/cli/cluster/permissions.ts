@@ -70,6 +70,10 @@ export function narrowestCommand(
   const hasFronts = config.word("httpWorkers") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
+  // A standby records its position and its promotion there.
+  const records = foldersOf(places).flatMap((
+    folder,
+  ) => [`${folder}/promoted`, `${folder}/standby`]);
   // A data thread also loads the file with the version.
   const threadSources = isPacked
     ? [dataThread]
@@ -99,7 +103,7 @@ export function narrowestCommand(
       ? "--allow-net"
       : allow("net", [...addresses, ...buckets, ...chain?.net ?? []]),
     allow("read", outermost(read)),
-    allow("write", outermost(written)),
+    allow("write", outermost([...written, ...records])),
     // All of ours: a variable that may not be read would be ignored without a word.
     allow("env", [
       "ANKYLO_*",

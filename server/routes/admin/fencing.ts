@@ -70,6 +70,9 @@ export function fencingRoutes(): readonly Route[] {
       operation: "listDivergedWrites",
       traits: traits.dataRead,
       summary: "Get a page of the writes that the successor never received",
+      parameters: {
+        after: "Start after this commit time or versionstamp; by default, at the branch",
+      },
       query: { after: givenMoment },
       answer: pageSchema,
       problems: ["refused", "no_leader"],

@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
+import { invariant } from "../../../storage/env/mod.ts";
 import type { StandbyView } from "../../../server/backup/standby/standby.ts";
 import type {
   PromotionOptions,
@@ -164,9 +165,14 @@ export class StandbyRig {
         throw new ArchiveError("store_unavailable", "Nobody answers");
       }
     };
+    const own = (name: string): string => {
+      invariant(/^(promoted|standby)\//.test(name), "A standby writes only its own records");
+      reach();
+      return name;
+    };
     return {
-      put: () => Promise.reject(new Error("A standby only reads")),
-      delete: () => Promise.reject(new Error("A standby only reads")),
+      put: async (name, bytes) => await store.put(own(name), bytes),
+      delete: async (name) => await store.delete(own(name)),
       list: async (prefix, options) => {
         reach();
         return (await store.list(prefix, options)).filter(({ name }) => !isHidden(name));

@@ -84,7 +84,7 @@ Deno.test("every operation has an example that fits its path and schemas", async
 });
 
 const needsAnotherCluster =
-  /Link$|Standby(To)?$|^(startRestore|checkPromotion|runSwitchoverStep|decideConflict|forgetArchive|adoptItems)$/;
+  /Link$|Standby(To)?$|^(startRestore|(check|rehearse)Promotion|(override|dismiss)Fencing|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems)$/;
 const genericHeader =
   /^(content-.*|date|vary|cache-control|transfer-encoding|x-(content|accel)-.*)$/;
 

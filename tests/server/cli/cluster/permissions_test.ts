@@ -110,11 +110,11 @@ Deno.test("bucketVariables has all that a bucket reads", () => {
   deepEqual(new Set(read), new Set(bucketVariables));
 });
 
-Deno.test("narrowestCommand() lets a standby only read what it follows", async () => {
+Deno.test("narrowestCommand() lets a standby write only its own records into what it follows", async () => {
   const { allowed, command } = await printed(
     "--data-dir /d --follow file:///a --archive file:b,file:///d/c",
   );
-  deepEqual(allowed("write"), ["/d", resolve("b")]);
+  deepEqual(allowed("write"), ["/d", resolve("b"), "/a/promoted", "/a/standby"]);
   deepEqual(allowed("read"), ["/d", resolve("b"), "/a", ...rooms]);
   ok(command.includes(` --archive file://${resolve("b")},file:///d/c `), command);
 });
