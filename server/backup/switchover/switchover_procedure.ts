@@ -378,6 +378,9 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
   }
   const obstacle = whyNoRejoin(primary, standby);
   if (obstacle !== undefined) warnings.push(`the old primary will stay read-only. ${obstacle}`);
+  else if (standby.requiresToken && !primary.requiresToken) {
+    warnings.push("the old primary requires no token, and will serve the new one's data to anyone");
+  }
   const { archives = [] } = standby;
   if (archives.length > 0 && primary.archives?.some((url) => archives.includes(url)) === false) {
     warnings.push(

@@ -113,6 +113,28 @@ scenario("a primary that was down rejoins although the command was killed", {
   equal(await write(east), "committed");
 });
 
+scenario("a primary with a full disk follows once it has space", { isLong: true }, async (pair) => {
+  const { sites, east, west } = pair;
+  const { disk } = east.members.get("east0") ?? fail();
+  disk.capacityBytes = disk.usedBytes() + 4_000;
+  for (let n = 0; await write(east, putText(`full/${n}`, "x".repeat(20_000))) === "committed"; n++);
+  ok((await pair.switchOver()).hasRejoined);
+  equal(await write(west, putText("more", "x".repeat(20_000))), "committed");
+  await sites.until(async () => /bytes are needed/.test(await waitingOf(east)));
+  disk.capacityBytes = 2 ** 40;
+  await assertFollow(sites, [west, east], 60_000);
+});
+
+scenario("a primary with placed shards is told to be rebuilt", {
+  east: { nodeCount: 4, shardCount: 2, replicaCount: 3 },
+  isLong: true,
+}, async (pair) => {
+  await pair.sites.clock.sleep(20_000);
+  match((await pair.procedure().plan(pair.west.peer, "http://west")).warnings.join(), /placed/);
+  equal((await pair.switchOver()).hasRejoined, false);
+  equal(await write(pair.east), "read_only");
+});
+
 scenario("a primary whose shard was split rejoins", { isLong: true }, async (pair) => {
   const { sites, east, west } = pair;
   ok(

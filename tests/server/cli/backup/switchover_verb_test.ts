@@ -70,6 +70,48 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
   }
 });
 
+Deno.test(
+  "switching back carries the successor's tokens and quotas",
+  { ignore: !isLongRun },
+  async () => {
+    const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+    const flags = { archive: `file://${folder}`, accessToken: "a-token-of-both-clusters" };
+    const environment = { ANKYLO_TOKEN: flags.accessToken };
+    const on = async ({ url }: { url: string }, ...args: string[]): Promise<string> => {
+      const { exitCode, stdout, stderr } = await cli([...args, "--url", url], { environment });
+      equal(exitCode, 0, stderr);
+      return stdout;
+    };
+    const issue = async (
+      site: { url: string },
+      name: string,
+    ): Promise<{ id: string; token: string }> =>
+      JSON.parse(await on(site, "token", "create", name, "--write", "", "-o", "json"));
+    try {
+      await withNode(async (run, east) => {
+        const old = await issue(east, "old");
+        await on(east, "quota", "set", "q/", "1MiB");
+        await on(east, "backup", "full");
+        await withNode(async (_, west) => {
+          while (!(await on(west, "status", "-o", "json")).includes('"standby":{')) {
+            await new SystemClock().sleep(20);
+          }
+          match(await on(east, "switchover", "--to", west.url, "--yes"), /is now a standby/);
+          await on(west, "token", "revoke", old.id);
+          await on(west, "quota", "set", "q/", "2MiB");
+          const fresh = await issue(west, "new");
+          match(await on(west, "switchover", "--to", east.url, "--yes"), /is now a standby/);
+          match((await run(["put", "k", "v", "--token", old.token])).stderr, /unauthorized/);
+          await on(east, "put", "k", "v", "--token", fresh.token);
+          match(await on(east, "quota", "-o", "json"), /2097152/);
+        }, { ...flags, follow: flags.archive });
+      }, flags);
+    } finally {
+      await Deno.remove(folder, { recursive: true });
+    }
+  },
+);
+
 Deno.test("switchover rejects incomplete command lines", async () => {
   const cases = [
     [[], /--to URL/],
