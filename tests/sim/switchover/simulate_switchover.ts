@@ -1,21 +1,24 @@
 /**
- * Planned switchovers under load and faults: `deno task sim --switchover --seed N`.
+ * Switchovers and failovers under the load of real clients: `deno task sim --switchover --seed N`.
  *
- * A seed draws both clusters, and some runs of the command and of its abort. Each run is cut off at one of its
- * requests, which is then lost, unanswered, or delivered much later. Meanwhile nodes crash, are isolated, or lose the
- * archive. Once the faults have ended, one more run must succeed.
+ * A seed draws both clusters, and switches there and back. Two of three seeds have faults: runs of the command and of
+ * its abort are cut off at one of their requests, which is then lost, unanswered, or delivered much later. Meanwhile
+ * nodes crash, are isolated, or lose the archive. Once the faults have ended, one more run must succeed. Half of the
+ * seeds end with a failover, after which the old primary returns.
  *
- * Checks: the surviving cluster has exactly the acknowledged writes, its unique index and the leased key. The other
- * one accepts no write, also after a restart of all its nodes.
+ * Checks: those of `switchover_clients.ts` and `role_probes.ts`. The last primary has its unique index and the leased
+ * key. The other cluster accepts no write, also after a restart of all its nodes; as a standby, it has the same data.
  *
  * @module
  */
 import { equal, ok, rejects } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import { SwitchoverProcedure } from "../../../server/backup/switchover/switchover_procedure.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { createIndex, putJson, putText } from "../../support/sharding/entry_building.ts";
+import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import { SwitchoverClients } from "./switchover_clients.ts";
 
@@ -44,7 +47,7 @@ export async function simulateSwitchover(
   tell?: (line: string) => void,
 ): Promise<Map<string, number>> {
   const sites = new Sites(seed);
-  const run = new Run(sites, tell);
+  const run = new Run(sites, { hasFaults: seed % 3 !== 0, tell });
   const random = sites.random.fork("buggify");
   const before = simulation.takesRareWay;
   simulation.takesRareWay = (point) =>
@@ -64,18 +67,93 @@ class Run {
   readonly #background: Promise<unknown>[] = [];
   #primary!: Site;
   #standby!: Site;
-  #clients!: SwitchoverClients;
+  readonly #clients: SwitchoverClients;
+  readonly #hasFaults: boolean;
   #isFaultActive = false;
 
-  constructor(sites: Sites, tell: ((line: string) => void) | undefined) {
+  constructor(
+    sites: Sites,
+    { hasFaults, tell }: { hasFaults: boolean; tell?: (line: string) => void },
+  ) {
     this.#sites = sites;
+    this.#hasFaults = hasFaults;
     this.#tell = tell;
+    this.#clients = new SwitchoverClients(sites, { hasFaults });
   }
 
-  async all(): Promise<void> {
+  all(): Promise<void> {
+    return Promise.race([this.#scenario(), this.#clients.failure]);
+  }
+
+  async #scenario(): Promise<void> {
     const { random, clock } = this.#sites;
     const lease = await this.#setUp();
-    this.#clients.start(lease);
+    await this.#clients.start();
+    const endsInFailover = random.below(2) === 0;
+    for (let left = this.#pick(endsInFailover ? [0, 1, 2] : [2, 2, 3]); left > 0; left--) {
+      await clock.sleep(random.below(3_000));
+      await this.#changeRoles(
+        lease,
+        () => this.#hasFaults ? this.#switchWithFaults() : this.#last("switch"),
+      );
+    }
+    if (endsInFailover) await this.#changeRoles(lease, () => this.#failOver());
+    await this.#check(lease);
+  }
+
+  /** Probes both clusters during a change, which returns true if the standby has taken over. */
+  async #changeRoles(lease: string, change: () => Promise<boolean>): Promise<void> {
+    const [primary, standby, ending] = [this.#primary, this.#standby, new AbortController()];
+    const [isSwitched, hasAccepted] = await Promise.all([
+      change().finally(() => this.#sites.clock.sleep(3_000)).finally(() => ending.abort()),
+      probeRoles(this.#sites, { primary, standby, lease, until: ending.signal }),
+    ]);
+    equal(hasAccepted, isSwitched, "Exactly a promoted standby accepts writes");
+    if (!isSwitched) return this.#note("aborted");
+    [this.#primary, this.#standby] = [standby, primary];
+    if (this.#clients.hasFailedOver) return this.#note("failed over");
+    this.#note(standby.name === "west" ? "switched over" : "switched back");
+    await this.#sites.until(() =>
+      [...primary.members.values()].every(({ node }) => node.clusterRole.role === "standby")
+    );
+  }
+
+  /** Cuts the primary's power, promotes the standby, and lets the old primary return. */
+  async #failOver(): Promise<boolean> {
+    const { random, clock } = this.#sites;
+    const [primary, standby, clients] = [this.#primary, this.#standby, this.#clients];
+    await clock.sleep(random.below(3_000));
+    clients.burst();
+    await clock.sleep(random.below(this.#pick([60, 1_500])));
+    clients.hasFailedOver = true;
+    this.#note("loss of the primary");
+    for (const name of primary.names) primary.kill(name);
+    await clock.sleep(random.below(5_000));
+    if (this.#hasFaults) {
+      const crash = () => standby.restart(random.below(2_000), [this.#pick(standby.names)]);
+      this.#background.push(clock.sleep(random.below(300)).then(crash));
+    }
+    const isPromoted = (): boolean =>
+      [...standby.members.values()].some(({ node }) => node.clusterRole.role === "primary");
+    await this.#sites.until(async () => {
+      const outcome = await standby.insist(async (node, options) =>
+        await node.standby?.promote(options)
+      );
+      if (outcome?.isDone === false) this.#tell?.(outcome.reason);
+      return isPromoted();
+    });
+    await this.#settle();
+    await primary.restart(random.below(5_000));
+    this.#note("return of the primary");
+    for (let left = 3; left > 0; left--) {
+      clients.burst();
+      await clock.sleep(random.below(1_000));
+    }
+    return true;
+  }
+
+  async #switchWithFaults(): Promise<boolean> {
+    const { random, clock } = this.#sites;
     let isShared = false;
     for (let left = random.below(4); left > 0; left--) {
       const running = this.#interrupted(this.#pick(["switch", "switch", "abort"]));
@@ -85,13 +163,11 @@ class Run {
       await clock.sleep(random.below(2_000));
     }
     if (random.below(2) === 0) await this.#settle();
-    let isSwitched = await this.#last(this.#pick(["switch", "abort"]));
+    let isSwitched = await this.#last(this.#pick(["switch", "switch", "abort"]));
     await this.#settle();
     // Another operator may have begun a switchover after the abort.
     if (!isSwitched && isShared) isSwitched = await this.#last("abort");
-    await clock.sleep(3_000);
-    await this.#clients.stop();
-    await this.#check(isSwitched, lease);
+    return isSwitched;
   }
 
   #pick<Value>(values: readonly Value[]): Value {
@@ -128,13 +204,12 @@ class Run {
       database.run({ kind: "put", key: "leased/key", value }, options)
     );
     await primary.backedUp();
-    const standby = this.#standby = await sites.open("west", {
+    this.#standby = await sites.open("west", {
       nodeCount: this.#pick([1, 3]),
       shardCount: this.#pick([1, 2, 4]),
       delayMs: 0,
     });
     await sites.clock.sleep(5_000);
-    this.#clients = new SwitchoverClients(sites, { primary, standby });
     return granted.id;
   }
 
@@ -175,7 +250,7 @@ class Run {
         unlessCoded(error);
         const { code, message } = error as ShardError & { code: string };
         this.#tell?.(message);
-        if (attempt === 20) throw error;
+        if (attempt === 20 || !this.#hasFaults) throw error;
         if (command === "abort" && `${code}` === "promoted") command = "switch";
         if (/abort was interrupted/.test(message)) {
           await this.#command("abort", (_, send) => send()).catch(unlessCoded);
@@ -204,7 +279,7 @@ class Run {
         const at = delayed(options);
         return through(step.step, () => {
           this.#tell?.(`${Math.round(clock.monotonicMs())} ${JSON.stringify(step)}`);
-          if (step.step === "fence" || step.step === "abort") this.#clients.burst();
+          if (["fence", "abort", "finish"].includes(step.step)) this.#clients.burst();
           return peer.run(step, at());
         });
       },
@@ -216,7 +291,7 @@ class Run {
     });
     const standby = traced(this.#standby);
     if (command === "abort") await procedure.abort(() => standby, { force: false });
-    else await procedure.switchOver(await procedure.plan(standby, "http://west"));
+    else await procedure.switchOver(await procedure.plan(standby, `http://${this.#standby.name}`));
   }
 
   /** Starts a fault, unless one is active. */
@@ -254,17 +329,17 @@ class Run {
     while (this.#background.length > 0) await this.#background.shift();
   }
 
-  async #check(isSwitched: boolean, lease: string): Promise<void> {
-    const [primary, standby, clients] = [this.#primary, this.#standby, this.#clients];
-    const [winner, loser] = isSwitched ? [standby, primary] : [primary, standby];
-    this.#note(isSwitched ? "switched over" : "aborted");
-    for (const [name, count] of Object.entries(clients.counts)) this.counts.set(name, count);
-    equal(clients.counts.successor > 0, isSwitched, "Only a promoted standby accepts writes");
-    await clients.check(winner);
-    const hasRejoined = isSwitched &&
-      await primary.insist(({ clusterRole }) => Promise.resolve(clusterRole.replays));
-    if (hasRejoined) await this.#sites.clock.sleep(80_000);
-    await clients.check(primary);
+  async #check(lease: string): Promise<void> {
+    const [winner, loser, clients] = [this.#primary, this.#standby, this.#clients];
+    const lost = await winner.insist(({ database }) => Promise.resolve(database.abandoned));
+    await clients.finish(winner, clients.hasFailedOver ? lost : undefined);
+    for (const [name, count] of clients.counts) this.counts.set(name, count);
+    if (!clients.hasFailedOver) {
+      await this.#sites.until(async () => {
+        await this.#sites.clock.sleep(1_000);
+        return isDeepStrictEqual(await loser.contents(), await winner.contents());
+      });
+    }
     const inspected = await winner.insist(({ database }, options) =>
       database.lease({ op: "inspect", lease, token: "" }, options)
     );
@@ -286,7 +361,7 @@ class Run {
         ({ database }, options) => database.run(putText(key, ""), options),
         20_000,
       );
-      await rejects(writing, { code: isSwitched ? /^(read_only|standby)$/ : "standby" });
+      await rejects(writing, { code: /^(read_only|standby)$/ });
     }
   }
 }

@@ -1,0 +1,74 @@
+/**
+ * Records what clients were told, and checks a cluster's data against it.
+ *
+ * Every write appends its own number to some keys, so a value lists the writes that took effect, in their order.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { type AbandonedSpan, isAbandoned } from "../../../sharding/shard/model/abandoned_span.ts";
+
+/** An atomic write. Those of one key begin in the order of their numbers. */
+export interface Write {
+  readonly number: number;
+  readonly keys: readonly string[];
+  outcome: "unknown" | "refused" | "acknowledged";
+  /** Its version, or an upper bound of that. */
+  version: number;
+}
+
+/** Returns the numbers in a value. */
+export function numbersIn(value: unknown): number[] {
+  const text = value instanceof Uint8Array ? new TextDecoder().decode(value) : String(value ?? "");
+  return text.split(",").slice(0, -1).map(Number);
+}
+
+/** The writes and reads of one run. */
+export class Ledger {
+  readonly #writes: Write[] = [];
+  /** Reads that lacked an acknowledged write. Only a failover that has lost the write excuses them. */
+  readonly #misses: { readonly write: Write; readonly read: string }[] = [];
+
+  begin(keys: readonly string[]): Write {
+    const write: Write = { number: this.#writes.length, keys, outcome: "unknown", version: 0 };
+    this.#writes.push(write);
+    return write;
+  }
+
+  /** Begins a linearizable read. The result takes the value that was read. */
+  beginRead(key: string, read: string): (value: unknown) => void {
+    const due = this.#writes.filter(({ keys, outcome }) =>
+      outcome === "acknowledged" && keys.includes(key)
+    );
+    return (value) => {
+      const found = new Set(numbersIn(value));
+      for (const write of due) if (!found.has(write.number)) this.#misses.push({ write, read });
+    };
+  }
+
+  /** Checks the final values. @param lost The versions that a failover has discarded. */
+  check(values: ReadonlyMap<string, string>, lost: AbandonedSpan | undefined): void {
+    const keys = new Set(this.#writes.flatMap(({ keys }) => keys));
+    const applied = new Map([...keys].map((key) => [key, numbersIn(values.get(key))]));
+    for (const [key, numbers] of applied) {
+      const repeated = numbers.filter((number, at) => numbers.indexOf(number) !== at);
+      deepEqual(repeated, [], `Writes of ${key} were applied twice: ${repeated}`);
+      // A write whose client has given up may still be in flight.
+      const known = numbers.filter((number) => this.#writes[number].outcome === "acknowledged");
+      const late = known.filter((number, at) => number < known[at - 1]);
+      deepEqual(late, [], `Writes of ${key} were reordered: ${late}`);
+    }
+    const countOf = ({ keys, number }: Write): number =>
+      keys.filter((key) => applied.get(key)?.includes(number)).length;
+    for (const write of this.#writes) {
+      const [count, text] = [countOf(write), JSON.stringify(write)];
+      ok(count === 0 || count === write.keys.length, `Partly applied: ${text}`);
+      if (write.outcome === "refused") equal(count, 0, `Applied although refused: ${text}`);
+      if (write.outcome !== "acknowledged") continue;
+      ok(count > 0 || isAbandoned(lost, write.version), `Lost: ${text}`);
+    }
+    for (const { write, read } of this.#misses) {
+      equal(countOf(write), 0, `Stale read: ${read} missed ${JSON.stringify(write)}`);
+    }
+  }
+}
