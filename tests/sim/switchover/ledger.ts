@@ -17,10 +17,10 @@ export interface Write {
   version: number;
 }
 
-/** Returns the numbers in a value. */
+/** Returns the numbers in a text or an array. */
 export function numbersIn(value: unknown): number[] {
   const text = value instanceof Uint8Array ? new TextDecoder().decode(value) : String(value ?? "");
-  return text.split(",").slice(0, -1).map(Number);
+  return text.match(/\d+/g)?.map(Number) ?? [];
 }
 
 /** The writes and reads of one run. */

@@ -1,5 +1,5 @@
 /**
- * Real clients of simulated clusters. The node `east0` has the URL `http://east0`.
+ * Real clients of simulated clusters. The node `east0` has the URL `http://east0`, and its etcd port is 2379.
  *
  * @module
  */
@@ -51,7 +51,7 @@ export class SiteClients {
     // They serve forwarded requests.
     for (const other of site.members.values()) this.#applicationOf(other);
     const socket = new Socket(site, member, signal);
-    const target = `http://localhost${url.pathname}${url.search}`;
+    const target = `http://localhost:${url.port || 80}${url.pathname}${url.search}`;
     const request = new Request(target, { method, headers, body, signal: socket.closedByClient });
     const response = await socket.receive(Promise.resolve(this.#applicationOf(member)(request)));
     const isStream = /event-stream|ndjson/.test(response.headers.get("content-type") ?? "");

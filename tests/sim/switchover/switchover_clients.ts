@@ -54,6 +54,10 @@ export class SwitchoverClients {
   /** Resolves once the watch is open and the lock is held. */
   start(): Promise<void> {
     return this.#process.enter(async () => {
+      const db = this.#connect();
+      await Promise.all(batchKeys.flat().map((key) => db.set(key, [])));
+      // No failover may lose these keys.
+      await this.#sites.clock.sleep(1_500);
       await new Promise<void>((ready) => this.#watch(this.#connect(), ready).catch(this.#fail));
       await new Promise<void>((held) => this.#run(this.#lock(this.#connect(), held)));
       const steps = [
@@ -66,7 +70,6 @@ export class SwitchoverClients {
         const db = this.#connect();
         this.#run(this.#repeat(() => step(db)));
       }
-      const db = this.#connect();
       this.#worker = db.queue<number>("orders").work((job) => this.#work(db, job), {
         concurrency: 4,
         lease: "30s",
@@ -101,7 +104,7 @@ export class SwitchoverClients {
       deepEqual(done, orders, `Each job must take effect once: ${done} for ${orders}`);
       equal(Number(values.get(countKey) ?? 0), orders.length, "Transactions are serializable");
       const isWatched = ([key, text]: [string, string]): boolean =>
-        !key.startsWith(prefix) || `${this.#watched.get(key)},` === text;
+        !key.startsWith(prefix) || `${this.#watched.get(key)}` === `${numbersIn(text)}`;
       await this.#sites.until(() => [...values].every(isWatched), 30_000);
       await this.#worker?.stop();
       await Promise.all(this.#clients.map((db) => db.close()));
@@ -171,7 +174,11 @@ export class SwitchoverClients {
     const { random } = this.#sites;
     await Promise.all([...keys, ...keys.slice(0, random.below(2))].map(async (key) => {
       for (let left = 1 + random.below(2); left > 0; left--) {
-        await this.#write([key], (text) => db.append(key, text));
+        // Unlike `append`, a patch is batched.
+        await this.#write(
+          [key],
+          (text) => db.patch(key, [{ op: "add", path: "/-", value: parseInt(text) }]),
+        );
       }
     }));
   }
@@ -183,7 +190,7 @@ export class SwitchoverClients {
       await db.transaction(async (tx) => {
         tx.set(countKey, (await tx.get<number>(countKey) ?? 0) + 1);
         for (const key of keys) tx.append(key, text);
-        tx.set(`user/${id}`, { id }).enqueue("orders", id, { attempts: 100, backoff: "1s" });
+        tx.set(`user/${id}`, { id }).enqueue("orders", id, { attempts: 99, backoff: "1s" });
       });
       return db.session;
     });

@@ -1,0 +1,229 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
+import { SimMember } from "../../sharding/cluster/sim_members.ts";
+import { SiteClients, urlsOf } from "../../sim/switchover/site_clients.ts";
+import { type Pair, scenario } from "../backup/switchover/pair.ts";
+
+/** A successor without an archive leaves the old primary nothing to follow. */
+const demoting = { west: { isArchiving: false } };
+const key = btoa("k");
+
+const linearizableReads: readonly (readonly [path: string, body?: object])[] = [
+  ["/v1/kv/k"],
+  ["/v1/kv/absent"],
+  ["/v1/kv?prefix=k"],
+  ["/v1/kv?prefix=k&count_only"],
+  ["/v1/history/k"],
+  ["/v1/txn", { reads: ["k"] }],
+  ["/v1/txn", { checks: [{ key: "k", versionstamp: null }] }],
+  ["/v1/batch", { operations: [{ op: "get", key: "k" }] }],
+  ["/v1/batch", { operations: [{ op: "get", key: "k" }, { op: "delete", key: "x" }] }],
+];
+
+/** Sends plain requests. */
+class Caller extends SiteClients {
+  send(target: string, body?: object, headers: Record<string, string> = {}): Promise<Response> {
+    return this.fetch(`http://${target}`, {
+      method: body === undefined ? "GET" : "POST",
+      body: JSON.stringify(body),
+      headers: { "content-type": "application/json", "ankylo-timeout": "1s", ...headers },
+    });
+  }
+
+  /** Returns the status and the role. */
+  async outcome(...request: Parameters<Caller["send"]>): Promise<string> {
+    const { status, headers } = await this.send(...request);
+    return `${status} ${headers.get("ankylo-role") ?? ""}`.trim();
+  }
+}
+
+function test(
+  name: string,
+  options: Parameters<typeof scenario>[1],
+  run: (pair: Pair, caller: Caller) => Promise<void>,
+): void {
+  scenario(name, options, (pair) => {
+    const caller = new Caller(pair.sites);
+    return caller.enter(() => run(pair, caller));
+  });
+}
+
+// Guarantee: CON-10
+test(
+  "a former primary serves only reads that accept its stale data",
+  demoting,
+  async (pair, caller) => {
+    const past = await caller.connect(["http://east0"]).set("k", 2);
+    equal(await caller.outcome("east0/v1/kv/k"), "200");
+    equal(await caller.outcome("west0/v1/kv/k"), "200 standby");
+    await pair.switchOver();
+    const session = await caller.connect(["http://west0"]).set("k", 3);
+    await pair.sites.clock.sleep(3_000);
+    const refused = [["/v1/kv/k?consistency=bounded&max_staleness=1s"], [
+      `/v1/kv/k?at=${session}`,
+    ]] as const;
+    for (const [path, body] of [...linearizableReads, ...refused]) {
+      equal(await caller.outcome(`east0${path}`, body), "503 former-primary", path);
+    }
+    for (const query of ["consistency=bounded&max_staleness=1m", `at=${past}`]) {
+      equal(await caller.outcome(`east0/v1/kv/k?${query}`), "200 former-primary", query);
+    }
+    equal(await caller.outcome("east0/v1/admin/indexes"), "200 former-primary");
+    const stale = { maxStaleness: "any" } as const;
+    const reader = caller.connect(["http://east0"]);
+    deepEqual([await reader.get("k", stale), await reader.get("k", stale)], [2, 2]);
+    await rejects(
+      caller.connect(["http://east0"], { session }).get("k", stale),
+      /successor is http/,
+    );
+  },
+);
+
+test("a paused primary serves reads, and fails /primary", demoting, async (pair, caller) => {
+  const checks = () =>
+    Promise.all(["east0", "west0"].map((name) => caller.outcome(`${name}/primary`)));
+  deepEqual(await checks(), ["200", "503 standby"]);
+  await pair.stopBefore("commit");
+  deepEqual(await checks(), ["503", "503 standby"]);
+  equal(await caller.outcome("east0/v1/kv/k"), "200");
+  await pair.abort();
+  deepEqual(await checks(), ["200", "503 standby"]);
+  await pair.switchOver();
+  deepEqual(await checks(), ["503 former-primary", "200"]);
+});
+
+for (
+  const east of [{ nodeCount: 3, shardCount: 2 }, { nodeCount: 3, shardCount: 2, replicaCount: 1 }]
+) {
+  // Guarantee: CON-10
+  test(
+    `a node with ${
+      east.replicaCount ? "no shard" : "all shards"
+    } that has missed the switchover serves no stale read`,
+    {
+      ...demoting,
+      east,
+      isLong: true,
+    },
+    async (pair, caller) => {
+      await pair.sites.clock.sleep(20_000);
+      const members = [...pair.east.members.values()];
+      const leader = members.find(({ node }) => node.cluster.isMetaLeader);
+      ok(leader?.node.switchover);
+      const { members: views } = await leader.node.cluster.view(leader.soon);
+      const [lagging] = views.filter(({ name }) => name !== leader.name)
+        .sort((left, right) => left.shardCount - right.shardCount);
+      equal(lagging.shardCount, east.replicaCount === undefined ? 2 : 0);
+      for (const { node: { peers } } of members) {
+        const send = peers.sendRaft.bind(peers);
+        peers.sendRaft = (groupId, message) => {
+          if (groupId !== metaGroupId || message.to !== lagging.nodeId) send(groupId, message);
+        };
+      }
+      await pair.switchOver(leader.node.switchover);
+      equal(pair.east.members.get(lagging.name)?.node.clusterRole.role, "primary");
+      for (const [path, body] of [...linearizableReads, ["/primary"], [":2379/health"]] as const) {
+        match(await caller.outcome(lagging.name + path, body), /^50[34]/, path);
+      }
+    },
+  );
+}
+
+test("a router passes on the role and its refusals", demoting, async (pair, caller) => {
+  const world = { ...pair.sites.world, hub: pair.east.hub };
+  const router = await SimMember.open(world, "router", undefined, {
+    role: "router",
+    join: "east0",
+  });
+  pair.east.members.set("router", router);
+  await pair.sites.until(async () => await caller.outcome("router/primary") === "200");
+  await pair.switchOver();
+  for (const path of ["/primary", "/v1/kv/k"]) {
+    equal(await caller.outcome(`router${path}`), "503 former-primary");
+    equal((await (await caller.send(`router${path}`)).json()).code, "read_only");
+  }
+  equal(await caller.outcome("router/v1/kv/k?consistency=eventual"), "200 former-primary");
+});
+
+// Guarantee: CON-5
+test("a standby waits until it has replayed a session", {}, async ({ sites }, caller) => {
+  const writer = caller.connect(["http://east0"]);
+  const after = async (value: number) =>
+    caller.connect(["http://west0"], { session: await writer.set("n", value) });
+  equal(await (await after(1)).get("n"), 1);
+  equal(await (await after(2)).get("n", { maxStaleness: "any" }), 2);
+  equal(await (await after(3)).transaction((tx) => tx.get("n")), 3);
+  equal((await (await after(4)).page({ prefix: "n" })).entries[0].value, 4);
+  sites.store.isAway = true;
+  await rejects((await after(5)).get("n"), { code: "unavailable" });
+});
+
+// Guarantee: CON-10
+test(
+  "the etcd port serves only serializable reads unless it is the primary",
+  demoting,
+  async (pair, caller) => {
+    const statusesOf = (name: string): Promise<number[]> =>
+      Promise.all(([
+        ["/v3/kv/range", { key, serializable: true }],
+        ["/v3/kv/range", { key }],
+        ["/v3/kv/txn", { compare: [{ key, target: "VALUE", value: btoa("1") }] }],
+        ["/v3/kv/deleterange", { key: btoa("absent") }],
+        ["/health"],
+      ] as const).map(async ([path, body]) =>
+        (await caller.send(`${name}:2379${path}`, body)).status
+      ));
+    const [serving, refusing] = [[200, 200, 200, 200, 200], [200, 503, 503, 503, 503]];
+    deepEqual([await statusesOf("east0"), await statusesOf("west0")], [serving, refusing]);
+    await pair.switchOver();
+    deepEqual([await statusesOf("east0"), await statusesOf("west0")], [refusing, serving]);
+  },
+);
+
+// Guarantee: CON-11
+test(
+  "a client of both clusters never reads the standby, even while the primary is down",
+  {},
+  async (pair, caller) => {
+    const { sites, east, west } = pair;
+    sites.store.isAway = true;
+    await caller.connect(urlsOf(east)).set("n", 1);
+    east.kill("east0");
+    const db = caller.connect(urlsOf(west, east));
+    await rejects(db.get("n"), { code: "unavailable" });
+    equal(await db.get("n", { maxStaleness: "any" }), undefined);
+    sites.store.isAway = false;
+    await east.start("east0");
+    equal(await db.get("n"), 1);
+    await sites.clock.sleep(80_000);
+    await pair.switchOver();
+    // The client is idle until the old primary is a standby.
+    await sites.clock.sleep(60_000);
+    await caller.connect(urlsOf(west)).set("n", 2);
+    equal(await db.get("n"), 2);
+  },
+);
+
+// Guarantee: CON-11
+test(
+  "a client of only standbys reads from them",
+  { west: { nodeCount: 3 }, isLong: true },
+  async ({ sites, east, west }, caller) => {
+    const north = await sites.open("north", { delayMs: 0 });
+    await sites.clock.sleep(3_000);
+    equal(await caller.connect(urlsOf(west, north)).get("k"), "1");
+    const running = caller.connect(urlsOf(west));
+    equal(await running.get("k"), "1");
+    west.kill("west0");
+    east.kill("east0");
+    await sites.clock.sleep(10_000);
+    for (const db of [running, running, caller.connect(urlsOf(west))]) {
+      equal(
+        await db.get("k"),
+        "1",
+      );
+    }
+    await rejects(running.set("k", 2), /promote-standby|Cannot reach/);
+    await rejects(caller.connect(urlsOf(west, east)).get("k"), { code: "unavailable" });
+  },
+);
