@@ -93,7 +93,7 @@ test("a paused primary serves reads, and fails /primary", demoting, async (pair,
 });
 
 for (
-  const east of [{ nodeCount: 3, shardCount: 2 }, { nodeCount: 3, shardCount: 2, replicaCount: 1 }]
+  const east of [{ nodeCount: 3, shardCount: 2 }, { nodeCount: 4, shardCount: 2, replicaCount: 1 }]
 ) {
   // Guarantee: CON-10
   test(
@@ -111,7 +111,8 @@ for (
       const leader = members.find(({ node }) => node.cluster.isMetaLeader);
       ok(leader?.node.switchover);
       const { members: views } = await leader.node.cluster.view(leader.soon);
-      const [lagging] = views.filter(({ name }) => name !== leader.name)
+      // The first node is the archiver, which the switchover needs.
+      const [lagging] = views.slice(1).filter(({ name }) => name !== leader.name)
         .sort((left, right) => left.shardCount - right.shardCount);
       equal(lagging.shardCount, east.replicaCount === undefined ? 2 : 0);
       for (const { node: { peers } } of members) {

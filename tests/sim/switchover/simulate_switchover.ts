@@ -69,6 +69,9 @@ class Run {
   #standby!: Site;
   readonly #clients: SwitchoverClients;
   readonly #hasFaults: boolean;
+  /** A primary with placed shards cannot become a standby. */
+  #isPlaced = false;
+  #hasStandby = true;
   #isFaultActive = false;
 
   constructor(
@@ -90,14 +93,14 @@ class Run {
     const lease = await this.#setUp();
     await this.#clients.start();
     const endsInFailover = random.below(2) === 0;
-    for (let left = this.#pick(endsInFailover ? [0, 1, 2] : [2, 2, 3]); left > 0; left--) {
+    for (let left = this.#pick(endsInFailover ? [0, 1, 2] : [2, 2, 3]); left > 0 && this.#hasStandby; left--) {
       await clock.sleep(random.below(3_000));
       await this.#changeRoles(
         lease,
         () => this.#hasFaults ? this.#switchWithFaults() : this.#last("switch"),
       );
     }
-    if (endsInFailover) await this.#changeRoles(lease, () => this.#failOver());
+    if (endsInFailover && this.#hasStandby) await this.#changeRoles(lease, () => this.#failOver());
     await this.#check(lease);
   }
 
@@ -111,8 +114,10 @@ class Run {
     equal(hasAccepted, isSwitched, "Exactly a promoted standby accepts writes");
     if (!isSwitched) return this.#note("aborted");
     [this.#primary, this.#standby] = [standby, primary];
+    this.#hasStandby = !this.#clients.hasFailedOver && !this.#isPlaced;
     if (this.#clients.hasFailedOver) return this.#note("failed over");
     this.#note(standby.name === "west" ? "switched over" : "switched back");
+    if (!this.#hasStandby) return;
     await this.#sites.until(() =>
       [...primary.members.values()].every(({ node }) => node.clusterRole.role === "standby")
     );
@@ -189,6 +194,7 @@ class Run {
       { nodeCount: 3, shardCount: 3 },
       { nodeCount: 4, shardCount: 3, replicaCount: 3 },
     ]);
+    this.#isPlaced = shape.replicaCount !== undefined;
     this.#tell?.(JSON.stringify(shape));
     const primary = this.#primary = await sites.open("east", shape);
     await primary.insist(({ database }, options) =>
@@ -334,7 +340,7 @@ class Run {
     const lost = await winner.insist(({ database }) => Promise.resolve(database.abandoned));
     await clients.finish(winner, clients.hasFailedOver ? lost : undefined);
     for (const [name, count] of clients.counts) this.counts.set(name, count);
-    if (!clients.hasFailedOver) {
+    if (this.#hasStandby) {
       await this.#sites.until(async () => {
         await this.#sites.clock.sleep(1_000);
         return isDeepStrictEqual(await loser.contents(), await winner.contents());

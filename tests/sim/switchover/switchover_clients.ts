@@ -242,7 +242,7 @@ export class SwitchoverClients {
         if (error.code !== "unavailable") this.#excuse(error);
       });
       if (found === undefined) return;
-      deepEqual(found.slice(0, seen.length), seen, `A session has read older data on ${url}`);
+      deepEqual(found.slice(0, seen.length), seen, `Session ${db.session} has read ${found} after ${seen} on ${url}, with ${JSON.stringify(options)}`);
       this.#count("session reads");
     };
   }

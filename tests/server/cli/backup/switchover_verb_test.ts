@@ -47,7 +47,8 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
         const { problems } = JSON.parse((await onEast("status", "-o", "json")).stdout);
         equal(problems[0].code, "switched_over");
         equal((await (await fetch(`${east.url}/replica`)).json()).code, "read_only");
-        const stale = await onEast("get", "k");
+        match((await onEast("get", "k")).stderr, /read_only: .*no longer the primary/);
+        const stale = await onEast("get", "k", "--max-staleness", "any");
         equal(stale.stdout.trim(), "last");
         match(stale.stderr, /^warning: former_primary: /);
         const revoked = await onEast("token", "revoke", JSON.parse(created.stdout).id);
