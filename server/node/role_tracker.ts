@@ -15,7 +15,7 @@ import {
 import type { NodeParts } from "./opening.ts";
 
 const unconfirmedRole: ServingRole = { name: "unconfirmed" };
-const standbyRole: ServingRole = { name: "standby" };
+const changingRole: ServingRole = { name: "standby", isChanging: true };
 
 /** The role of one node's cluster. */
 export class RoleTracker implements RoleSource {
@@ -39,8 +39,14 @@ export class RoleTracker implements RoleSource {
       this.#derived = this.#derive(recorded);
     }
     if (recorded.ownsTimeline && parts.fencing.isChecking) return unconfirmedRole;
+    if (
+      recorded.replays &&
+      parts.shards.some(({ replica }) => !replica.isFollowing && replica.appliedIndex > 0)
+    ) {
+      return changingRole;
+    }
     if (!recorded.ownsTimeline || !parts.holdsData) return this.#derived;
-    if (parts.router.replica.isFollowing) return standbyRole;
+    if (parts.router.replica.isFollowing) return changingRole;
     return this.#fenceId > this.#knownFenceId ? unconfirmedRole : this.#derived;
   }
 

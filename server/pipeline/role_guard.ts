@@ -43,7 +43,7 @@ export function admitOnSecondary(
   }
   const mayRead = exchange.isRead ||
     (route.method === "POST" && exchange.header("idempotency-key") === null);
-  return mayRead ? awaitSession(exchange) : undefined;
+  return mayRead && role.isChanging !== true ? awaitSession(exchange) : undefined;
 }
 
 /** Returns the error that must replace a response, if any. Never rejects for an operational failure. */
@@ -67,7 +67,8 @@ export async function roleRefusalOf(
       throw error;
     }
   }
-  if (isSecondary(before)) role = before;
+  // A restarted node passes through all earlier roles while it replays its log.
+  if (before.name === "former-primary" || !isSecondary(role)) role = before;
   if (!isSecondary(role)) return undefined;
   exchange.role = role;
   if (role.name === "former-primary") {
@@ -78,7 +79,8 @@ export async function roleRefusalOf(
     }
     return undefined;
   }
-  const hasSkippedSession = before.name !== "standby" && exchange.givenSession !== 0;
+  const hasSkippedSession = exchange.givenSession !== 0 && status !== 410 &&
+    (before.name !== "standby" || before.isChanging === true || role.isChanging === true);
   return hasSkippedSession || (route.hidesRole === true && !isEventual)
     ? notPrimaryError(role)
     : undefined;

@@ -1,27 +1,36 @@
 /**
- * Measures a planned switchover between two clusters of three nodes and four shards, at 1,000 writes per second.
+ * Measures a planned switchover and a switch back, between two clusters of three nodes and four shards, with two
+ * indexes over 100 MB and 1,000 writes per second. `--quick` takes 1 MB and 100 writes per second.
  *
- * The pause is the time from the primary's last acknowledgement to the successor's first. Every tenth write is a
- * transaction of two keys. The part fails if an acknowledged write is missing on the successor.
+ * A pause is the longest time without an acknowledged write, as the client sees it. The part fails after its report if
+ * a call has failed, or if a lock, an event or a write was lost.
  *
  * @module
  */
 import { equal, ok } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "../../client/mod.ts";
+import { until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { cli } from "../server/cli/harness.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { documentOf, documentPrefix, SwitchoverLoad } from "./switchover_load.ts";
 
-const writesPerSecond = 1_000;
-/** Bounds the connections. Writes that are delayed by it are made up for. */
-const inFlightCountMax = 256;
-const loadBeforeMs = 16_000;
-const loadAfterMs = 1_000;
-const value = "v".repeat(100);
+const full = { documentCount: 100_000, writesPerSecond: 1_000, phaseMs: 12_000 };
+const quick = { documentCount: 1_000, writesPerSecond: 100, phaseMs: 2_000 };
+const documentSizeBytes = 1_000;
+const fillBatchCount = 1_000;
+const fields = ["id", "group"];
+const patience = { waitMsMax: 300_000, pollMs: 500 };
 
 /** Runs all repetitions, each on new clusters. */
 export async function runSwitchoverPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const { documentCount, writesPerSecond, phaseMs } = settings.isQuick ? quick : full;
   for (let run = 1; run <= settings.repetitionCount; run++) {
+    const report = (name: string, value: number, unit: string): void => {
+      samples.add({ metric: `switchover: ${name}`, system: "ankylo", value, unit });
+      settings.onStep(`${run}: ${name}: ${Math.round(value)} ${unit}`);
+    };
     await using stack = new AsyncDisposableStack();
     const archive = `file://${Deno.realPathSync(settings.directory)}/switchover-archive-${run}`;
     const start = async (name: string, ...more: string[]): Promise<string[]> => {
@@ -36,98 +45,79 @@ export async function runSwitchoverPart(settings: RunSettings, samples: Samples)
       stack.defer(() => cluster.remove());
       return cluster.nodes.map(({ url }) => url);
     };
-    const primary = await start("primary");
-    while ((await cli(["backup", "full", "--url", primary[0]])).exitCode !== 0) await sleep(500);
-    const standby = await start("standby", "--follow", archive);
-    const { pauseMs, rate, keyCount } = await switchUnderLoad(primary, standby);
-    samples.add({
-      metric: "switchover: write pause",
-      system: "ankylo",
-      value: pauseMs,
-      unit: "ms",
-    });
-    settings.onStep(
-      `${run}: paused ${Math.round(pauseMs)} ms at ${Math.round(rate)} writes/s; ` +
-        `all ${keyCount} acknowledged keys arrived`,
+    const east = await start("primary");
+    await fill(east, documentCount);
+    const backUp = async () => (await cli(["backup", "full", "--url", east[0]])).exitCode === 0;
+    await until("a backup", backUp, patience);
+    settings.onStep(`${run}: the primary has ${documentCount} documents and a backup`);
+    const west = await start("standby", "--follow", archive);
+    await until("the standby's indexes", () => hasIndexes(west), patience);
+    settings.onStep(`${run}: the standby has built its indexes`);
+
+    const load = stack.use(new SwitchoverLoad([...east, ...west]));
+    await load.start(writesPerSecond);
+    await sleep(phaseMs);
+    const timesSince = (startMs: number) => load.acknowledgedAtMs.filter((atMs) => atMs > startMs);
+    const firstMs = performance.now();
+    for (
+      const [name, from, to] of [["write pause", east, west], [
+        "write pause, back",
+        west,
+        east,
+      ]] as const
+    ) {
+      const startMs = performance.now();
+      const { exitCode, stdout, stderr } = await cli([
+        "switchover",
+        "--url",
+        from.join(),
+        "--to",
+        to.join(),
+        "--yes",
+      ]);
+      equal(exitCode, 0, stderr);
+      settings.onStep(`${run}: ${stdout.split("\n")[0]}`);
+      ok(await hasIndexes(to), "The successor's indexes are not ready");
+      await sleep(phaseMs);
+      report(name, longestGapOf([startMs, ...timesSince(startMs), performance.now()]), "ms");
+    }
+    report(
+      "achieved rate",
+      timesSince(firstMs).length / (performance.now() - firstMs) * 1_000,
+      "writes/s",
+    );
+    const counts = Object.entries(await load.finish());
+    for (const [name, count] of counts) report(name, count, "in all");
+    ok(
+      counts.every(([, count]) => count === 0),
+      [...counts, ...load.errors].slice(0, 15).join("\n"),
     );
   }
 }
 
-async function switchUnderLoad(
-  primary: readonly string[],
-  standby: readonly string[],
-): Promise<{ pauseMs: number; rate: number; keyCount: number }> {
-  const load = new Load(primary, standby);
-  const running = load.run();
-  await sleep(loadBeforeMs / 2);
-  const [warmMs, warmCount] = [performance.now(), load.writeCount];
-  await sleep(loadBeforeMs / 2);
-  const rate = (load.writeCount - warmCount) / (performance.now() - warmMs) * 1_000;
-  const { exitCode, stderr } = await cli(
-    ["switchover", "--url", primary.join(), "--to", standby.join(), "--yes"],
-  );
-  await sleep(loadAfterMs);
-  load.isStopped = true;
-  await running;
-  equal(exitCode, 0, stderr);
-  ok(load.firstOnStandbyMs < Infinity, "The successor has acknowledged no write");
-  const { stdout } = await cli(["list", "--url", standby[0], "--keys-only", "--all"]);
-  const found = new Set(stdout.trim().split("\n").map((line) => JSON.parse(line).key));
-  equal(load.keys.filter((key) => !found.has(key)).length, 0, "Acknowledged writes are lost");
-  return {
-    pauseMs: load.firstOnStandbyMs - load.lastOnPrimaryMs,
-    rate,
-    keyCount: load.keys.length,
-  };
+async function fill(urls: readonly string[], documentCount: number): Promise<void> {
+  await using db = connect(urls, { timeout: "2m" });
+  for (const field of fields) await db.createIndex({ prefix: documentPrefix, field });
+  for (let first = 0; first < documentCount; first += fillBatchCount) {
+    await Promise.all(
+      Array.from(
+        { length: fillBatchCount },
+        (_, at) =>
+          db.set(`${documentPrefix}${first + at}`, documentOf(first + at, documentSizeBytes)),
+      ),
+    );
+  }
 }
 
-/** Writes at a fixed arrival rate, and turns to the standby at the first refusal. */
-class Load {
-  readonly keys: string[] = [];
-  writeCount = 0;
-  lastOnPrimaryMs = 0;
-  firstOnStandbyMs = Infinity;
-  isStopped = false;
-  readonly #primary: readonly string[];
-  readonly #standby: readonly string[];
-  #isRedirected = false;
+async function hasIndexes([url]: readonly string[]): Promise<boolean> {
+  await using db = connect(url);
+  const indexes = await db.indexes().catch(() => []);
+  return indexes.filter(({ state }) => state === "ready").length === fields.length;
+}
 
-  constructor(primary: readonly string[], standby: readonly string[]) {
-    this.#primary = primary;
-    this.#standby = standby;
-  }
-
-  async run(): Promise<void> {
-    const writes: Promise<void>[] = [];
-    let inFlightCount = 0;
-    for (const startMs = performance.now(); !this.isStopped; await sleep(2)) {
-      const dueCount = (performance.now() - startMs) * writesPerSecond / 1_000;
-      while (writes.length < dueCount && inFlightCount < inFlightCountMax) {
-        inFlightCount++;
-        writes.push(this.#write(writes.length).finally(() => inFlightCount--));
-      }
-    }
-    await Promise.all(writes);
-  }
-
-  async #write(number: number): Promise<void> {
-    const isRedirected = this.#isRedirected;
-    const url = (isRedirected ? this.#standby : this.#primary)[number % 3];
-    const keys = number % 10 === 0 ? [`a/${number}`, `b/${number}`] : [`a/${number}`];
-    const response = keys.length === 1
-      ? await fetch(`${url}/v1/kv/${keys[0]}`, { method: "PUT", body: value })
-      : await fetch(`${url}/v1/txn`, {
-        method: "POST",
-        headers: { "content-type": "application/json" },
-        body: JSON.stringify({ mutations: keys.map((key) => ({ op: "set", key, value })) }),
-      });
-    const text = await response.text();
-    ok(response.ok || response.status >= 429, text);
-    this.#isRedirected ||= text.includes('"read_only"');
-    if (!response.ok) return;
-    this.keys.push(...keys);
-    this.writeCount++;
-    if (isRedirected) this.firstOnStandbyMs = Math.min(this.firstOnStandbyMs, performance.now());
-    else this.lastOnPrimaryMs = performance.now();
-  }
+function longestGapOf(timesMs: readonly number[]): number {
+  return timesMs.reduce(
+    (longest, atMs, at) => Math.max(longest, atMs - (timesMs[at - 1] ?? atMs)),
+    0,
+  );
 }

@@ -13,6 +13,13 @@ const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 /** All of them. */
 export const switchoverBugs: readonly PlantedBug[] = [
   {
+    name: "switchover: a lagging node ignores the fences of its shards",
+    file: "server/node/role_tracker.ts",
+    find: "this.#fenceId > this.#knownFenceId",
+    replace: "false",
+    tests: ["tests/server/pipeline/role_guard_test.ts"],
+  },
+  {
     name: "fencing: writes do not wait for the first check",
     file: "server/node/opening.ts",
     find: "isChecking: () => fencing.isChecking,",

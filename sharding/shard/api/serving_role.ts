@@ -9,7 +9,12 @@ export type ServingRole =
   | { readonly name: "primary" }
   /** A primary whose successor may take over at any moment, or may have done so unnoticed. */
   | { readonly name: "unconfirmed" }
-  | { readonly name: "standby"; readonly successor?: string }
+  | {
+    readonly name: "standby";
+    readonly successor?: string;
+    /** Set while a shard here does not replay. Its versions then follow the clock, and prove nothing. */
+    readonly isChanging?: boolean;
+  }
   | {
     readonly name: "former-primary";
     readonly successor: string | undefined;

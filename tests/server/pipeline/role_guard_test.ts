@@ -130,6 +130,27 @@ for (
   );
 }
 
+// Guarantee: CON-5
+test(
+  "a node that passes through its old roles serves no newer session",
+  demoting,
+  async (pair, caller) => {
+    await pair.switchOver();
+    const session = await caller.connect(["http://west0"]).set("k", 2);
+    await pair.sites.clock.sleep(5_000);
+    const [{ node: { database } }] = pair.east.members.values();
+    for (const later of [database.role, { name: "standby", isChanging: true }]) {
+      const earlier = [{ name: "standby" }];
+      Object.defineProperty(database, "role", {
+        get: () => earlier.pop() ?? later,
+        configurable: true,
+      });
+      const headers = { "ankylo-session": session };
+      equal(await caller.outcome("east0/v1/kv/k", undefined, headers), `503 ${later.name}`);
+    }
+  },
+);
+
 test("a router passes on the role and its refusals", demoting, async (pair, caller) => {
   const world = { ...pair.sites.world, hub: pair.east.hub };
   const router = await SimMember.open(world, "router", undefined, {

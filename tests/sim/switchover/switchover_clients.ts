@@ -242,7 +242,13 @@ export class SwitchoverClients {
         if (error.code !== "unavailable") this.#excuse(error);
       });
       if (found === undefined) return;
-      deepEqual(found.slice(0, seen.length), seen, `Session ${db.session} has read ${found} after ${seen} on ${url}, with ${JSON.stringify(options)}`);
+      deepEqual(
+        found.slice(0, seen.length),
+        seen,
+        `Session ${db.session} has read ${found} after ${seen} on ${url}, with ${
+          JSON.stringify(options)
+        }`,
+      );
       this.#count("session reads");
     };
   }
@@ -263,7 +269,7 @@ export class SwitchoverClients {
       }, { lease });
     } catch (error) {
       if (!this.hasFailedOver) throw new Error(`The lock was lost: ${error}`, { cause: error });
-      this.#excuse(error);
+      if ((error as AnkyloError).code !== "conflict") this.#excuse(error);
       this.#count("lock ended by the failover");
     }
   }
