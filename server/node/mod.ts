@@ -91,10 +91,7 @@ export {
   type SwitchoverStatus,
   type SwitchoverStep,
 } from "../backup/switchover/switchover_steps.ts";
-export {
-  type SwitchoverPlan,
-  SwitchoverProcedure,
-} from "../backup/switchover/switchover_procedure.ts";
+export { type SwitchoverPlan, SwitchoverProcedure } from "../backup/switchover_procedure.ts";
 export {
   switchoverPhases,
   type SwitchoverState,

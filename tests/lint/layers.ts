@@ -63,6 +63,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/backup/archiving"],
   ["server/backup/standby"],
   ["server/backup/switchover"],
+  ["server/backup/switchover_procedure.ts"],
   ["server/backup/fencing"],
   ["server/links"],
   ["server/node/files"],

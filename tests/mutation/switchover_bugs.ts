@@ -63,7 +63,7 @@ export const switchoverBugs: readonly PlantedBug[] = [
   },
   {
     name: "switchover: an abort does not cancel the promotion",
-    file: "server/backup/switchover/switchover_procedure.ts",
+    file: "server/backup/switchover_procedure.ts",
     find: 'await this.#run(standby, { step: "cancel", id });',
     replace: "",
     tests,

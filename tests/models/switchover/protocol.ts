@@ -1,5 +1,5 @@
 /**
- * A model of a planned switchover (`server/backup/switchover/switchover_procedure.ts`), explored exhaustively.
+ * A model of a planned switchover (`server/backup/switchover_procedure.ts`), explored exhaustively.
  *
  * Operators run the switchover or its abort, concurrently and in any order. Each may stop at any step, which also
  * covers a request that arrives long after its sender is gone. A client writes to any shard that accepts it.

@@ -13,7 +13,7 @@
  */
 import { equal, ok, rejects } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { SwitchoverProcedure } from "../../../server/backup/switchover/switchover_procedure.ts";
+import { SwitchoverProcedure } from "../../../server/backup/switchover_procedure.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
@@ -93,7 +93,11 @@ class Run {
     const lease = await this.#setUp();
     await this.#clients.start();
     const endsInFailover = random.below(2) === 0;
-    for (let left = this.#pick(endsInFailover ? [0, 1, 2] : [2, 2, 3]); left > 0 && this.#hasStandby; left--) {
+    for (
+      let left = this.#pick(endsInFailover ? [0, 1, 2] : [2, 2, 3]);
+      left > 0 && this.#hasStandby;
+      left--
+    ) {
       await clock.sleep(random.below(3_000));
       await this.#changeRoles(
         lease,

@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { SwitchoverProcedure } from "../../../server/backup/switchover/switchover_procedure.ts";
+import { SwitchoverProcedure } from "../../../server/backup/switchover_procedure.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import type { Site, Sites } from "../switchover/sites.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { SwitchoverProcedure } from "../../../../server/backup/switchover/switchover_procedure.ts";
+import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
 import type { Command, CommandResult } from "../../../../sharding/shard/api/database.ts";
 import type { Site, SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { putJson } from "../../../support/sharding/entry_building.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { SwitchoverProcedure } from "../../../../server/backup/switchover/switchover_procedure.ts";
+import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
 import type {
   SwitchoverPeer,
   SwitchoverStep,

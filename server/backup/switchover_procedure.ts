@@ -10,15 +10,15 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
-import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import { activeSwitchover } from "../../sharding/cluster/state/switchover_state.ts";
 import {
   type PrimaryStep,
   type StandbyStep,
   SwitchoverError,
   type SwitchoverPeer,
   type SwitchoverStatus,
-} from "./switchover_steps.ts";
+} from "./switchover/switchover_steps.ts";
 
 /** Dependencies of a {@linkcode SwitchoverProcedure}. */
 export interface SwitchoverProcedureConfig {
