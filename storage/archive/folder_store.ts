@@ -198,7 +198,8 @@ export class FolderStore implements ObjectStore {
     const isInside = folder.length > this.#directory.length;
     const isNew = !disk.exists(folder);
     if (parent !== "" && (isInside || isNew)) await this.#folder(parent);
-    disk.createDirectory(folder);
+    // A standby may have the permission to write only some of the subdirectories.
+    if (isNew || isInside) disk.createDirectory(folder);
     // Also if it was there: whoever created it may have ended before this.
     if (parent !== "" && (isInside || isNew)) await disk.syncDirectory(parent);
     if (folder.length < this.#directory.length) return;

@@ -33,7 +33,7 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
       }
       await standby(["standby", "pause"]);
       await run(["put", "lost", "9007199254740993"]);
-      await run(["delete", "old"]);
+      equal((await run(["del", "old"])).exitCode, 0);
     }, primary);
     equal((await standby(["promote-standby", "--force"])).exitCode, 0);
     await withNode(async (run, server) => {
