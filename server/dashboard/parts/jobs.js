@@ -10,7 +10,7 @@ import { encodeName } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { htm, useState } from "../core/view.js";
-import { date, many, unknown, visible } from "../core/words.js";
+import { clock, date, many, unknown, visible } from "../core/words.js";
 import { Section } from "./heading.js";
 import { Listing, remark } from "./listing.js";
 import { figures } from "./table.js";
@@ -27,7 +27,8 @@ const state = {
   title: "State",
   show: (job) => (job.state ?? unknown) + (job.rerun ? ", runs again" : ""),
 };
-const due = { title: "Due", show: (job) => date(job.due) };
+const isToday = (time) => new Date(time).toDateString() === new Date().toDateString();
+const due = { title: "Due", show: (job) => (isToday(job.due) ? clock : date)(job.due) };
 const tries = figures("Tries", (job) => job.tries, "wide");
 
 /** Repeats a redrive or a purge until it is complete, and returns the sum of a field of the responses. */

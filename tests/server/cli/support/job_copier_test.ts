@@ -69,6 +69,17 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
       deepEqual([existingJobs, (await queue.keys()).length], [1, 1]);
     });
 
+    await step("a job that was to run once more still does", async (queue) => {
+      await queue.add({ jobId: "a" });
+      const taken = await queue.take();
+      await queue.add({ jobId: "a", value: 2, replace: true });
+      const file = await queue.export();
+      await queue.drop();
+      await json(["import", "-"], file);
+      await queue.ack(taken);
+      equal((await queue.take()).value, 2);
+    });
+
     await step("a given ID that is in use again keeps its job", async (queue) => {
       await queue.add({ jobId: "a" });
       const file = await queue.export();
