@@ -30,7 +30,7 @@ import {
 } from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { linksOf, overlaps } from "../../sharding/shard/conflicts/settings.ts";
-import { termOf } from "../backup/standby/archive_follower.ts";
+import { termOf } from "../backup/standby/step_import.ts";
 
 /** The definitions in one shard. */
 export interface ShardDefinitions extends Pick<Horizons, "rules" | "userVersion"> {

@@ -121,7 +121,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a promotion ends before its indexes are whole",
-    file: "server/backup/standby/archive_follower.ts",
+    file: "server/backup/standby/shard_release.ts",
     find: "while (shards.some(isBuilding))",
     replace: "while (false)",
     tests: follower,
@@ -129,9 +129,9 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "behind a gap a standby keeps an index that was dropped",
-    file: "server/backup/standby/archive_follower.ts",
-    find: "isAnew ? [] : this.#journal",
-    replace: "this.#journal",
+    file: "server/backup/standby/step_import.ts",
+    find: "isAnew ? [] : journal",
+    replace: "journal",
     tests: follower,
     filter: "has a drop",
   },

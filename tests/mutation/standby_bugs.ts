@@ -14,7 +14,7 @@ const replica = {
   tests: ["tests/sharding/shard/replica/replica_test.ts"],
 };
 const follower = {
-  file: "server/backup/standby/archive_follower.ts",
+  file: "server/backup/standby/step_import.ts",
   tests: ["tests/server/backup/standby/archive_follower_test.ts"],
 };
 const continuity = ["tests/server/backup/switchover/replayed_history_test.ts"];
@@ -107,6 +107,7 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "a promoted cluster begins below the versions that the old one has given",
+    file: "server/backup/standby/shard_release.ts",
     find: "const to = firstVersionAfter(newest, now) - 1;",
     replace: "const to = now;",
   },
@@ -120,12 +121,14 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "a promotion that a new worker meets is taken for keys of clients",
+    file: "server/backup/standby/shard_release.ts",
     find: "span: span ?? nothing,",
     replace: "span: nothing,",
   },
   {
     ...follower,
     name: "a value of a later version stops all nodes of a standby",
+    file: "server/backup/standby/shard_imports.ts",
     find:
       "if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);",
     replace: "",

@@ -13,7 +13,8 @@ import { offerOf } from "../../../sharding/router/transaction_steps.ts";
 import { isFollowing } from "../../../sharding/shard/commands/following.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { newPastName } from "../archiving/log_shipping.ts";
-import { catchUp, type FollowerConfig } from "./archive_follower.ts";
+import type { FollowerConfig } from "./follower_config.ts";
+import { catchUp } from "./shard_imports.ts";
 
 const rejoinMsMax = 5_000;
 

@@ -51,13 +51,9 @@ import type { ReplicaView } from "../../../sharding/shard/replica/replica_view.t
 import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import { type FeatureSources, knownOlderMember } from "../../../sharding/cluster/features.ts";
-import {
-  ArchiveFollower,
-  catchUp,
-  type FollowerProgress,
-  type FollowingShard,
-  replayPlace,
-} from "./archive_follower.ts";
+import { ArchiveFollower } from "./archive_follower.ts";
+import type { FollowerProgress, FollowingShard } from "./follower_config.ts";
+import { catchUp, replayPlace } from "./shard_imports.ts";
 import { neverArchived } from "../restore/archived_configuration.ts";
 import { endingStore, unlessAborted } from "../ending_store.ts";
 import { lazyStore } from "../lazy_store.ts";

@@ -1,8 +1,6 @@
 import { deepEqual, equal, match, notEqual } from "node:assert/strict";
-import {
-  ArchiveFollower,
-  type FollowerConfig,
-} from "../../../../server/backup/standby/archive_follower.ts";
+import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
+import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
 import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_work.ts";
 import { ReplayPace } from "../../../../server/backup/standby/replay_pace.ts";
 import type { StandbyState } from "../../../../sharding/cluster/state/standby_state.ts";

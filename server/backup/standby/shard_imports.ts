@@ -1,0 +1,133 @@
+/**
+ * The replay worker's access to all shards: it routes imports to them, and reads their common position.
+ *
+ * @module
+ */
+import { type Catalog, type Declared, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import type { ImportedWrite, ImportEnd } from "../../../sharding/shard/commands/import.ts";
+import type { Following } from "../../../sharding/shard/commands/following.ts";
+import { noKeys } from "../../../sharding/shard/commands/footprint.ts";
+import { valueBodyStart } from "../../../sharding/shard/model/value.ts";
+import { ImportFeed, type StepSpan } from "./import_feed.ts";
+import type { ReplayPlace } from "./promotion_check.ts";
+import { StandbyIndexes } from "./standby_indexes.ts";
+import type { FollowerConfig } from "./follower_config.ts";
+
+/** The time limit of one request to a shard. */
+export const askMsMax = 5_000;
+/** The span of an import that belongs to no step. */
+export const nothing: StepSpan = { from: 0, to: 0 };
+
+/** The imports of one worker. */
+export class ShardImports {
+  readonly feeds: readonly ImportFeed[];
+  readonly indexes: StandbyIndexes;
+  /** What each import declares, from the next `beginStep` on; undefined until this worker keeps history. */
+  historyFrom: number | undefined;
+  readonly #config: FollowerConfig;
+
+  constructor(config: FollowerConfig) {
+    this.#config = config;
+    this.feeds = config.shards.map(({ leader }) => new ImportFeed({ ...config, leader }));
+    this.indexes = new StandbyIndexes({
+      ...config,
+      store: config.replica.store,
+      storeOf: (key, version) => {
+        const { store, following } = config.shards[config.map.shardOf(key)].replica;
+        // A repair may install an older Raft snapshot.
+        if ((following?.position ?? 0) >= version) return store;
+        throw new ShardError("repairing", "Cannot maintain indexes: a shard is catching up");
+      },
+      catalogs: () => config.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog),
+      add: (write) => this.add(write),
+      flush: (catalog) => this.end("none", { catalog }),
+    });
+  }
+
+  get keepsHistory(): boolean {
+    return this.#config.shards.some(({ replica }) => replica.following?.historyFrom !== undefined);
+  }
+
+  get journal(): readonly Declared[] {
+    return this.#config.shards[0].replica.horizons.catalog?.declarations ?? [];
+  }
+
+  async place(): Promise<ReplayPlace> {
+    const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
+    const place = await replayPlace(this.#config, { deadlineMs });
+    if (place !== undefined) return place;
+    throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
+  }
+
+  beginStep(span: StepSpan): void {
+    for (const feed of this.feeds) feed.begin({ ...span, historyFrom: this.historyFrom });
+  }
+
+  async add(write: ImportedWrite, indexCount?: number): Promise<void> {
+    const { map, progress } = this.#config;
+    const { entry, kind, value } = write;
+    // In the log, a value that only a later version knows would stop all nodes.
+    if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);
+    progress.doneBytes = Math.min(
+      progress.doneBytes + write.key.length + write.value.length,
+      progress.totalBytes,
+    );
+    await this.feeds[map.shardOf(write.key)].add(write, indexCount);
+  }
+
+  /** Has shards take an end: all of them by default. @param options.span Begins another step first. */
+  async end(
+    end: ImportEnd,
+    { feeds = this.feeds, span, catalog }: {
+      feeds?: readonly ImportFeed[];
+      span?: StepSpan;
+      catalog?: Catalog;
+    } = {},
+  ): Promise<void> {
+    if (span !== undefined) this.beginStep(span);
+    // All have answered before anything else is done.
+    const ended = await Promise.allSettled(feeds.map((feed) => feed.end(end, catalog)));
+    for (const result of ended) if (result.status === "rejected") throw result.reason;
+  }
+
+  /** Has all later versions of this cluster lie above one. */
+  async drawAbove(version: number): Promise<void> {
+    const { shards, oracle, clock, signal } = this.#config;
+    // Only the leader of the first shard may.
+    signal.throwIfAborted();
+    if (oracle === undefined) return shards[0].replica.drawAbove(version);
+    await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + askMsMax });
+  }
+
+  get versionNow(): number {
+    return this.#config.shards[0].replica.versionNow;
+  }
+}
+
+/** Has this node know all that the shards have applied. @throws {ShardError} */
+export async function catchUp(
+  { shards, calls }: Pick<FollowerConfig, "shards" | "calls">,
+  options: { readonly deadlineMs: number },
+): Promise<void> {
+  await Promise.all(shards.map(({ leader, group }) =>
+    calls.retry(async () => {
+      const { index } = await leader.reads.readIndex({ version: 0, keys: noKeys }, options);
+      await group.whenApplied(index, options);
+    }, { ...options, effect: "read" })
+  ));
+}
+
+/** Returns what all shards have; undefined once one was released. @throws {ShardError} */
+export async function replayPlace(
+  config: Pick<FollowerConfig, "shards" | "calls">,
+  options: { readonly deadlineMs: number },
+): Promise<ReplayPlace | undefined> {
+  await catchUp(config, options);
+  const places = config.shards.map(({ replica }) => replica.following)
+    .filter((following): following is Following => following !== undefined);
+  if (places.length < config.shards.length) return undefined;
+  const position = Math.min(...places.map((place) => place.position));
+  const target = Math.max(...places.map((place) => place.target));
+  return { position, target };
+}

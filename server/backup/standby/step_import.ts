@@ -1,0 +1,340 @@
+/**
+ * Imports one replay step into all shards: its catalog, writes, change records and retention rules.
+ *
+ * A step may be interrupted at any point. The next worker repeats it, perhaps by another route and to a later version.
+ *
+ * @module
+ */
+import type { Feature } from "../../../consensus/mod.ts";
+import {
+  carriedKeys,
+  type Catalog,
+  type Drop,
+  emptyCatalog,
+  EntryKind,
+  type FollowedRoute,
+  hasArrayPathIndexes,
+  hasCompoundUnique,
+  hasExactIndexes,
+  hasLinks,
+  isFull,
+  type Piece,
+  PieceMerge,
+  ReadTask,
+  type RetentionRule,
+} from "../../../storage/mod.ts";
+import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { type Command, encodeCommand } from "../../../sharding/shard/commands/command.ts";
+import { importedName, type ImportedWrite } from "../../../sharding/shard/commands/import.ts";
+import { noKeys } from "../../../sharding/shard/commands/footprint.ts";
+import { catalogOf, shortened } from "../../../sharding/shard/model/catalog_journal.ts";
+import { treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
+import { type Links, linksOf, mayRenew } from "../../../sharding/shard/conflicts/settings.ts";
+import type { StoreCursor } from "../../../sharding/shard/model/replica_store.ts";
+import type { RetentionTerm } from "../../../sharding/shard/model/retention_rules.ts";
+import {
+  encodeTombstone,
+  TombstoneCause,
+  valueExpiry,
+  withLaterExpiry,
+} from "../../../sharding/shard/model/value.ts";
+import { archivedJournal } from "../archived_journal.ts";
+import { importRecords } from "./record_import.ts";
+import { runScratchJob } from "../scratch_job.ts";
+import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
+import { historyStartOf, stepsWithin } from "./kept_history.ts";
+import { ReplayedChanges } from "./replayed_changes.ts";
+import { claimWrites } from "./standby_indexes.ts";
+import type { FollowerConfig, FollowingShard } from "./follower_config.ts";
+import { askMsMax, type ShardImports } from "./shard_imports.ts";
+
+/**
+ * Without change records, a longer step brings only the newest write of each key: its history begins at the step's end. An idle cluster
+ * archives a piece a minute.
+ */
+const historyMicrosMax = 150_000_000;
+const keysPerTurn = 1_024;
+const buried = encodeTombstone(TombstoneCause.deleted, "");
+
+/** Imports the steps of one worker. */
+export class StepImport {
+  readonly #config: FollowerConfig;
+  readonly #imports: ShardImports;
+  /** The retention rules that the shards have, as text. */
+  #rules = "";
+
+  constructor(config: FollowerConfig, imports: ShardImports) {
+    this.#config = config;
+    this.#imports = imports;
+  }
+
+  /** Brings what a route has above `from` into all shards. */
+  async run(
+    route: FollowedRoute,
+    { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
+  ): Promise<void> {
+    const { steps, reached, note, changes } = route;
+    const catalog = this.#catalogAfter(route, from);
+    // What is imported lies below the versions of its commands.
+    if (reached >= this.#imports.versionNow) await this.#imports.drawAbove(reached);
+    const cut = this.#cutOf(route, { from, isBegun });
+    const isWhole = cut === from;
+    const keepsHistory = this.#imports.historyFrom !== undefined;
+    if (keepsHistory && !isWhole) this.#imports.historyFrom = cut;
+    this.#imports.beginStep({ from, to: reached });
+    // The first load leaves the indexes to a backfill. Later writes must see the drops that precede them.
+    const isIndexing = keepsHistory && (from > 0 || isBegun);
+    if (isIndexing && catalog !== undefined) await this.#imports.end("none", { catalog });
+    const current = catalog ?? this.#config.shards[0].replica.horizons.catalog ?? emptyCatalog;
+    const add = this.#adderFor(isIndexing ? current : emptyCatalog);
+    const links = linksOf(current);
+    if (!isWhole) {
+      const { piece } = steps[0].fetched;
+      await this.#importWrites(stepsWithin(steps, { after: 0, to: cut }), {
+        from,
+        first: isFull(piece) ? piece : undefined,
+        keeps: "newest",
+        // History shows what was dropped later.
+        drops: changes?.drops.filter(({ version }) => version <= cut),
+        links,
+        add,
+      });
+    }
+    using replayed = keepsHistory ? new ReplayedChanges(this.#config) : undefined;
+    await this.#importWrites(stepsWithin(steps, { after: cut, to: reached }), {
+      from,
+      keeps: "all",
+      drops: undefined,
+      links,
+      add: async (write) => {
+        await add(write);
+        await replayed?.add(write);
+      },
+    });
+    await importRecords(this.#config, route, { from, add: (write) => this.#imports.add(write) });
+    for await (const record of replayed?.records() ?? []) await this.#imports.add(record);
+    if (!isIndexing && catalog !== undefined) await this.#imports.end("none", { catalog });
+    if (!isWhole) {
+      if (cut < reached) await this.#imports.end("none");
+      await this.#imports.end("cut", cut < reached ? { span: { from, to: cut } } : {});
+      this.#imports.beginStep({ from, to: reached });
+    }
+    if (note !== undefined) await this.#setRules(note.rules, isWhole);
+    const abandoned = Math.min(this.#config.standby()?.branch?.abandonedThrough ?? 0, reached);
+    // A watch from before a failover may have seen lost writes, so a later switchover must not revive it.
+    if (this.#imports.historyFrom !== undefined && abandoned > this.#imports.historyFrom) {
+      await this.#imports.end("none");
+      this.#imports.historyFrom = abandoned;
+      this.#imports.beginStep({ from, to: reached });
+    }
+    await this.#imports.end("step");
+    this.#config.onStep();
+  }
+
+  /**
+   * Returns the version up to which a step brings only the newest write of each key; `from` if it brings all. Where the
+   * worker before has brought only the newest write, older ones cannot follow it.
+   */
+  #cutOf(
+    { steps, reached }: FollowedRoute,
+    { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
+  ): number {
+    if (this.#imports.historyFrom !== undefined) {
+      return Math.min(reached, Math.max(from, this.#imports.historyFrom, historyStartOf(steps)));
+    }
+    const isWhole = !isBegun && steps.every(({ fetched }) => fetched.piece.job === undefined) &&
+      reached - from <= historyMicrosMax;
+    return isWhole ? from : reached;
+  }
+
+  /** Returns a function that adds an archived write, with its claims in the unique indexes of a catalog. */
+  #adderFor(catalog: Catalog): (write: ImportedWrite) => Promise<void> {
+    const enforced = enforcedIndexes(catalog);
+    return async (write) => {
+      const treeKey = write.entry ?? treeKeyOf(write.key);
+      await this.#imports.add(
+        write,
+        catalog.indexes.filter(({ prefix }) => treeKey.startsWith(prefix)).length,
+      );
+      for (const claim of claimWrites(enforced, write)) await this.#imports.add(claim);
+    };
+  }
+
+  /** Returns the catalog at the end of a route, with its new drops; undefined if the shards have that. */
+  #catalogAfter({ steps, changes }: FollowedRoute, from: number): Catalog | undefined {
+    const isAnew = isFull(steps[0].fetched.piece);
+    const hasAny = this.#config.shards.some(({ replica }) =>
+      replica.horizons.catalog !== undefined
+    );
+    if (changes === undefined && !(isAnew && hasAny)) return undefined;
+    const [feature, lack]: [Feature, string] = hasArrayPathIndexes(changes)
+      ? ["arrayPaths", "indexes with array positions or paired fields"]
+      : hasCompoundUnique(changes)
+      ? ["compoundUnique", "unique indexes with several fields"]
+      : hasExactIndexes(changes)
+      ? ["exactJson", "links or indexes with exact numbers"]
+      : hasLinks(changes)
+      ? ["links", "links"]
+      : ["catalog", "indexes and partitions"];
+    const older = this.#config.knownOlderMember?.(feature);
+    if (older !== undefined) {
+      const found = `${older} runs an older version, which does not support ${lack}`;
+      throw new ShardError("upgrading", `Cannot continue: ${found}`);
+    }
+    // The worker before may have brought later ones.
+    const { journal } = this.#imports;
+    const before = isAnew ? [] : journal.filter(({ version }) => version <= from);
+    const drops = changes?.drops.filter(({ version }) => version > from) ?? [];
+    return { ...catalogOf(shortened([...before, ...archivedJournal(changes)], from)), drops };
+  }
+
+  async #importWrites(
+    steps: FollowedRoute["steps"],
+    { from, first, keeps, drops, links, add }: {
+      readonly from: number;
+      /** Set if the steps begin with a full backup, which replaces what is here. */
+      readonly first?: Piece;
+      readonly keeps: "newest" | "all";
+      readonly drops: readonly Drop[] | undefined;
+      readonly links: Links | undefined;
+      add(write: ImportedWrite): Promise<void>;
+    },
+  ): Promise<void> {
+    const { scratch, clock, signal } = this.#config;
+    const standby = this.#config.standby();
+    const merge = await runScratchJob(() =>
+      PieceMerge.open(steps, { scratch, clock, keeps, drops })
+    );
+    const own = first && new OwnKeys((reads) => this.#openOwn(reads));
+    const bury = (treeKey: string): Promise<void> => add(tombstoneOf(treeKey, first?.to ?? 0));
+    try {
+      for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
+        if (keyCount % keysPerTurn === 0) {
+          signal.throwIfAborted();
+          await clock.yield();
+        }
+        if (merge.isDropped) {
+          merge.next();
+          continue;
+        }
+        const treeKey = merge.cursor.key;
+        const name = importedName(treeKey);
+        const writes: ImportedWrite[] = [];
+        while (merge.cursor?.key === treeKey) {
+          const { version, kind, source, valueStart, valueEnd } = merge.cursor;
+          const value = source.subarray(valueStart, valueEnd);
+          if (version > from) writes.push({ ...name, version, kind, value });
+          merge.next();
+        }
+        for await (const key of own?.before(treeKey) ?? []) await bury(key);
+        const isHere = own?.take(treeKey) ?? true;
+        // The newest comes first, and a tombstone of what is not here says nothing.
+        if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
+        const renewing = name.entry === undefined && mayRenew(links, name.key)
+          ? standby
+          : undefined;
+        for (const write of writes.reverse()) await add(renewed(write, renewing));
+      }
+      for await (const key of own?.before(carriedKeys.end) ?? []) await bury(key);
+    } finally {
+      own?.close();
+      merge.close();
+    }
+  }
+
+  /** Returns a cursor over all living keys and entries of links, also those of a step that was not ended. */
+  #openOwn(task: ReadTask): StoreCursor {
+    const { replica, shards } = this.#config;
+    const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
+    const version = Math.max(replica.watermark, this.#imports.historyFrom ?? Math.max(...targets));
+    return replica.store.cursor({ ...carriedKeys, version, task });
+  }
+
+  /** Gives all shards the retention rules of the archived cluster. */
+  async #setRules(rules: readonly RetentionRule[], hasOld: boolean): Promise<void> {
+    const wanted = rules.filter(({ isRetired }) => !isRetired);
+    const text = JSON.stringify(
+      wanted.map(({ prefix, retentionMicros, versionCount }) => [
+        prefix,
+        retentionMicros,
+        versionCount,
+      ]),
+    );
+    if (hasOld && text === this.#rules) return;
+    for (const { replica, leader } of this.#config.shards) {
+      const isWanted = (prefix: string) => wanted.some((rule) => rule.prefix === prefix);
+      for (const { prefix, isRetired } of replica.horizons.rules) {
+        if (!isRetired && !isWanted(prefix)) await this.#setRule(leader, prefix, undefined);
+      }
+      for (const rule of wanted) await this.#setRule(leader, rule.prefix, termOf(rule));
+    }
+    this.#rules = text;
+  }
+
+  async #setRule(
+    leader: FollowingShard["leader"],
+    treePrefix: string,
+    rule: RetentionTerm | undefined,
+  ): Promise<void> {
+    const command: Command = { kind: "retention", prefix: userKeyOf(treePrefix), rule };
+    await leader.run({
+      encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+      touched: { reads: noKeys, writes: noKeys },
+      probe: () => {},
+      // The same rule twice is one.
+      isRemembered: true,
+    }, { deadlineMs: this.#config.clock.monotonicMs() + askMsMax });
+  }
+}
+
+/** Returns the term of a rule. */
+export function termOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
+  return retentionMicros === undefined
+    ? { kind: "versions", versionCount }
+    : { kind: "duration", retentionMicros };
+}
+
+/** The living keys that are here, in order. */
+class OwnKeys {
+  readonly #cursor: StoreCursor;
+  readonly #task = new ReadTask();
+
+  constructor(open: (task: ReadTask) => StoreCursor) {
+    this.#cursor = open(this.#task);
+  }
+
+  /** Yields the keys before another one. */
+  async *before(treeKey: string): AsyncGenerator<string, void, undefined> {
+    for (const cursor = this.#cursor;; cursor.next()) {
+      for (; cursor.isPaused; cursor.resume()) await this.#task.pause();
+      if (!cursor.isValid || cursor.key >= treeKey) return;
+      yield cursor.key;
+    }
+  }
+
+  /** Passes a key after `before`. Returns whether it is here. */
+  take(treeKey: string): boolean {
+    if (!this.#cursor.isValid || this.#cursor.key !== treeKey) return false;
+    this.#cursor.next();
+    return true;
+  }
+
+  close(): void {
+    this.#cursor.close();
+  }
+}
+
+/** Returns the deletion of a key that a full backup lacks. */
+function tombstoneOf(treeKey: string, version: number): ImportedWrite {
+  return { ...importedName(treeKey), version, kind: EntryKind.tombstone, value: buried };
+}
+
+/** Returns a write with the expiry that a restore gives it. What had run out by its moment stays out. */
+function renewed(write: ImportedWrite, standby: StandbyState | undefined): ImportedWrite {
+  if (standby?.renewMicros === undefined || write.kind !== EntryKind.value) return write;
+  const { renewMicros, until = Infinity } = standby;
+  const due = valueExpiry(write.value, 0, write.value.length);
+  if (due === Infinity || due <= until) return write;
+  return { ...write, value: withLaterExpiry(write.value, renewMicros) };
+}
