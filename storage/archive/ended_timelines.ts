@@ -124,7 +124,8 @@ class Expiry {
     const { name: past } = timeline;
     const listing = await listTimeline(this.#facts.store, past);
     if (listing.objects.length === 0) return true;
-    const next = this.#line.findLast(({ beganAt }) => beganAt > timeline.beganAt) ??
+    const next = this.#line.find((one) => predecessorOf(one) === past) ??
+      this.#line.findLast(({ beganAt }) => beganAt > timeline.beganAt) ??
       this.#facts.own;
     const branch = next.parent?.timeline === past ? next.parent.version : 0;
     const end = Math.max(listing.end, branch, timeline.beganAt);
