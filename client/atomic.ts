@@ -15,7 +15,6 @@ import { conditionsOf } from "./range.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import { CommitEncoder } from "./schema_patches.ts";
 import { type Encoded, formOf, presenceCheckOf, switchForms } from "./schema_upserts.ts";
-import type { Writes } from "./transaction_types.ts";
 import type { Atomic, Checked, Conditional, JobState, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, refuseWhere, type Shown } from "./wire.ts";
@@ -190,10 +189,10 @@ export function atomicOver(connection: Connection): Atomic {
 }
 
 /** Returns the mutating methods of a builder. @param owner Names the builder in warnings. */
-export function writesTo<Builder>(
+export function writesTo<Builder extends Record<KeyOp, unknown>>(
   owner: string,
   write: (operation: Write<KeyOp>) => Builder,
-): { [Name in KeyOp]: (...given: Parameters<Writes[Name]>) => Builder } {
+): Record<KeyOp, (key: Key, given?: unknown, options?: object) => Builder> {
   return forEachKeyOp((op) => {
     const method = (key: Key, given?: unknown, options?: object): Builder => {
       checkOnly(`${owner}.${op}`, options, optionNamesOf(op));

@@ -32,8 +32,8 @@ export type Requirement = string | null | ValueRequirement | {
   readonly unchangedSince: string;
 };
 
-/** Writes keys in a commit. */
-export interface Writes {
+/** Writes that happen together or not at all. They apply in order, after checks and reads. */
+export interface Atomic extends Enqueues, Acknowledges, Cancels {
   set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
   delete(key: Key): this;
   add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
@@ -43,10 +43,6 @@ export interface Writes {
   touch(key: Key, ttl: Duration): this;
   merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
   patch(key: Key, operations: readonly PatchOperation[], options?: Expiring): this;
-}
-
-/** Writes that happen together or not at all. They apply in order, after checks and reads. */
-export interface Atomic extends Writes, Enqueues, Acknowledges, Cancels {
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
   check(key: Key, required: string | null | ValueRequirement): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
@@ -76,7 +72,16 @@ export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> 
 };
 
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction extends Writes, Enqueues, Acknowledges, Cancels {
+export interface Transaction extends Enqueues, Acknowledges, Cancels {
+  set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
+  delete(key: Key): this;
+  add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
+  min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  append(key: Key, value: string | Uint8Array, options?: Expiring): this;
+  touch(key: Key, ttl: Duration): this;
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
+  patch(key: Key, operations: readonly PatchOperation[], options?: Expiring): this;
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;

@@ -15,6 +15,7 @@ import { moment, ttl } from "../../../server/wire/fields.ts";
 import { ttlMsMax } from "../../../server/wire/limits.ts";
 import { httpDate, timeText, versionstampText } from "../../../server/wire/times.ts";
 import * as fc from "../../support/fast_check.ts";
+import { fakeIo } from "../cli/harness.ts";
 
 /** Integers of every magnitude. */
 const amount = fc.integer({ min: 0, max: 52 }).chain((bits) =>
@@ -42,7 +43,7 @@ Deno.test("a TTL has its whole range in every unit, in the API, the CLI and the 
     fc.assert(
       fc.property(fc.integer({ min: 1, max }), (count) => {
         equal(ttl.parse(count + unit), count * unitMs * 1_000);
-        equal(ttl.parse(options.duration(count + unit)), count * unitMs * 1_000);
+        equal(ttl.parse(options.ttlReader(fakeIo().io)(count + unit)), count * unitMs * 1_000);
         for (const text of unit === "" ? [] : [count + unit, count / 8 + unit, `1w${count}ms`]) {
           equal(parseInClient(text), parseDurationMs(text));
         }
