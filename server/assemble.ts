@@ -32,6 +32,7 @@ import {
   type DescriptorReserve,
   type Disk,
   filePool,
+  garbageChecks,
   type Logger,
   MeteredDisk,
   noKeyId,
@@ -401,14 +402,17 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     });
   const { commons } = context;
   const frontHost = commons && new FrontHost({ server: requests, commons, handle, serve });
+  const memoryLimitBytes = memoryLimitOf(config);
+  const boundGarbage = garbageBound(clock, {
+    ...commons ? garbageLimits.data : garbageLimits.alone,
+    memoryLimitBytes,
+  });
   const garbageCheck = new PeriodicTask({
     clock,
-    periodMs: garbageCheckMs,
-    run: garbageBound(clock, {
-      ...commons ? garbageLimits.data : garbageLimits.alone,
-      memoryLimitBytes: memoryLimitOf(config),
-    }),
+    periodMs: garbageCheckMs(memoryLimitBytes),
+    run: boundGarbage,
   });
+  garbageChecks.add(boundGarbage);
   garbageCheck.start();
   const assembly: Assembly = {
     logger,
@@ -428,6 +432,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
     close: async (archiveMs) => {
       garbageCheck.stop();
+      garbageChecks.delete(boundGarbage);
       protection?.close();
       context.meter?.close();
       await requests.audit.close();

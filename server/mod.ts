@@ -45,7 +45,6 @@ export type { HostParts } from "./assemble.ts";
 const readMsMax = 2_000;
 /** The end of `stopTimeout` that requests leave to the archives, but at most half of it. */
 const archiveReserveMs = 3_000;
-const outOfMemory = "the process is near its memory limit";
 /** Health checks by which load balancers choose a node. */
 const healthPaths: readonly string[] = ["/readyz", "/readyz/replicas", "/leader", "/replica"];
 
@@ -309,11 +308,8 @@ class NodeServer implements Server {
         reserve: this.#reserve,
         directory: config.word("dataDir"),
         handle: (request, info) => this.#answer(request, info),
-        isOutOfMemory: () => {
-          const isOut = this.#isOutOfMemory();
-          if (isOut) this.#etcd?.listener.dropConnections(outOfMemory);
-          return isOut;
-        },
+        isOutOfMemory: () =>
+          this.#assembly?.requests.admission.memory.mustDropConnections() === true,
         logger: () => this.#assembly?.logger,
       });
     } catch (error) {
@@ -329,19 +325,12 @@ class NodeServer implements Server {
     return await listenForEtcd(config, {
       tls,
       logger: () => this.#assembly?.logger,
-      whyOverloaded: () => {
-        if (!this.#reserve.fill(config.word("dataDir"))) {
-          return "connections had exhausted the file descriptors";
-        }
-        // Without HTTP workers, the API's listener asks for both ports.
-        return this.#listener instanceof Fronts && this.#isOutOfMemory() ? outOfMemory : undefined;
-      },
+      // The port bounds its own buffers, so dropping its connections would free little memory.
+      whyOverloaded: () =>
+        this.#reserve.fill(config.word("dataDir"))
+          ? undefined
+          : "connections had exhausted the file descriptors",
     });
-  }
-
-  /** Returns true only once for each shortage. */
-  #isOutOfMemory(): boolean {
-    return this.#assembly?.requests.admission.memory.mustDropConnections() === true;
   }
 
   async #stop(): Promise<void> {

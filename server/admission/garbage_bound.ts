@@ -8,7 +8,7 @@
  * @module
  */
 import { getHeapStatistics } from "node:v8";
-import type { Clock } from "../../storage/env/mod.ts";
+import { type Clock, collectGarbage } from "../../storage/env/mod.ts";
 
 const mebibyte = 1_048_576;
 /** Reading the resident size takes system calls, so a small process does it less often. */
@@ -21,8 +21,15 @@ const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 
-/** Interval at which a thread should check its bound. */
-export const garbageCheckMs = 100;
+/** Under a smaller limit, the garbage of a few hundred milliseconds can exhaust the memory. */
+const tightLimitBytes = 1_024 * mebibyte;
+/** From this part of a tight limit, a thread collects at once. Incremental marking would finish too late. */
+const urgentRatios = { buffers: 0.6, objects: 0.75 };
+
+/** Returns the interval at which a thread should check its bound. */
+export function garbageCheckMs(memoryLimitBytes: number): number {
+  return memoryLimitBytes < tightLimitBytes ? 20 : 100;
+}
 
 /** When a thread collects. */
 export interface GarbageLimits {
@@ -44,7 +51,8 @@ export const garbageLimits: Readonly<Record<"alone" | "data" | "http", GarbageLi
 /** The heap of a thread. */
 export interface Heap {
   usage(): Pick<Deno.MemoryUsage, "rss" | "heapUsed" | "external">;
-  startCollection(): void;
+  /** @param isUrgent Blocks the thread until the collection is complete. */
+  startCollection(isUrgent?: boolean): void;
 }
 
 /** The heap of this thread. */
@@ -52,7 +60,8 @@ export const ownHeap: Heap = {
   usage: () => Deno.memoryUsage(),
   // `gc()` would block the thread for the whole collection. A large allocation starts incremental marking instead,
   // and never becomes resident because it is released untouched.
-  startCollection() {
+  startCollection(isUrgent) {
+    if (isUrgent === true && collectGarbage()) return;
     try {
       new ArrayBuffer(Math.min(ballastBytes, getHeapStatistics().heap_size_limit / 4)).transfer(0);
     } catch (error) {
@@ -71,6 +80,7 @@ export function garbageBound(
   const residentBytesMin = Math.min(limits.residentBytesMin, memoryLimitBytes / 2);
   const growthBytesMax = Math.min(limits.growthBytesMax, memoryLimitBytes / 16);
   const heapGrowthBytes = Math.min(heapGrowthBytesMin, memoryLimitBytes / 16);
+  const isTight = memoryLimitBytes < tightLimitBytes;
   let liveBytes = 0;
   let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
@@ -83,13 +93,16 @@ export function garbageBound(
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
     if (rss < residentBytesMin) {
-      checkAtMs = nowMs + smallCheckMs;
+      checkAtMs = isTight ? nowMs : nowMs + smallCheckMs;
       return;
     }
-    const hasGrown = external >= liveBytes + growthBytesMax ||
+    const hasBuffers = external >= liveBytes + growthBytesMax;
+    const hasGrown = hasBuffers ||
       heapUsed - liveHeapBytes >= Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes);
-    if (nowMs < restEndMs || !hasGrown) return;
-    heap.startCollection();
+    const isUrgent = isTight &&
+      rss >= urgentRatios[hasBuffers ? "buffers" : "objects"] * memoryLimitBytes;
+    if (!hasGrown || (nowMs < restEndMs && !isUrgent)) return;
+    heap.startCollection(isUrgent);
     liveBytes = external;
     liveHeapBytes = heapUsed;
     restEndMs = nowMs + restMsPerHeapByte * heapUsed;

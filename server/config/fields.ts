@@ -114,7 +114,7 @@ const storageFields = [
     name: "storageMemory",
     kind: "size",
     description: "total memory for memtables and the block, metadata and Raft caches; " +
-      "by default a quarter of the memory limit, up to 1GiB",
+      "by default at most a quarter of the memory limit, up to 1GiB",
     bounds: [4 * mebibyte, 1_024 * gibibyte],
   },
   {

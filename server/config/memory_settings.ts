@@ -25,6 +25,8 @@ const componentBytes = { min: componentBytesMin, max: componentBytesMax };
 
 /** The rest of the memory limit is for requests, garbage, the runtime and the page cache. */
 const defaultFraction = 1 / 4;
+/** Much of that rest does not shrink with the limit, so a small node gets a third of what exceeds this. */
+const fixedBytes = 256 * mebibyte;
 const defaultBytes = { min: 32 * mebibyte, max: 1_024 * mebibyte };
 /**
  * A default budget gives everything above this to table metadata. The other components fill whatever they get, for
@@ -67,7 +69,11 @@ export function memorySettings(
 ): MemorySettings {
   const limitBytes = Math.min(hostBytes, explicit("memoryLimit") ?? Infinity);
   const givenBytes = explicit("storageMemory");
-  const budgetBytes = givenBytes ?? wholeMebibytes(defaultFraction * limitBytes, defaultBytes);
+  const budgetBytes = givenBytes ??
+    wholeMebibytes(
+      Math.min(defaultFraction * limitBytes, (limitBytes - fixedBytes) / 3),
+      defaultBytes,
+    );
   const shareOf = (name: Component): number => {
     if (givenBytes === undefined) {
       const dividedBytes = Math.min(budgetBytes, defaultDividedBytesMax);

@@ -6,7 +6,14 @@
  *
  * @module
  */
-import { DenoDisk, KeyRing, secureRandom, SystemClock } from "../env/mod.ts";
+import {
+  collectGarbage,
+  DenoDisk,
+  garbageChecks,
+  KeyRing,
+  secureRandom,
+  SystemClock,
+} from "../env/mod.ts";
 import { StorageError, type StorageErrorCode } from "../model/errors.ts";
 import {
   compact,
@@ -34,6 +41,9 @@ interface WorkerScope {
   postMessage(reply: CompactionReply): void;
 }
 
+/** The heap of this thread is small, so a collection takes only a few milliseconds. */
+const garbageBytesMax = 12 * 1_048_576;
+
 const scope = globalThis as unknown as WorkerScope;
 const clock = new SystemClock();
 let pacer: IoPacer | undefined;
@@ -54,6 +64,14 @@ scope.onmessage = ({ data }) => {
     (error: unknown) => scope.postMessage(replyOf(error)),
   );
 };
+
+let liveBytes = 0;
+garbageChecks.add(() => {
+  const { external } = Deno.memoryUsage();
+  if (external > liveBytes + garbageBytesMax) collectGarbage();
+  else if (external > liveBytes) return;
+  liveBytes = external;
+});
 
 function replyOf(error: unknown): CompactionReply {
   if (error instanceof StorageError) {

@@ -30,6 +30,7 @@ import type {
   RemoveOptions,
 } from "./disk.ts";
 import { DiskError } from "./disk.ts";
+import { countBuffer } from "./collector_deno.ts";
 import { filePool, type PooledFile } from "./file_pool_deno.ts";
 import type { KeyRing } from "./key_ring.ts";
 import { shrinkRemoved, shrinkStepBytes } from "./shrink_deno.ts";
@@ -260,6 +261,7 @@ class DenoDiskFile implements DiskFile {
 
   readSync(target: Uint8Array, position: number): number {
     this.#checkOpen();
+    countBuffer(target.length);
     return attempt(`read ${this.path}`, () => {
       let filled = 0;
       while (filled < target.length) {
@@ -279,6 +281,7 @@ class DenoDiskFile implements DiskFile {
 
   async read(target: Uint8Array, position: number): Promise<number> {
     this.#checkOpen();
+    countBuffer(target.length);
     this.#pendingCount++;
     try {
       return await filePool.read(this.#file, target, position) ?? this.readSync(target, position);
