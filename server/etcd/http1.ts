@@ -130,7 +130,10 @@ export class Http1Connection {
   }
 }
 
-/** One request. Each `write` is one chunk of the response, and there are no trailers. */
+/** The sizes of chunks that are written in several pieces, by their first piece. */
+export const chunkSizes: WeakMap<Uint8Array, number> = new WeakMap();
+
+/** One request. Each `write` is one chunk of the response unless `chunkSizes` lists it, and there are no trailers. */
 class Http1Stream implements HttpStream {
   readonly head: RequestHead;
   readonly response: ServerResponse;
@@ -139,6 +142,7 @@ class Http1Stream implements HttpStream {
   onDrain: (() => void) | undefined;
   onAbort: (() => void) | undefined;
   readonly #request: IncomingMessage;
+  #chunkLeftBytes = 0;
 
   constructor(request: IncomingMessage, response: ServerResponse) {
     this.head = headOf(request);
@@ -175,7 +179,20 @@ class Http1Stream implements HttpStream {
   }
 
   write(bytes: Uint8Array): boolean {
-    return this.isClosed || this.response.write(bytes);
+    const { response } = this;
+    if (this.isClosed) return true;
+    const sizeBytes = chunkSizes.get(bytes);
+    if (sizeBytes !== undefined && response.chunkedEncoding) {
+      response.chunkedEncoding = false;
+      response.write(`${sizeBytes.toString(16)}\r\n`);
+      this.#chunkLeftBytes = sizeBytes;
+    }
+    const isWritten = response.write(bytes);
+    if (this.#chunkLeftBytes > 0 && (this.#chunkLeftBytes -= bytes.length) === 0) {
+      response.write("\r\n");
+      response.chunkedEncoding = true;
+    }
+    return isWritten;
   }
 
   end(): void {

@@ -12,6 +12,7 @@ import { InvariantError } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import type { Holder } from "../http2/memory.ts";
 import type { TimeLimited, TimeoutReason } from "../middleware/timeouts.ts";
+import { ShardError } from "../node/mod.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import {
   type Call,
@@ -30,13 +31,23 @@ const messageOverheadBytes = 200;
 const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 
+/** A message that is encoded while the client reads it. */
+export interface LargeMessage {
+  /** The memory that it keeps meanwhile. */
+  readonly length: number;
+  readonly pieces: AsyncIterator<Uint8Array, void>;
+  release(): void;
+}
+
 /** Both directions of one streaming call. */
 export class MessageStream {
   readonly #call: Call;
   readonly #ended = new AbortController();
   readonly #limit: TimeLimited;
   readonly #holder: Holder = { shed: () => this.#shed() };
-  #unsent: Uint8Array[] = [];
+  #unsent: (Uint8Array | LargeMessage)[] = [];
+  /** Set while a part of a large message has been sent. */
+  #isInMessage = false;
   #unsentBytes = 0;
   /** Input that has not been decoded yet. */
   #received: Uint8Array = noBytes;
@@ -102,14 +113,20 @@ export class MessageStream {
     work.catch((error) => this.fail(error));
   }
 
-  /** Queues a message. @param encoded Further fields in protobuf, which several streams may share. Not for JSON. */
-  send(name: MessageName, fields: object, encoded: readonly Uint8Array[] = []): void {
+  /** Queues a message. */
+  send(name: MessageName, fields: object): void {
     if (this.ended.aborted || this.#isShed) return;
     const bytes = this.#call.isJson
       ? encoder.encode(`{"result":${messageJson(name, fields)}}\n`)
-      : framed([encodeMessage(name, fields), ...encoded]);
-    this.#unsent.push(bytes);
-    this.#unsentBytes += bytes.length;
+      : framed([encodeMessage(name, fields)]);
+    this.sendEncoded(bytes);
+  }
+
+  /** Queues a message in its wire form. A large one is released once it is sent or dropped. */
+  sendEncoded(message: Uint8Array | LargeMessage): void {
+    if (this.ended.aborted || this.#isShed) return isLarge(message) ? message.release() : undefined;
+    this.#unsent.push(message);
+    this.#unsentBytes += message.length;
     this.#account();
     if (this.#wakeReader !== undefined) return this.#wakeReader();
     const { clock, config } = this.#call.exchange.context;
@@ -170,8 +187,12 @@ export class MessageStream {
 
   #takeUnsent(count: number): Uint8Array[] {
     const { clock, config } = this.#call.exchange.context;
-    const taken = this.#unsent.splice(0, count);
-    for (const { length } of taken) this.#unsentBytes -= length;
+    const taken: Uint8Array[] = [];
+    for (const message of this.#unsent.splice(0, count)) {
+      this.#unsentBytes -= message.length;
+      if (isLarge(message)) message.release();
+      else taken.push(message);
+    }
     if (this.#unsent.length > 0) {
       this.#limit.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
       return taken;
@@ -192,18 +213,41 @@ export class MessageStream {
     }
     if (this.#isShed) await this.drained();
     if (this.#isCancelled) return;
+    const first = this.#unsent.at(0);
+    if (first !== undefined && isLarge(first)) {
+      const piece = await this.#nextPiece(first);
+      return piece === undefined ? await this.#pull(controller) : controller.enqueue(piece);
+    }
+    const largeAt = this.#unsent.findIndex(isLarge);
     // Some clients of the gateway parse each HTTP chunk as one document.
-    const taken = this.#takeUnsent(isJson ? 1 : Infinity);
+    const taken = this.#takeUnsent(isJson ? 1 : largeAt < 0 ? Infinity : largeAt);
     if (taken.length > 0) {
       controller.enqueue(taken.length === 1 ? taken[0] : Buffer.concat(taken));
       return this.#account();
     }
     if (this.#failure !== undefined) {
-      if (!isJson) return controller.error(this.#failure);
+      if (!isJson || this.#isInMessage) return controller.error(this.#failure);
       controller.enqueue(gatewayFailure(this.#failure));
     }
     controller.close();
     this.#end();
+  }
+
+  /** Returns undefined once the message has left the queue. */
+  async #nextPiece(message: LargeMessage): Promise<Uint8Array | undefined> {
+    const { clock, config } = this.#call.exchange.context;
+    this.#limit.endsAtMs = Infinity;
+    const next = await message.pieces.next().catch((error) => {
+      // The client reopens its watches, and learns then whether their revisions are gone.
+      this.fail(error instanceof ShardError ? interruption(error.message) : error);
+    });
+    if (this.#unsent[0] !== message) return undefined;
+    this.#isInMessage = next?.done === false;
+    this.#limit.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+    if (next?.done === false) return next.value;
+    this.#takeUnsent(1);
+    this.#account();
+    return undefined;
   }
 
   async #receiveAll<Message>(
@@ -254,6 +298,10 @@ export class MessageStream {
     }
     return sizeBytes !== undefined && sizeBytes <= bytes.length ? sizeBytes : undefined;
   }
+}
+
+function isLarge(message: Uint8Array | LargeMessage): message is LargeMessage {
+  return "pieces" in message;
 }
 
 function timeoutError(reason: TimeoutReason, { exchange }: Call): Error {

@@ -174,6 +174,13 @@ export class StreamAccount {
     return this.#memory.permits.acquire(this.#client, replaySizeBytes);
   }
 
+  /** Waits until the next piece of a large response may be encoded. Its client has read the one before. */
+  pace(sizeBytes: number): Promise<void> {
+    // In a queue of its own: the connection's other responses may be waiting for this one to end.
+    const { tenant, connection } = this.#client;
+    return this.#memory.permits.acquire({ tenant, connection: `${connection} pieces` }, sizeBytes);
+  }
+
   /** Counts events that were read in vain, which delays further replays. */
   discarded(sizeBytes: number): void {
     this.#memory.permits.charge(sizeBytes);

@@ -11,26 +11,27 @@
  * @module
  */
 import { latin1Bytes } from "../../storage/env/mod.ts";
+import { PreviousValues } from "../http/previous_values.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { pause, type WatchEvent } from "../node/mod.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault, type Method } from "./call.ts";
 import { noLeaderError, statusOf } from "./errors.ts";
+import { LargeWatchResponse } from "./large_watch_response.ts";
 import type { LeaderMonitor } from "./leader_monitor.ts";
-import { encodeMessage } from "./messages.ts";
 import type { WatchCreateRequest, WatchRequest } from "./requests.ts";
 import {
   compactedRevision,
   compactionKey,
   currentRevision,
   isEmpty,
-  keyValueOf,
   type Span,
 } from "./snapshot.ts";
 import { MessageStream } from "./stream.ts";
 import type { StreamLimits } from "./stream_limits.ts";
 import type { StreamAccount } from "./stream_memory.ts";
 import { checkedSpan } from "./validation.ts";
+import { encodeResponse, sizeOf, totalSizeOf, typeDelete } from "./watch_events.ts";
 import { isTransient, Watcher } from "./watcher.ts";
 
 interface OpenWatch {
@@ -61,16 +62,13 @@ const reportMsMax = 1_000;
 /** The period of `progress_notify`, slightly below that of the database's own reports. */
 const notifyMs = 4_500;
 const retryMs = 200;
-/** A response takes further commits while it is smaller. With `fragment`, a commit is split at this size too. */
+/** A response takes further commits while it is smaller. With `fragment`, a larger commit is split. */
 const responseSizeBytes = 1_048_576;
-const singleEventCountMax = 4_096;
-const runLength = 256;
-const typeDelete = 1;
+/** A response with more events or bytes is encoded in pieces. */
+const wholeCountMax = 4_096;
+const wholeSizeBytesMax = 4 * responseSizeBytes;
 
-/** All watches of a key share its event, and so its encoding. */
-const encodedEvents = new WeakMap<WatchEvent, Uint8Array>();
-/** The same for consecutive events, by the first. */
-const encodedRuns = new WeakMap<WatchEvent, { run: readonly WatchEvent[]; bytes: Uint8Array }>();
+/** The first events of batches that were dropped. Watches of the same keys share them, so they count once. */
 const discardedEvents = new WeakSet<WatchEvent>();
 
 /** Returns the method of the Watch service. */
@@ -294,10 +292,8 @@ class WatchStream {
     watch: OpenWatch,
     { events, sizeBytes }: { readonly events: readonly WatchEvent[]; readonly sizeBytes: number },
   ): void {
-    for (const event of events) {
-      if (!discardedEvents.has(event)) this.#account.discarded(sizeOf(event));
-      discardedEvents.add(event);
-    }
+    if (!discardedEvents.has(events[0])) this.#account.discarded(totalSizeOf(events));
+    discardedEvents.add(events[0]);
     watch.watcher.close();
     const watcher = watch.watcher = this.#watcherOf(watch, watch.watcher.position);
     this.#resuming = this.#resuming.then(async () => {
@@ -312,24 +308,30 @@ class WatchStream {
 
   #sendEvents(watch: OpenWatch, events: readonly WatchEvent[]): void {
     const { version } = events[events.length - 1];
-    for (let rest = events; rest.length > 0;) {
-      let sizeBytes = 0;
-      const end = watch.options.fragment
-        ? rest.findIndex((event) => (sizeBytes += sizeOf(event)) > responseSizeBytes)
-        : -1;
-      const part = end < 0 ? rest : rest.slice(0, Math.max(1, end));
-      rest = rest.slice(part.length);
-      const fragment = rest.length > 0;
-      if (this.#call.isJson) this.#send(watch, version, { fragment, events: part.map(eventOf) });
-      else this.#send(watch, version, { fragment }, encodedEventsOf(part));
-    }
+    const { exchange: { context, owner }, headers, isJson } = this.#call;
+    const { id: watchId, range, options: { fragment } } = watch;
+    const previousValues = PreviousValues.of(events, context, { range, owner });
+    const isSmall = previousValues === undefined && events.length <= wholeCountMax &&
+      totalSizeOf(events) <= (fragment ? responseSizeBytes : wholeSizeBytesMax);
+    this.#noteSent(watch, version);
+    const fields = { header: headers.of(version), watchId };
+    if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
+    const pace = (sizeBytes: number): Promise<void> =>
+      this.#account.pace(sizeBytes).then(() => context.clock.yield());
+    this.#stream.sendEncoded(
+      new LargeWatchResponse(events, { fields, isJson, fragment, previousValues, pace }),
+    );
   }
 
-  #send(watch: OpenWatch, revision: number, fields: object, encoded?: Uint8Array[]): void {
-    const header = this.#call.headers.of(revision);
+  #noteSent(watch: OpenWatch, revision: number): void {
     this.#sentRevision = Math.max(this.#sentRevision, revision);
     watch.sentAtMs = this.#nowMs();
-    this.#stream.send("WatchResponse", { header, watchId: watch.id, ...fields }, encoded);
+  }
+
+  #send(watch: OpenWatch, revision: number, fields: object): void {
+    const header = this.#call.headers.of(revision);
+    this.#noteSent(watch, revision);
+    this.#stream.send("WatchResponse", { header, watchId: watch.id, ...fields });
   }
 
   #cancel(watch: OpenWatch | undefined, fields?: object): void {
@@ -411,46 +413,10 @@ function responseLengthOf(events: readonly WatchEvent[], versionMax: number): nu
   const end = events.findIndex((event, at) => {
     sizeBytes += sizeOf(event);
     const isNewCommit = at > 0 && event.version !== events[at - 1].version;
-    return event.version > versionMax || (isNewCommit && sizeBytes > responseSizeBytes);
+    return event.version > versionMax ||
+      (isNewCommit && (sizeBytes > responseSizeBytes || at >= wholeCountMax / 2));
   });
   return end < 0 ? events.length : end;
-}
-
-function totalSizeOf(events: readonly WatchEvent[]): number {
-  return events.reduce((sum, event) => sum + sizeOf(event), 0);
-}
-
-function sizeOf({ key, value, previous }: WatchEvent): number {
-  return 64 + 2 * key.length + (value?.bytes.length ?? 0) + (previous?.bytes.length ?? 0);
-}
-
-function eventOf({ key, version, value, previous }: WatchEvent): object {
-  const prevKv = previous && keyValueOf(key, previous);
-  return value === undefined
-    ? { type: typeDelete, kv: { key: latin1Bytes(key), modRevision: BigInt(version) }, prevKv }
-    : { kv: keyValueOf(key, value), prevKv };
-}
-
-/** Encodes a large commit in runs, because a buffer for each event would take many times its size. */
-function encodedEventsOf(events: readonly WatchEvent[]): Uint8Array[] {
-  if (events.length <= singleEventCountMax) return events.map(encodedEventOf);
-  return Array.from({ length: Math.ceil(events.length / runLength) }, (_, at) => {
-    const run = events.slice(at * runLength, (at + 1) * runLength);
-    const known = encodedRuns.get(run[0]);
-    if (known?.run.length === run.length && run.every((one, place) => one === known.run[place])) {
-      return known.bytes;
-    }
-    const bytes = encodeMessage("WatchResponse", { events: run.map(eventOf) });
-    encodedRuns.set(run[0], { run, bytes });
-    return bytes;
-  });
-}
-
-function encodedEventOf(event: WatchEvent): Uint8Array {
-  const encoded = encodedEvents.get(event) ??
-    encodeMessage("WatchResponse", { events: [eventOf(event)] });
-  encodedEvents.set(event, encoded);
-  return encoded;
 }
 
 /** Returns the `cancel_reason` of a refused watch. Go's client compares it with the text of a gRPC error. */

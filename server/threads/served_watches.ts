@@ -112,6 +112,7 @@ function writeReport(out: ByteWriter, report: WatchReport, sent: Recent<WatchEve
     writeValue(out, event.value);
     writeValue(out, event.previous);
     writeData(out, event.cluster);
+    writeData(out, event.isPreviousDeferred);
   }
 }
 
@@ -130,6 +131,7 @@ export function readReport(reader: ByteReader, received: Recent<number, WatchEve
       value: readValue(reader),
       previous: readValue(reader),
       cluster: readData(reader),
+      ...readData<true | undefined>(reader) && { isPreviousDeferred: true },
       shown: undefined,
     };
     invariant(event !== undefined, "Both ends of a port remember the same events");

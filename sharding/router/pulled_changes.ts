@@ -24,7 +24,13 @@ import { resharding, toShardError } from "../shard/model/failures.ts";
 import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
-import { ChangeEvents, isWithin, prefetchEvent, type SharedEvent } from "../shard/watch/event.ts";
+import {
+  ChangeEvents,
+  CommitBudget,
+  isWithin,
+  prefetchEvent,
+  type SharedEvent,
+} from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
 import type { CallContext } from "../shard/reads/dispatcher.ts";
@@ -54,6 +60,8 @@ interface ChangesQuestion {
   readonly ranges: readonly KeyRange[];
   readonly withPrevious: boolean;
   readonly withConflicts?: boolean;
+  /** Absent before protocol 17. An older holder ignores it. */
+  readonly mayDeferPrevious?: true;
 }
 
 interface Changes {
@@ -266,7 +274,14 @@ export class PulledChanges implements PulledWatches {
     const after = members.reduce((least, { position }) => Math.min(least, position), Infinity);
     const withPrevious = members.some(({ request }) => request.withPrevious);
     const withConflicts = members.some(({ request }) => request.withConflicts);
-    const question = { after, through, ranges, withPrevious, withConflicts };
+    const question = {
+      after,
+      through,
+      ranges,
+      withPrevious,
+      withConflicts,
+      mayDeferPrevious: true as const,
+    };
     // Many ranges have become one, which may have more shards than they.
     const isExact = this.#config.shardsOf({}).some(isAway);
     const asked = isExact ? members.map(({ request }) => request.range) : ranges;
@@ -298,22 +313,34 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
   if (events.length > 0) { for (const member of members) index.add(member.request.range, member); }
   const pieces = new Map<Member, SharedEvent[]>();
   const found: Watchers<Member>[] = [];
+  const budget = new CommitBudget();
+  /** They get their events in a later round. */
+  const postponed = new Set<Member>();
   for (const event of events) {
     if (event.kind === "drop") index.findUnder(event.key, found);
     else index.find(event.key, found);
-    const plain = event.previous === undefined ? event : { ...event, previous: undefined };
+    const plain = event.previous === undefined && event.isPreviousDeferred !== true
+      ? event
+      : { ...event, previous: undefined, isPreviousDeferred: undefined };
     for (const watchers of found) {
       for (const member of watchers) {
-        if (event.version <= member.position) continue;
+        if (event.version <= member.position || postponed.has(member)) continue;
         if (event.kind === "conflict" && member.request.withConflicts !== true) continue;
         const { within } = member.request;
         if (within !== undefined && !isWithin(within, event.key, event.kind)) continue;
-        if (!pieces.has(member)) pieces.set(member, []);
-        pieces.get(member)?.push(member.request.withPrevious ? event : plain);
+        const piece = pieces.get(member) ?? [];
+        pieces.set(member, piece);
+        piece.push(member.request.withPrevious ? event : plain);
+        if (budget.admits(piece.length) || pieces.size === 1) continue;
+        budget.referenceCount -= piece.length;
+        pieces.delete(member);
+        postponed.add(member);
       }
     }
   }
-  for (const member of members) member.position = Math.max(member.position, through);
+  for (const member of members) {
+    if (!postponed.has(member)) member.position = Math.max(member.position, through);
+  }
   for (const [member, piece] of pieces) {
     member.position = Infinity;
     if (member.request.isWanted()) member.request.take({ events: piece, through, isNewest: false });
@@ -341,7 +368,7 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
 
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
 async function readChanges(
-  { after, through, ranges, ...wishes }: ChangesQuestion,
+  { after, through, ranges, mayDeferPrevious, ...wishes }: ChangesQuestion,
   { shard: { engine: store, replica, has }, clock }: CallContext<RoutedShard>,
   isEnded: () => boolean,
 ): Promise<Changes> {
@@ -366,6 +393,7 @@ async function readChanges(
     if (commit === undefined) await task.pause();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
+    const budget = mayDeferPrevious && new CommitBudget();
     for (const [slot, change] of changes.entries()) {
       if (++count % stepCount === 0) await task.pause();
       if (!isWatched({ change })) continue;
@@ -373,7 +401,7 @@ async function readChanges(
         const message = "Cannot watch: an older release has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
-      const read = () => new ChangeEvents(change, { store, version, drops }).of(wishes);
+      const read = () => new ChangeEvents(change, { store, version, drops, budget }).of(wishes);
       const event = await task.lookup(read, {
         items: () => commits.upcoming(slot).filter(isWatched),
         read: (one) => prefetchEvent(one, { store, ...wishes }),

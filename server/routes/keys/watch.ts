@@ -99,7 +99,17 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       exchange.sawVersion(watch.version, range);
       const oldestVersion = () => oldestVersionOf(context, range);
       const state = hasState ? await openState(exchange, range, watch.version) : undefined;
-      const parts = { watch, withPrevious, isExact, pacer, timeouts, oldestVersion, onEnd, state };
+      const parts = {
+        watch,
+        request,
+        withPrevious,
+        isExact,
+        pacer,
+        timeouts,
+        oldestVersion,
+        onEnd,
+        state,
+      };
       const stream = new WatchStream(context, parts);
       unanswered.move();
       timeouts.add(stream, exchange.caller);

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import type { Watch, WatchBatch, WatchEvent } from "../../node/mod.ts";
+import type { Watch, WatchBatch, WatchEvent, WatchRequest } from "../../node/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { problemOf } from "../../wire/errors.ts";
@@ -18,6 +18,7 @@ import { joinBytes } from "../../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
 import { keyJson, storedJson, warningJson } from "../../wire/entries.ts";
+import { PreviousValues } from "../../http/previous_values.ts";
 import { prefixDetails } from "../../wire/keys.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { RangePieces } from "./range_stream.ts";
@@ -25,6 +26,7 @@ import type { RangePieces } from "./range_stream.ts";
 /** Dependencies of a {@linkcode WatchStream}. */
 export interface WatchStreamParts {
   readonly watch: Watch;
+  readonly request: Pick<WatchRequest, "range" | "owner">;
   /** True if events show the value before. */
   readonly withPrevious: boolean;
   /** True if events show values to the byte. */
@@ -45,7 +47,10 @@ export interface WatchedState {
   release(): void;
 }
 
+const eventOverheadBytes = 128;
 const chunkSizeBytesTarget = 65_536;
+/** Keeping the bytes of more events for other watches would take several times their size. */
+const sharedCountMax = 8_192;
 const encoder = new TextEncoder();
 const noEvents: readonly WatchEvent[] = [];
 
@@ -66,6 +71,7 @@ export class WatchStream
   /** Events of the watch that are being sent, from `#position` on. */
   #events = noEvents;
   #position = 0;
+  #previousValues: PreviousValues | undefined;
   /** Size of those sent already. */
   #batchSizeBytes = 0;
   /** Version up to which the client has all events. */
@@ -179,6 +185,13 @@ export class WatchStream
         return this.#enqueue(encoder.encode(progressText(batch.version)));
       case "events":
         this.#events = batch.events;
+        if (this.#parts.withPrevious) {
+          this.#previousValues = PreviousValues.of(
+            batch.events,
+            this.#context,
+            this.#parts.request,
+          );
+        }
         this.#position = 0;
         this.#batchSizeBytes = 0;
         this.#sendEvents();
@@ -192,15 +205,23 @@ export class WatchStream
     this.#finish(`: ${problem.code}\n\n`);
   };
 
-  /** Sends events, up to a good size for one write. */
-  #sendEvents(): void {
+  /** Sends events, up to a good size for one write. @param completed Take the place of the next events. */
+  #sendEvents(completed?: WatchEvent[]): void {
+    if (completed === undefined && this.#previousValues !== undefined) {
+      return void this.#sendCompleted(this.#previousValues).catch(this.#fail);
+    }
     const { withPrevious, isExact } = this.#parts;
+    const isShared = this.#events.length <= sharedCountMax;
     const pieces: Uint8Array<ArrayBuffer>[] = [];
     let sizeBytes = 0;
-    while (this.#position < this.#events.length && sizeBytes < chunkSizeBytesTarget) {
-      const event = this.#events[this.#position++];
-      const isCommitEnd = this.#events.at(this.#position)?.version !== event.version;
-      const bytes = eventBytes(event, { withPrevious, isExact, isCommitEnd });
+    while (
+      this.#position < this.#events.length &&
+      (completed ? pieces.length < completed.length : sizeBytes < chunkSizeBytesTarget)
+    ) {
+      const event = completed?.[pieces.length] ?? this.#events[this.#position];
+      const isCommitEnd = this.#events.at(++this.#position)?.version !== event.version;
+      const shape = { withPrevious, isExact, isCommitEnd };
+      const bytes = isShared ? eventBytes(event, shape) : encoder.encode(eventText(event, shape));
       if (isCommitEnd) this.#sentVersion = event.version;
       pieces.push(bytes);
       sizeBytes += bytes.length;
@@ -208,8 +229,29 @@ export class WatchStream
     this.#batchSizeBytes += sizeBytes;
     // Large events cost by the byte: nothing is won by letting them gather.
     this.#isPaced = this.#batchSizeBytes < chunkSizeBytesTarget;
-    if (this.#position === this.#events.length) this.#events = noEvents;
+    if (this.#position === this.#events.length) this.#dropEvents();
     this.#enqueue(pieces.length === 1 ? pieces[0] : joinBytes(pieces, sizeBytes));
+  }
+
+  /** Reads the previous values for one write. After a failure the client resumes before the commit. */
+  async #sendCompleted(previousValues: PreviousValues): Promise<void> {
+    const completed: WatchEvent[] = [];
+    await this.#context.clock.yield();
+    for (let sizeBytes = 0; sizeBytes < chunkSizeBytesTarget;) {
+      const next = this.#events.at(this.#position + completed.length);
+      if (next === undefined) break;
+      const event = next.isPreviousDeferred ? await previousValues.complete(next) : next;
+      completed.push(event);
+      sizeBytes += eventOverheadBytes + event.key.length + (event.value?.bytes.length ?? 0) +
+        (event.previous?.bytes.length ?? 0);
+    }
+    if (!this.#isEnded) this.#sendEvents(completed);
+  }
+
+  #dropEvents(): void {
+    this.#events = noEvents;
+    this.#previousValues?.release();
+    this.#previousValues = undefined;
   }
 
   #enqueue(bytes: Uint8Array<ArrayBuffer>): void {
@@ -234,7 +276,7 @@ export class WatchStream
   #end(): boolean {
     if (this.#isEnded) return false;
     this.#isEnded = true;
-    this.#events = noEvents;
+    this.#dropEvents();
     this.#state?.release();
     this.#parts.timeouts.remove(this);
     this.#parts.watch.close();

@@ -476,6 +476,8 @@ export interface WatchEvent {
   readonly value: StoredValue | undefined;
   /** Value before, if the watch asked for it and there was one. A `drop` has none. */
   readonly previous: StoredValue | undefined;
+  /** Set in place of `previous` if the commit is large. The consumer reads the key at the version before. */
+  readonly isPreviousDeferred?: true;
   /** The cluster that took the write, if it came over a link. */
   readonly cluster?: string;
   /** Free for the server: all watches of a key share the event, and so what was made of it. */

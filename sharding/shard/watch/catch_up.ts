@@ -42,7 +42,7 @@ import { toShardError } from "../model/failures.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { PeekingCommits, type VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { ChangeEvents, prefetchEvent, type SharedEvent } from "./event.ts";
+import { ChangeEvents, CommitBudget, prefetchEvent, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import type { WatchOptions } from "./queue.ts";
 
@@ -111,6 +111,7 @@ export class CatchUp {
   #position = 0;
   /** Those of the tree, as of the commits that are being read. */
   #drops: readonly Drop[] = [];
+  #budget = new CommitBudget();
   #sweepStartMs = 0;
   /** Set when members joined or left since `#skip` ran. */
   #hasChanged = false;
@@ -175,6 +176,7 @@ export class CatchUp {
     for (const commit of commits) {
       if (commit === undefined) await task.pause();
       else if (commit.version > this.#position) {
+        this.#budget = new CommitBudget();
         for (let slot = 0; slot < commit.changes.length; slot++) {
           if (slot > 0 && slot % changesPerLook === 0 && this.#slices.isOver) await this.#giveWay();
           const take = () => this.#takeChange(commit.changes[slot], commit.version);
@@ -197,7 +199,12 @@ export class CatchUp {
     const members = this.#membersOf(change, version);
     if (members.length === 0) return;
     const { store } = this.#config;
-    const events = new ChangeEvents(change, { store, version, drops: this.#drops });
+    const events = new ChangeEvents(change, {
+      store,
+      version,
+      drops: this.#drops,
+      budget: this.#budget,
+    });
     const failures: [Member, unknown][] = [];
     const found = members.map((member) => {
       try {
@@ -211,6 +218,8 @@ export class CatchUp {
     members.forEach((member, slot) => {
       const event = found[slot];
       if (event === undefined) return;
+      // The first one always continues, so every sweep completes a watch.
+      if (!this.#budget.admits(member.events.length) && slot > 0) return this.#postpone(member);
       member.events.push(event);
       member.sizeBytes += event.sizeBytes;
       this.#touched.add(member);
@@ -297,6 +306,14 @@ export class CatchUp {
     const { request, events } = member;
     if (!request.isWanted()) return;
     request.take({ events, through: Math.max(this.#position, request.after), isNewest });
+  }
+
+  /** Drops the events of a member, which reads them again in a later sweep. */
+  #postpone(member: Member): void {
+    this.#budget.referenceCount -= member.events.length;
+    this.#touched.delete(member);
+    this.#leave(member);
+    this.#waiting.add(member.request);
   }
 
   #fail(member: Member, error: unknown): void {

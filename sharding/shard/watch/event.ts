@@ -18,6 +18,25 @@ import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model
 /** Memory of an event beside its key and values, roughly. */
 const eventSizeBytes = 128;
 
+/** One small command can replace or delete values of any total size. Beyond this, events leave them on disk. */
+const previousSizeBytesMax = 4 * 1_048_576;
+/** Memory of a previous value beside its bytes, roughly. */
+const valueOverheadBytes = 256;
+/** References to events that watches may gain from one commit, before those with many have to take turns. */
+const referenceCountMax = 1_048_576;
+const smallEventCountMax = 256;
+
+/** Bounds the memory of the events of one commit, or of one log entry. */
+export class CommitBudget {
+  previousBytes = 0;
+  referenceCount = 0;
+
+  /** Tells whether a watch that has some events may get another, and counts it. */
+  admits(eventCount: number): boolean {
+    return ++this.referenceCount <= referenceCountMax || eventCount < smallEventCountMax;
+  }
+}
+
 const kinds = {
   [ChangeKind.delete]: "delete",
   [ChangeKind.set]: "set",
@@ -43,6 +62,8 @@ export interface EventSource {
   readonly envelope?: Uint8Array;
   /** Those of the tree, if the change may be an expiry: a value that was dropped does not expire. */
   readonly drops?: readonly Drop[];
+  /** Without one, no previous value is deferred. */
+  readonly budget?: CommitBudget;
 }
 
 /** The events of one change, one with the previous value and one without. Made on demand. */
@@ -110,7 +131,7 @@ export function isWithin(
 /** Copies the values: an event may wait long, and a view would keep whole buffers of the tree alive. */
 function readEvent(change: Change, source: EventSource, withPrevious: boolean): SharedEvent {
   const { key, kind } = change;
-  const { version } = source;
+  const { version, budget } = source;
   const treeKey = userTreeKey(key);
   let value: StoredValue | undefined;
   let sizeBytes = eventSizeBytes + key.length;
@@ -126,11 +147,14 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
   }
   const cluster = writer.includes("\n") ? writerNames(writer).cluster : undefined;
   let previous: StoredValue | undefined;
-  if (withPrevious && kind !== ChangeKind.drop && kind !== ChangeKind.link) {
+  const isDeferred = withPrevious && (budget?.previousBytes ?? 0) >= previousSizeBytesMax &&
+    (kind === ChangeKind.set || kind === ChangeKind.delete);
+  if (withPrevious && !isDeferred && kind !== ChangeKind.drop && kind !== ChangeKind.link) {
     previous = previousValue(treeKey, kind, source);
     sizeBytes += previous?.bytes.length ?? 0;
+    if (budget && previous) budget.previousBytes += valueOverheadBytes + previous.bytes.length;
   }
-  return {
+  const event: SharedEvent = {
     kind: kinds[kind],
     key,
     version,
@@ -141,6 +165,7 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     shown: undefined,
     ...cluster !== undefined && { cluster },
   };
+  return isDeferred ? { ...event, isPreviousDeferred: true } : event;
 }
 
 function hasNewConflict(key: string, { store, version }: EventSource): boolean {

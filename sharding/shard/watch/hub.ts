@@ -26,12 +26,12 @@
  *  1. A consumer gets every commit of its keys once, whole and in order, or a reset.
  *  2. A lagging watch holds the versions that it still has to read. The shared hold does so for the
  *     live ones.
- *  3. Memory is bounded by `WatchOptions`, plus one commit.
+ *  3. Memory is bounded by `WatchOptions`, plus the keys and new values of one commit.
  *
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import { type Drop, dropsOf, horizonOver, type Horizons, tryRead } from "../../../storage/mod.ts";
+import { dropsOf, horizonOver, type Horizons, tryRead } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { AppliedChange } from "../commands/commit.ts";
 import { treeRange } from "../model/key_codec.ts";
@@ -48,7 +48,7 @@ import { toShardError } from "../model/failures.ts";
 import { Refresher } from "../model/refresher.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
-import { ChangeEvents, type SharedEvent } from "./event.ts";
+import { ChangeEvents, CommitBudget, type EventSource, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import {
   type WatchHome,
@@ -231,7 +231,8 @@ export class WatchHub {
     if (all.length === 0) return;
     const firstVersion = all[0].version;
     const drops = expired.length === 0 ? undefined : dropsOf(this.#config.replica.horizons);
-    for (const change of all) this.#queueChange(change, drops, firstVersion);
+    const source = { drops, budget: new CommitBudget() };
+    for (const change of all) this.#queueChange(change, source, firstVersion);
     if (this.#touched.size === 0) return;
     for (const watch of this.#touched) {
       if (watch.isFull) this.#fallBehind(watch, firstVersion);
@@ -323,19 +324,24 @@ export class WatchHub {
 
   #queueChange(
     change: AppliedChange,
-    drops: readonly Drop[] | undefined,
+    { drops, budget }: Pick<EventSource, "drops"> & { readonly budget: CommitBudget },
     firstVersion: number,
   ): void {
     this.#live.findFor(change, this.#found);
     if (this.#found.length === 0) return;
     const { version, envelope } = change;
     const { store } = this.#config;
-    const events = new ChangeEvents(change, { store, version, envelope, drops });
+    const events = new ChangeEvents(change, { store, version, envelope, drops, budget });
     for (const watchers of this.#found) {
       for (const watch of watchers) {
         // A watch may begin between the last entry and an expiry before this one.
         if (change.version <= watch.version) continue;
+        if (watch.isFull) continue;
         this.#touched.add(watch);
+        if (!budget.admits(watch.queuedCount) && this.#canCatchUp(watch, firstVersion)) {
+          watch.isFull = true;
+          continue;
+        }
         try {
           const event = envelope !== undefined && !watch.request.withPrevious
             ? events.of(watch.request)
@@ -360,7 +366,6 @@ export class WatchHub {
     watch: WatchQueue,
     firstVersion: number,
   ): SharedEvent | undefined {
-    if (watch.isFull) return undefined;
     const read = () => events.of(watch.request);
     return tryRead(read, () => {
       if (!this.#canCatchUp(watch, firstVersion)) return read();

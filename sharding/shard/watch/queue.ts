@@ -97,6 +97,10 @@ export class WatchQueue implements Watch {
     return Math.max(this.#version, this.passedVersion);
   }
 
+  get queuedCount(): number {
+    return this.#events.length;
+  }
+
   /** True while its consumer waits in `next()`. */
   get isAwaited(): boolean {
     return this.#consumer !== undefined;

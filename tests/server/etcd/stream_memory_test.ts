@@ -1,5 +1,6 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { randomBytes } from "node:crypto";
 import { framed } from "../../../server/etcd/call.ts";
 import { encodeMessage, type MessageName } from "../../../server/etcd/messages.ts";
 import { StreamAccount } from "../../../server/etcd/stream_memory.ts";
@@ -141,6 +142,66 @@ Deno.test(
     await Promise.all([input.close(), output.cancel()]);
   },
 );
+
+for (
+  const [count, valueBytes, batchCount] of [[110_000, 100, 125], [300, 1_000_000, 1]] as const
+) {
+  Deno.test(`etcd: writing and deleting ${count} watched values stays within 512 MiB`, {
+    ignore: !isSweep,
+  }, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { server, etcd, port } = await startLimited(stack);
+    const client = stack.use(Deno.createHttpClient({ http1: false, http2: true }));
+    const headers = { "content-type": "application/grpc" };
+    const post = (path: string, body: Uint8Array<ArrayBuffer>) =>
+      fetch(etcd.url + path, { method: "POST", body, headers, client });
+    await using quiet = await etcd.stream("watch", { create_request: { key: "quiet" } });
+    await quiet.next();
+    const value = randomBytes(valueBytes);
+    let nextKey = 0;
+    await Promise.all(
+      numbersTo(20).map(async () => {
+        while (nextKey < count) {
+          const success = numbersTo(batchCount)
+            .map(() => ({ requestPut: { key: bytesOf(`k/${nextKey++}`), value } }));
+          const response = await post("/etcdserverpb.KV/Txn", message("TxnRequest", { success }));
+          ok((await response.bytes()).length > 0, String(response.headers.get("grpc-message")));
+        }
+      }),
+    );
+    const payload = message("WatchRequest", {
+      createRequest: { key: bytesOf("k/"), rangeEnd: bytesOf("k0"), prevKv: true },
+    });
+    const stalled = stack.use(await RawClient.http2(port));
+    const ids = numbersTo(40).map((at) => 2 * at - 1);
+    for (const stream of ids) {
+      stalled.send({ ...call(stream, watchPath), flags: END_HEADERS }, {
+        type: DATA,
+        stream,
+        payload,
+      });
+    }
+    await stalled.until(() => stalled.frames.some(({ stream }) => stream === ids.at(-1)));
+    const output = (await post(watchPath, payload)).body?.getReader();
+    ok(output !== undefined);
+    await output.read();
+    const deletion = await etcd.call("kv/deleterange", prefix("k/"));
+    equal(deletion.deleted, String(count), deletion.message);
+    const first = Buffer.from((await output.read()).value ?? []);
+    ok(first.readUint32BE(1) > count * valueBytes);
+    for (let leftBytes = 5 + first.readUint32BE(1) - first.length; leftBytes > 0;) {
+      const { value } = await output.read();
+      ok(value !== undefined, server.lines.join("\n"));
+      leftBytes -= value.length;
+    }
+    await output.cancel();
+    const revision = await etcd.put("quiet");
+    equal(Number((await quiet.next()).events[0].kv.mod_revision), revision);
+    const peak = residentMebibytes(server.pid, "VmHWM");
+    ok(peak > 0 && peak < 512, `${peak} MiB`);
+    doesNotMatch(server.lines.join("\n"), /connections_dropped/);
+  });
+}
 
 /** Starts a process with a memory limit of 512 MiB. */
 async function startLimited(stack: AsyncDisposableStack) {
