@@ -31,7 +31,7 @@ const renewalCountMax = 240;
 /** Yields the items of a source. Reads only on demand until the consumer is found busy. */
 export async function* readAhead<Item>(
   open: Source<Item>,
-  options: ReadAheadOptions<Item>,
+  options: NoInfer<ReadAheadOptions<Item>>,
 ): AsyncGenerator<Item> {
   const reader = new Reader(open, options);
   try {

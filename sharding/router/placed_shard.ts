@@ -28,7 +28,7 @@ import type { RoutedShard } from "./routed_shard.ts";
 /** Dependencies that all placed shards of a node share. */
 export interface PlacedShardConfig {
   readonly nodeId: NodeId;
-  readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce">;
+  readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce" | "leaderSupports" | "clock">;
   readonly holders: Pick<HolderCalls, "ask">;
   readonly neighbours: Pick<Neighbours, "isThere" | "whileThere">;
   /** The way to all shards, for when others have taken the place of this one. */

@@ -34,7 +34,6 @@ export interface SiteOptions {
   readonly protocolVersion?: number;
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
-  readonly segmentSizeBytes?: number;
   readonly options?: NodeConfig["options"];
   /** Set for a standby. */
   readonly delayMs?: number;

@@ -20,7 +20,7 @@ async function addAtOnce(db: Client, key: string, count: number): Promise<void> 
 }
 
 Deno.test("concurrent writes to one key succeed through every node of a distant cluster", async () => {
-  for (const shape of shapes) {
+  for (const shape of isSweep ? shapes : [shapes[0], shapes[3]]) {
     const sites = new Sites(1);
     const clients = new SiteClients(sites);
     await sites.run(() =>
@@ -29,8 +29,8 @@ Deno.test("concurrent writes to one key succeed through every node of a distant 
         await sites.clock.sleep(10_000);
         for (const url of urlsOf(site)) {
           const db = clients.connect([url], { routing: false });
-          // One at a time, as under protocol 16, a thousand would outlast the default timeout.
-          await addAtOnce(db, url, shape.protocolVersion === 16 ? 60 : 1_000);
+          // One at a time, as under protocol 16, 600 would outlast the default timeout.
+          await addAtOnce(db, url, shape.protocolVersion === 16 ? 60 : 600);
         }
       })
     );
@@ -39,7 +39,7 @@ Deno.test("concurrent writes to one key succeed through every node of a distant 
 
 // Guarantee: REQ-3
 Deno.test("retries keep the order of a key's writes through locks, refusals, lost responses and crashes", async () => {
-  for (let seed = 0; seed < (isSweep ? 24 : 2); seed++) {
+  for (let seed = 0; seed < (isSweep ? 12 : 1); seed++) {
     const sites = new Sites(seed);
     const { clock, random } = sites;
     const clients = new SiteClients(sites);

@@ -43,6 +43,10 @@ export class Shop {
   readonly #charges = new Set<string>();
   /** The account of each event ID that the other system has received. */
   readonly #events = new Map<string, string>();
+  /** The last acknowledged text of each article, and the last one that was indexed. */
+  readonly #articles = new Map<string, string>();
+  readonly #indexed = new Map<string, string | undefined>();
+  #cancelledCount = 0;
   readonly #terms: HeldLock[] = [];
   #closing = new AbortController();
   #workers: QueueWorker[] = [];
@@ -91,11 +95,15 @@ export class Shop {
     await this.startWorkers();
   }
 
-  /** Starts both workers and the scheduler. */
+  /** Starts the workers and the scheduler. */
   async startWorkers(): Promise<void> {
     this.#closing = new AbortController();
     this.#campaign = this.#runForLeader(this.#backend, this.#closing.signal);
     this.#workers = [
+      this.#programs.indexArticles(this.#backend, async (id, text) => {
+        await Promise.all([this.stall, this.#clock.sleep(500)]);
+        this.#indexed.set(id, text);
+      }),
       this.#programs.relay(this.#backend, async ({ account }, eventId) => {
         this.#events.set(eventId, account);
         await this.stall;
@@ -145,6 +153,8 @@ export class Shop {
     await Promise.all([
       this.#browse(id),
       this.#burst(id),
+      this.#programs.saveArticle(db, "news", id).then(() => this.#articles.set("news", id)),
+      this.#changeMind(`cancelled-${id}`),
       buy(db, { id, item: "mug", quantity: 1 }).then((isPlaced) => ok(isPlaced && orders.push(id))),
       createAccount(db, id, `${id}@example.org`).then(() => accounts.push(id)),
       assignTask(this.#backend, this.#terms[0], id, "worker").then(() => tasks.push(id)),
@@ -154,7 +164,7 @@ export class Shop {
     ].map((call) => call.catch(this.report)));
   }
 
-  /** Makes the watch's consumer, both workers and the reader of a list spend a long time on one item. */
+  /** Makes the watch's consumer, the workers and the reader of a list spend a long time on one item. */
   async slowDown(durationMs: number): Promise<void> {
     const stall = this.stall = this.ledger.stall = this.#clock.sleep(durationMs);
     let count = 0;
@@ -183,12 +193,13 @@ export class Shop {
       new Map(accounts.map((id) => [`account/${id}`, [{ email: `${id}@example.org` }]])),
     );
     deepEqual([...this.#events.values()].sort(), accounts.toSorted());
+    deepEqual(this.#indexed, this.#articles);
 
     deepEqual(this.#charges, new Set(invoices));
     equal(await db.get("revenue"), priceCents * invoices.length);
     equal(await db.get("stats/events-sent"), accounts.length);
     deepEqual(await db.get("product/mug"), { stock: initialStock - orders.length });
-    equal(await db.count({ prefix: "order/" }), orders.length);
+    equal(await db.count({ prefix: "order/" }), orders.length + this.#cancelledCount);
     equal(await db.count({ prefix: "assignment/" }), tasks.length);
   }
 
@@ -197,7 +208,7 @@ export class Shop {
   }
 
   async #drain(): Promise<void> {
-    for (const name of ["payments", "outbox"]) {
+    for (const name of ["payments", "outbox", "indexing"]) {
       for (let count = 0;; count++) {
         const { ready, delayed, leased, dead } = await this.#web.queue(name).stats();
         equal(dead, 0, `${name} has dead jobs`);
@@ -218,6 +229,17 @@ export class Shop {
     if (!user.endsWith("0")) return;
     await signOut(this.#web, session);
     equal(await resume(this.#web, session), undefined);
+  }
+
+  async #changeMind(id: string): Promise<void> {
+    // The quota could refuse the cancellation of an order that it has admitted.
+    if (this.isOverQuota) return;
+    const order = `order/${id}`;
+    await this.#web.atomic().set(order, { state: "placed" })
+      .enqueue("payments", { order, cents: priceCents }, { jobId: `order-${id}`, delay: "1m" })
+      .commit();
+    ok(await this.#programs.cancelOrder(this.#web, id));
+    this.#cancelledCount++;
   }
 
   async #burst(caller: string): Promise<void> {

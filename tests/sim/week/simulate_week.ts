@@ -36,16 +36,16 @@ const longPauseMs = 720_000;
 const hourMs = 3_600_000;
 
 const days: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
-  "ordinary load": (stage) => underLoad(stage, () => stage.clock.sleep(3_000)),
+  "ordinary load": (stage) => underLoad(stage, () => stage.clock.sleep(500)),
   "rolling restart": (stage) =>
-    underLoad(stage, () => stage.operator.restartNodes({ isClean: true }), 700),
+    underLoad(stage, () => stage.operator.restartNodes({ isClean: true }), 1_300),
   "split": (stage) => underLoad(stage, () => stage.operator.split()),
   "full quota": fillQuota,
   "switchover": (stage) => underLoad(stage, () => stage.operator.switchOver()),
   "slow consumers and crashes": (stage) =>
     Promise.all([
       stage.shop.slowDown(longPauseMs),
-      underLoad(stage, () => stage.operator.restartNodes({ isClean: false }), 700)
+      underLoad(stage, () => stage.operator.restartNodes({ isClean: false }), 1_300)
         .then(() => idle(stage, () => stage.operator.restStandby(longPauseMs))),
     ]),
   "switch back": (stage) => underLoad(stage, () => stage.operator.switchOver()),
@@ -101,7 +101,7 @@ export async function simulateWeek({ seed, dayMs, isEconomical, log }: WeekOptio
 function underLoad(
   { shop, clock }: Stage,
   event: () => Promise<unknown>,
-  pauseMs = 150,
+  pauseMs = 250,
 ): Promise<void> {
   return shop.serveDuring(
     () => clock.sleep(500).then(event).then(() => clock.sleep(2_000)),
@@ -115,7 +115,7 @@ async function fillQuota(stage: Stage): Promise<void> {
   shop.stall = clock.sleep(20_000);
   await underLoad(stage, () => Promise.resolve());
   shop.isOverQuota = true;
-  await underLoad(stage, () => operator.limitSpace(150_000), 5_000);
+  await underLoad(stage, () => operator.limitSpace(130_000), 15_000);
   shop.isOverQuota = false;
   ok(shop.refusedCount > 0, "the quota refused nothing");
   await shop.serveCustomer();

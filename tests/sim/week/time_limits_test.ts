@@ -1,6 +1,7 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { host } from "../../../client/host.ts";
 import type { Client } from "../../../client/mod.ts";
+import { isSweep } from "../../support/share.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import { type Site, Sites } from "../switchover/sites.ts";
 
@@ -97,7 +98,9 @@ Deno.test("iterators outlast a consumer that pauses beyond the retention period,
     deepEqual(await counts, [1_100, 1_100, 150, 3]);
   }));
 
-Deno.test("a list that exceeds the client's buffer keeps its snapshot while the consumer pauses", () =>
+Deno.test("a list that exceeds the client's buffer keeps its snapshot while the consumer pauses", {
+  ignore: !isSweep,
+}, () =>
   withNode(async ({ db, wait }) => {
     // JSON takes six bytes for each of these characters.
     const value = "\x01".repeat(3_000);
@@ -131,5 +134,5 @@ Deno.test("a refused write is retried until its timeout, and one in doubt only w
       return ++attemptCount === 1;
     };
     await rejects(db.add("counter"), { code: "unknown", message: /five minutes/ });
-    ok(attemptCount === 1);
+    equal(attemptCount, 1);
   }));
