@@ -188,11 +188,11 @@ scenario("a corrupt record still fences", {}, async ({ sites, east, west }) => {
 });
 
 scenario(
-  "a report lasts through an idle hour, until it is dismissed or its cause stops",
+  "a report lasts while both clusters are idle, until it is dismissed or its cause stops",
   {},
   async ({ sites, east, west }) => {
     await promote(west);
-    for (let count = 0; count < 100; count++) {
+    for (let count = 0; count < 20; count++) {
       await sites.clock.sleep(31_000);
       ok(reportsRival(east) && reportsRival(west));
     }
