@@ -29,6 +29,8 @@ export interface Past {
   readonly source?: string;
   /** Set if it began with a promotion. Absent in archives of releases before 0.4.0. */
   readonly parent?: TimelineParent;
+  /** Its primary archives a segment as soon as it sees a standby promoted. Absent before release 0.4.0. */
+  readonly answersPromotions?: boolean;
 }
 
 /** The point at which a promotion branched a timeline off another. */

@@ -409,7 +409,7 @@ export class LogShipping {
     const { past: name, began: { at: beganAt, reason, origin, parent }, knownPast } = this.#state;
     if (!await this.#store.call(() => hasPast(store, name))) {
       const past = { name, beganAt, clusterId, reason, origin, parent, source };
-      await this.#store.call(() => putPast(store, past));
+      await this.#store.call(() => putPast(store, { ...past, answersPromotions: true }));
     }
     if (knownPast !== name) await this.#untilCalm(() => this.#change({ knownPast: name }));
     const objects = await this.#store.call(() => store.list(folder));

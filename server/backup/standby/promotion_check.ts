@@ -200,8 +200,18 @@ class PromotionCheck {
       omit(lostWrites({ from: end, to: hidden }, cause), end);
     }
     const timeline = { past, end: hidden };
-    for (const { name, beganAt, end: to } of await successorsOf(this.#store, timeline)) {
-      const cause = `they are in the newer timeline ${name}, which this standby does not follow`;
+    for (
+      const { name, beganAt, end: to, branchVersion = -1 } of await successorsOf(
+        this.#store,
+        timeline,
+      )
+    ) {
+      const cause = `they are in the newer timeline ${name}, which this standby does not follow` +
+        (position > branchVersion
+          ? ""
+          : ` yet: it must first replay beyond ${
+            exactTime(branchVersion)
+          }, so shorten any delay with ankylo standby resume --delay`);
       omit(lostWrites({ from: Math.min(beganAt, this.#reaches), to }, cause), beganAt);
     }
   }

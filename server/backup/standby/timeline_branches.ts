@@ -35,6 +35,8 @@ export interface NamedArchive {
 export interface Branch {
   readonly next: NextTimeline;
   readonly parent: TimelineParent;
+  /** The time in which the old primary shows whether it is still running. */
+  readonly waitMs: number;
 }
 
 /** The branch that a standby will take. It must not replay its own timeline beyond it. */
@@ -57,20 +59,25 @@ export interface TimelineBranchesConfig {
 const pollMs = 2_000;
 /** A running primary archives a segment as soon as it sees the promotion. */
 const graceMs = 15_000;
+/** One of an earlier release only archives once a minute while it is idle. */
+const olderGraceMs = 75_000;
 
 /** Lists the timelines that branch off one, newest first. @throws {ArchiveError} */
 export async function branchesOf(
   { url: from, store }: NamedArchive,
   timeline: string,
 ): Promise<readonly Branch[]> {
-  const all: readonly Pick<Past, "name" | "parent">[] = await pasts(store, {
+  const all: readonly Pick<Past, "name" | "parent" | "answersPromotions">[] = await pasts(store, {
     since: timeline,
     isLenient: true,
   });
+  const isPrompt = all.some((past) => past.name === timeline && past.answersPromotions === true);
+  const waitMs = isPrompt ? graceMs : olderGraceMs;
   return all.flatMap(({ name, parent }) =>
     parent?.timeline === timeline
       ? [{
         parent,
+        waitMs,
         next: {
           from,
           timeline: name,
@@ -140,7 +147,7 @@ export class TimelineBranches {
       return `Several standbys were promoted, to the newer timelines ${names}: create a new ` +
         "standby with --follow ARCHIVE/TIMELINE";
     }
-    const [{ next }] = live;
+    const [{ next, waitMs }] = live;
     if (await this.#hasWrites({ from: next.version, to: replayed })) {
       return `The newer timeline ${next.timeline} branches off at ${timeOf(next.version)}, and ` +
         "this standby has replayed later writes: create a new standby to follow it";
@@ -148,7 +155,7 @@ export class TimelineBranches {
     const nowMs = this.#config.clock.monotonicMs();
     const seenAtMs = this.#seenAtMs.get(next.timeline) ?? nowMs;
     this.#seenAtMs.set(next.timeline, seenAtMs);
-    return { next, isCertain: nowMs - seenAtMs >= graceMs };
+    return { next, isCertain: nowMs - seenAtMs >= waitMs };
   }
 
   async #list(): Promise<readonly Branch[]> {

@@ -39,6 +39,8 @@ export interface Successor {
   readonly beganAt: number;
   /** Its newest version. */
   readonly end: number;
+  /** The version at which a promotion branched it off the other one. */
+  readonly branchVersion?: number;
 }
 
 const answerMsMax = 10_000;
@@ -119,17 +121,19 @@ export async function successorsOf(
   });
   const own = all.find(({ name }) => name === past);
   const successors: Successor[] = [];
-  for (const { name, beganAt, clusterId, origin } of all) {
+  for (const { name, beganAt, clusterId, origin, parent } of all) {
     // Names begin with the time, and a bucket's lifecycle rule may have deleted the timeline's own record.
     const isLater = own?.clusterId === undefined ? name > past : beganAt > own.beganAt;
     if (!isLater) continue;
     const { pieces } = await listPast(store, `${name}/`, { above: end });
     const isSameCluster = origin === past ||
       (clusterId !== undefined && clusterId === own?.clusterId);
-    const hasReplaced = end < beganAt + idleMicrosMax &&
-      (isSameCluster || end <= beganAt || !await beganEmpty(store, { name, beganAt }));
+    const hasReplaced = end < (parent?.promotedAt ?? beganAt) + idleMicrosMax &&
+      (isSameCluster || parent !== undefined || end <= beganAt ||
+        !await beganEmpty(store, { name, beganAt }));
     if (hasReplaced || (isSameCluster && pieces.length > 0)) {
-      successors.push({ name, beganAt, end: Math.max(beganAt, endOf(pieces)) });
+      const branch = parent?.timeline === past && { branchVersion: parent.version };
+      successors.push({ name, beganAt, end: Math.max(beganAt, endOf(pieces)), ...branch });
     }
   }
   return successors;

@@ -35,6 +35,7 @@ import {
 import { involvesLease, withAttachments } from "../leases/attachment.ts";
 import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
+import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
@@ -76,6 +77,8 @@ export interface CommandWriterConfig {
   standbyReason?(): string | undefined;
   /** Returns the error for new writes and watches once a switchover has fenced all shards. */
   switchoverRefusal?(): ShardError | undefined;
+  /** Returns the version at which this standby ceased to be the primary, if it was one. */
+  demotedAt?(): number | undefined;
   /** See `Database.retryScope`. */
   retryScope?(): Database["retryScope"];
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
@@ -215,6 +218,21 @@ export class CommandWriter {
       .then((isRepeat) => isRepeat ? propose(command, options) : Promise.reject(refusal));
   }
 
+  /** Rejects a command, except that a former primary still gives a retry its recorded result. */
+  async #refuseOnStandby(
+    command: Command,
+    { request, deadlineMs }: WriteOptions,
+    refusal: ShardError,
+  ): Promise<CommandResult> {
+    const { replica, demotedAt } = this.#config;
+    const ageMicros = replica.versionNow - (demotedAt?.() ?? -Infinity);
+    if (request === undefined || ageMicros > requestMemoryMicros) throw refusal;
+    const key = firstKey(footprint(withAttachments(command)));
+    if (!await this.#reader.remembers(key, { id: request.id, deadlineMs })) throw refusal;
+    const record = { treeKey: requestTreeKey(key, request), request };
+    return recall(replica.store, record, replica.closedVersion) ?? Promise.reject(refusal);
+  }
+
   /** Routes an accepted command. One that needs no newer feature and no lease is submitted directly. */
   #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
     if (given.kind === "retention") return this.#setRetention(given, options);
@@ -280,7 +298,7 @@ export class CommandWriter {
       this.#features.isAvailable("exactJson");
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
     const standby = this.standbyRefusal("write");
-    if (standby !== undefined) return Promise.reject(standby);
+    if (standby !== undefined) return this.#refuseOnStandby(command, options, standby);
     if (options.request !== undefined && this.#isForeign(options.request)) {
       const { id, fingerprint } = options.request;
       return this.#checkRecorded(firstKey(footprint(command)), {

@@ -3,9 +3,15 @@ import type {
   SwitchoverPeer,
   SwitchoverStep,
 } from "../../../../server/backup/switchover/switchover_steps.ts";
+import type { PromotionOptions } from "../../../../server/node/mod.ts";
 import type { Node } from "../../../../server/node/node.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
-import { createIndex, putJson, putText } from "../../../support/sharding/entry_building.ts";
+import {
+  createIndex,
+  identity,
+  putJson,
+  putText,
+} from "../../../support/sharding/entry_building.ts";
 import { scenario, write } from "./pair.ts";
 
 function nodeOf(site: Site): Node {
@@ -36,7 +42,7 @@ async function assertFollow(
   }
 }
 
-async function failOver(site: Site, options: { readonly force?: boolean } = {}): Promise<void> {
+async function failOver(site: Site, options: PromotionOptions = {}): Promise<void> {
   const outcome = await site.insist(({ standby }, given) =>
     (standby ?? fail()).promote({ ...given, ...options })
   );
@@ -70,6 +76,20 @@ scenario("clusters change roles any number of times, and keep them across restar
   equal(await write(from), "committed");
   deepEqual(rolesOf(from, to), ["primary", "standby"]);
 });
+
+scenario(
+  "the old primary still answers a retry as a standby",
+  { east: { shardCount: 2 } },
+  async (pair) => {
+    const { east } = pair;
+    const command = putText("once", "1");
+    equal(await write(east, command, identity(1, 1)), "committed");
+    ok((await pair.switchOver()).hasRejoined);
+    equal(await write(east, command, identity(1, 1)), "committed");
+    equal(await write(east, command, identity(1, 2)), "request_mismatch");
+    equal(await write(east, command, identity(2, 2)), "standby");
+  },
+);
 
 scenario("no step of an earlier round changes a role", {}, async (pair) => {
   const { sites, east, west } = pair;
@@ -164,6 +184,7 @@ scenario(
     await assertFollow(sites, [east, west, north]);
     await sites.clock.sleep(100_000);
     deepEqual([(await late.contents()).get("k"), await waitingOf(late)], ["1", ""]);
+    await rejects(failOver(late, { to: "latest" }), /does not follow yet/);
     await assertFollow(sites, [east, late], 130_000);
   },
 );
@@ -241,7 +262,7 @@ for (const [side, title] of [["east", "primary"], ["west", "standby"]]) {
 }
 
 scenario(
-  "backups and expiry resume after an idle hour as a standby",
+  "backups and expiry resume after a long idle time as a standby",
   { isLong: true },
   async (pair) => {
     const { sites, east, west } = pair;
