@@ -51,7 +51,7 @@ export class SwitchoverLoad {
     const endMs = performance.now() + drainMsMax;
     while (missingFrom(this.#watched) > 0 && performance.now() < endMs) await sleep(200);
     const stored = await Array.fromAsync(
-      this.#db.list({ prefix }, { values: false }),
+      this.#db.list({ prefix }, { keysOnly: true }),
       ({ key }) => key,
     );
     return {

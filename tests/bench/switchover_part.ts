@@ -97,7 +97,7 @@ export async function runSwitchoverPart(settings: RunSettings, samples: Samples)
 
 async function fill(urls: readonly string[], documentCount: number): Promise<void> {
   await using db = connect(urls, { timeout: "2m" });
-  for (const field of fields) await db.createIndex({ prefix: documentPrefix, field });
+  for (const field of fields) await db.createIndex({ prefix: documentPrefix, fields: [field] });
   for (let first = 0; first < documentCount; first += fillBatchCount) {
     await Promise.all(
       Array.from(

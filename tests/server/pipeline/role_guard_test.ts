@@ -2,6 +2,7 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
 import { SiteClients, urlsOf } from "../../sim/switchover/site_clients.ts";
+import { archiveUrl } from "../../sim/switchover/sites.ts";
 import { type Pair, scenario } from "../backup/switchover/pair.ts";
 
 /** A successor without an archive leaves the old primary nothing to follow. */
@@ -93,7 +94,7 @@ test("a paused primary serves reads, and fails /primary", demoting, async (pair,
 });
 
 for (
-  const east of [{ nodeCount: 3, shardCount: 2 }, { nodeCount: 4, shardCount: 2, replicaCount: 1 }]
+  const east of [{ nodeCount: 3, shardCount: 2 }, { nodeCount: 5, shardCount: 2, replicaCount: 1 }]
 ) {
   // Guarantee: CON-10
   test(
@@ -111,8 +112,8 @@ for (
       const leader = members.find(({ node }) => node.cluster.isMetaLeader);
       ok(leader?.node.switchover);
       const { members: views } = await leader.node.cluster.view(leader.soon);
-      // The first node is the archiver, which the switchover needs.
-      const [lagging] = views.slice(1).filter(({ name }) => name !== leader.name)
+      const archiver = members.find(({ node }) => node.archives.status(archiveUrl)?.isProtected);
+      const [lagging] = views.filter(({ name }) => name !== leader.name && name !== archiver?.name)
         .sort((left, right) => left.shardCount - right.shardCount);
       equal(lagging.shardCount, east.replicaCount === undefined ? 2 : 0);
       for (const { node: { peers } } of members) {
