@@ -20,7 +20,8 @@ const term = { kind: "duration", retentionMicros: 1_000 } as const;
 const pauseMsMin = 2_000;
 const pauseMsMax = 60_000;
 const vacuumMsMax = 300_000;
-const pendingCountMax = 64;
+/** A removed rule counts against the limit of rules for a retention period, and operators need some too. */
+const queueCountMax = 16;
 
 /** Reclaims space for one queue at a time. */
 export class QueueReclaimer {
@@ -28,6 +29,8 @@ export class QueueReclaimer {
   readonly #vacuums: NodeQuestion<string, null>;
   /** The prefixes of the items to reclaim. */
   readonly #pending = new Set<string>();
+  /** When each prefix was last chosen, within the retention period. */
+  readonly #chosenAtMs = new Map<string, number>();
   #isRunning = false;
   #endedAtMs = -Infinity;
   /** Doubles for as long as reclaiming does not help. */
@@ -66,10 +69,15 @@ export class QueueReclaimer {
   }
 
   #start(prefix: string): void {
-    const { clock, cluster, onFatal } = this.#context;
+    const { clock, cluster, database, onFatal } = this.#context;
     if (clock.monotonicMs() - this.#endedAtMs < this.#pauseMs) return;
     if (!cluster.features.isAvailable("queueVacuum")) return;
-    if (this.#pending.size < pendingCountMax) this.#pending.add(prefix);
+    const chosen = this.#chosenAtMs;
+    const expiredMs = clock.monotonicMs() - database.retention().retentionMicros / 1_000;
+    for (const [other, atMs] of chosen) if (atMs < expiredMs) chosen.delete(other);
+    if (chosen.size === queueCountMax && !chosen.has(prefix)) return;
+    chosen.set(prefix, clock.monotonicMs());
+    this.#pending.add(prefix);
     if (!this.#isRunning) this.#run().catch(onFatal);
   }
 

@@ -137,7 +137,8 @@ Deno.test("no route runs a command past the gate", () => {
     .filter(([, source]) => /database\s*\.(run|batch)\(/.test(source ?? ""))
     .map(([path]) => path);
   // It has the gate admit each operation.
-  deepEqual(found, ["server/routes/keys/batch.ts"]);
+  // The reclaimer acts for the node, and only on a queue that its consumer may write.
+  deepEqual(found.sort(), ["server/routes/keys/batch.ts", "server/routes/keys/queue_reclaimer.ts"]);
 });
 
 Deno.test("admitCommand() needs read permission for an edit, whose errors reveal the value", () => {
