@@ -1,7 +1,8 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { type Client, connect, type Watching } from "../../client/mod.ts";
 import { watchPositionOf, withCursors } from "../../client/watch_cursor.ts";
+import { SeededRandom } from "../../storage/env/mod.ts";
 import { withClient } from "./real_client.ts";
 import { patient } from "./stand_ins.ts";
 
@@ -51,23 +52,52 @@ Deno.test("a cursor resumes in the same way in memory", async () => {
   await checkResumption(db);
 });
 
-Deno.test("a cursor resumes within a commit whose events come in another order", () => {
-  const id = "00000000000000030000";
-  const commit = (keys: string) => ({
-    id,
-    events: [...keys].map((key) => ({ type: "set", key, data: JSON.stringify({ key }) })),
-  });
-  const [, second, , last] = withCursors(commit("abcd"), { isInitial: false });
-  equal(last.cursor, id);
-  const rest = (keys: string) =>
-    withCursors(commit(keys), { isInitial: false, after: watchPositionOf(second.cursor) })
-      .map(({ key }) => key).join("");
-  deepEqual([rest("abcd"), rest("abdc"), rest("cbad"), rest("c")], ["cd", "cd", "cd", "c"]);
-  // Initial entries are not sorted, so this is the cursor that release 0.3.0 returned.
-  const released = withCursors(commit("dbca"), { isInitial: true })[1].cursor.replace(".i", ".c");
-  const resumed = withCursors(commit("dbca"), {
-    isInitial: false,
-    after: watchPositionOf(released),
-  });
-  deepEqual(resumed.map(({ key }) => key), ["c", "a"]);
+const id = "00000000000000030000";
+
+/** Returns what a client delivers of a commit that the server sends in some order. */
+function delivered(keys: Iterable<string>, from?: string): { key: string; cursor: string }[] {
+  const events = [...keys].map((key) => ({ type: "set", key, data: JSON.stringify({ key }) }));
+  return withCursors({ id, events }, { isInitial: false, after: watchPositionOf(from) });
+}
+
+function rest(keys: string, from?: string): string {
+  return delivered(keys, from).map(({ key }) => key).join("");
+}
+
+Deno.test("the changes of a commit keep the server's order", () => {
+  equal(rest("dbca"), "dbca");
+  equal(delivered("dbca")[3].cursor, id);
+});
+
+Deno.test("a cursor resumes within a commit whose events come in another order each time", () => {
+  const random = new SeededRandom(1);
+  for (const length of [2, 3, 4, 4, 4, 5, 5, 32, 33, 512, 513]) {
+    const keys = Array.from({ length }, (_, at) => `k${at}`);
+    const seen: string[] = [];
+    for (let from: string | undefined; from !== id && seen.length <= length;) {
+      const shuffled: string[] = [];
+      for (const key of keys) shuffled.splice(random.below(shuffled.length + 1), 0, key);
+      const count = 1 + random.below(Math.ceil(length / 4));
+      for (const { key, cursor } of delivered(shuffled, from).slice(0, count)) {
+        ok(cursor.length < 200);
+        // Release 0.3.0 can parse it.
+        if (length <= 32) match(cursor, /^\w{20}(\.c\d+\.\w{16})?$/);
+        seen.push(key);
+        from = cursor;
+      }
+    }
+    deepEqual(seen.sort(), keys.sort());
+  }
+});
+
+Deno.test("a cursor skips nothing in a commit that has other events", () => {
+  equal(rest("dbce", delivered("dbca")[1].cursor), "dbce");
+  equal(rest("c", delivered("abcd")[1].cursor), "c");
+});
+
+Deno.test("a cursor of release 0.3.0 resumes in the same order, and skips nothing in another", () => {
+  const released = "00000000000000030000.c2.ad42d253ea07a068";
+  equal(rest("dbca", released), "ca");
+  equal(rest("abcd", released), "abcd");
+  equal(rest("abcd", delivered("dbca", released)[0].cursor), "a");
 });
