@@ -124,7 +124,9 @@ export class MessageStream {
 
   /** Queues a message in its wire form. A large one is released once it is sent or dropped. */
   sendEncoded(message: Uint8Array | LargeMessage): void {
-    if (this.ended.aborted || this.#isShed) return isLarge(message) ? message.release() : undefined;
+    if (this.ended.aborted || this.#isShed || this.#failure !== undefined) {
+      return isLarge(message) ? message.release() : undefined;
+    }
     this.#unsent.push(message);
     this.#unsentBytes += message.length;
     this.#account();
@@ -146,6 +148,12 @@ export class MessageStream {
 
   /** Ends the call with the status of an error, and drops the queued messages. */
   fail(error: unknown): void {
+    this.finishWith(error);
+    if (!this.ended.aborted) this.#end();
+  }
+
+  /** Ends the call with the status of an error, after the queued messages. It accepts no further ones. */
+  finishWith(error: unknown): void {
     const { logger, onFatal } = this.#call.exchange.context;
     if (error instanceof InvariantError) onFatal(error);
     if (this.ended.aborted) return;
@@ -154,7 +162,7 @@ export class MessageStream {
     const fields = { path: this.#call.exchange.path, reason: isOurs ? String(error) : detail };
     logger.log(isOurs ? "error" : "debug", "etcd_stream_failed", fields);
     this.#failure = new RequestError(code, detail, { grpcStatus });
-    this.#end();
+    this.finish();
   }
 
   #end(): void {
@@ -226,6 +234,7 @@ export class MessageStream {
       return this.#account();
     }
     if (this.#failure !== undefined) {
+      if (!this.ended.aborted) this.#end();
       if (!isJson || this.#isInMessage) return controller.error(this.#failure);
       controller.enqueue(gatewayFailure(this.#failure));
     }

@@ -13,7 +13,7 @@
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { PreviousValues } from "../http/previous_values.ts";
 import { traits } from "../middleware/route_traits.ts";
-import { pause, type WatchEvent } from "../node/mod.ts";
+import { pause, ShardError, type WatchEvent } from "../node/mod.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault, type Method } from "./call.ts";
 import { noLeaderError, statusOf } from "./errors.ts";
@@ -46,6 +46,8 @@ interface OpenWatch {
   /** The first revision to send. */
   readonly start: number;
   sentAtMs: number;
+  /** The revision of the last event that was sent. */
+  eventRevision?: number;
 }
 
 /** A progress report that waits for the watches. */
@@ -110,6 +112,7 @@ class WatchStream {
   #isReporting = false;
   #isReportWanted = false;
   #hasInputEnded = false;
+  #isHandingOver = false;
 
   /** @throws {RequestError} `overloaded`. */
   constructor(call: Call, limits: StreamLimits) {
@@ -246,10 +249,31 @@ class WatchStream {
       interrupted: (error) => {
         if (this.#call.requiresLeader && error.code === "no_leader") throw noLeaderError();
       },
-    });
+    }).catch((error) => this.#handOver(error));
     if (compactRevision !== undefined) {
       this.#cancel(watch, { compactRevision: BigInt(compactRevision) });
     }
+  }
+
+  /**
+   * Ends the stream at a switchover, and rethrows any other error. Quiet watches first report their progress, because
+   * the successor's history may not reach back to their last events.
+   */
+  async #handOver(error: unknown): Promise<undefined> {
+    if (!(error instanceof ShardError) || error.code !== "read_only") throw error;
+    if (this.#isHandingOver) return;
+    this.#isHandingOver = true;
+    const { database, clock } = this.#call.exchange.context;
+    const role = await database.confirmRole({ deadlineMs: clock.monotonicMs() + reportMsMax })
+      .catch(() => undefined);
+    // After a failover, progress here would make the client skip the successor's commits.
+    if (role === undefined || role.hasDiverged === true) throw error;
+    for (const watch of this.#watches.values()) {
+      const { watcher: { position }, start, eventRevision = start - 1, sentAtMs } = watch;
+      const isQuiet = this.#nowMs() - sentAtMs >= notifyMs;
+      if (isQuiet && position > eventRevision) this.#send(watch, position, {});
+    }
+    this.#stream.finishWith(error);
   }
 
   async #deliver(watch: OpenWatch, all: readonly WatchEvent[], through: number): Promise<void> {
@@ -314,6 +338,7 @@ class WatchStream {
     const isSmall = previousValues === undefined && events.length <= wholeCountMax &&
       totalSizeOf(events) <= (fragment ? responseSizeBytes : wholeSizeBytesMax);
     this.#noteSent(watch, version);
+    watch.eventRevision = version;
     const fields = { header: headers.of(version), watchId };
     if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
     const pace = (sizeBytes: number): Promise<void> =>

@@ -3,10 +3,12 @@ import { silentLogger } from "../../../../storage/env/mod.ts";
 import { callPort, openWatch, type Port } from "../../../sim/cluster/etcd/port.ts";
 import { openDoor } from "../../../sim/cluster/http_door.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
-import { type Site, Sites } from "../../../sim/switchover/sites.ts";
+import { archiveUrl, type Site, Sites } from "../../../sim/switchover/sites.ts";
+import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { message, textKey } from "../../kv_connect/kv_client.ts";
-import { openPair, switchOver } from "./continuity_fixture.ts";
+import { promote } from "../fencing/failover.ts";
+import { checkIndexes, commit, eventsOf, openPair, switchOver } from "./continuity_fixture.ts";
 
 function portOf({ members }: Site): Port {
   const [{ node, name, clock, fatal }] = members.values();
@@ -72,7 +74,8 @@ Deno.test("a lock, a lease, a running job, cursors and a quiet watch continue th
       await worker.stop();
       equal(runCount, 1);
       deepEqual(page.entries.map(({ key }) => key), ["p/e", "p/f"]);
-      deepEqual(watched, [..."abcdef"].map((name) => `p/${name}`));
+      deepEqual(watched.slice(0, 2), ["p/f", "p/b"]);
+      deepEqual(watched.sort(), [..."abcdef"].map((name) => `p/${name}`));
       equal(await db.get("attached"), 1);
       await lease.revoke();
       equal(await db.count({ prefix: "attached" }), 0);
@@ -166,6 +169,104 @@ for (const east of [{}, { nodeCount: 4, shardCount: 2, replicaCount: 3 }]) {
       await switchOver(sites, pair.east, pair.west);
       const position = pair.west.members.get("west0")?.node.standby?.here?.position ?? 0;
       ok(Math.max(...await Promise.all(ends)) <= position);
+    });
+  });
+}
+
+// Guarantee: BAK-10
+Deno.test("an etcd watch continues although its last event is older than the standby", async () => {
+  type Message = { header: { revision: number }; events: unknown[]; canceled: boolean };
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const east = await sites.open("east");
+    await east.backedUp();
+    // As etcd's Go client does, it resumes after the revision of the last response.
+    let startRevision = 0;
+    const quiet = openWatch<Message>(
+      portOf(east),
+      ({ header }) => startRevision = header.revision + 1,
+    );
+    quiet.send({ createRequest: { key: "a" } });
+    await sites.clock.sleep(6_000);
+    await commit(east, putJson("other", 1));
+    await east.call(({ archives }) => archives.run(archiveUrl, "full"), 60_000);
+    const west = await sites.open("west", { delayMs: 0 });
+    await sites.clock.sleep(7_000);
+    await switchOver(sites, east, west);
+    await quiet.ended;
+
+    await commit(west, putJson("a", 1));
+    const messages: Message[] = [];
+    const resumed = openWatch<Message>(portOf(west), (message) => messages.push(message));
+    resumed.send({ createRequest: { key: "a", startRevision } });
+    await sites.until(() => messages.length === 2);
+    deepEqual([messages[1].canceled, messages[1].events.length], [false, 1]);
+    resumed.cancel();
+  });
+});
+
+Deno.test("a primary that is fenced after a failover reports no progress to an etcd watch", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const { east, west } = await openPair(sites);
+    const messages: { created: boolean }[] = [];
+    const quiet = openWatch<{ created: boolean }>(portOf(east), (one) => messages.push(one));
+    quiet.send({ createRequest: { key: "a" } });
+    east.archiveFault = "failing";
+    await sites.clock.sleep(10_000);
+    await promote(west);
+    await commit(east, putJson("lost", 1));
+    await sites.clock.sleep(10_000);
+    east.archiveFault = undefined;
+    await quiet.ended;
+    deepEqual(messages.map(({ created }) => created), [true]);
+  });
+});
+
+Deno.test("a consumer that stalls through a switchover and back gets each change once", async () => {
+  const sites = new Sites(1);
+  const clients = new SiteClients(sites);
+  await sites.run(() =>
+    clients.enter(async () => {
+      const { east, west } = await openPair(sites, { west: { shardCount: 2 } });
+      await using db = clients.connect(urlsOf(east, west));
+      const from = await db.set("before", 1);
+      await db.set("p/first", 1);
+      const changes = db.watch({ prefix: "p/" }, { from })[Symbol.asyncIterator]();
+      await changes.next();
+      const expected: string[] = [];
+      for (const [primary, standby] of [[east, west], [west, east]]) {
+        for (let count = 0; count < 40; count++) {
+          expected.push(await db.set("p/large", "x".repeat(50_000)));
+        }
+        await switchOver(sites, primary, standby);
+      }
+      expected.push(await db.set("p/last", 1));
+      for (const version of expected) equal((await changes.next()).value.version, version);
+      await changes.return?.(undefined);
+    })
+  );
+});
+
+for (const full of ["east", "west"] as const) {
+  Deno.test(`a full disk in ${full} during a switchover costs no event or index entry`, async () => {
+    const sites = new Sites(1);
+    await sites.run(async () => {
+      const pair = await openPair(sites);
+      const { east, west, start } = pair;
+      await commit(east, createIndex("u/", "mail", true));
+      await checkIndexes(sites, east, ["mail"]);
+      const end = await commit(east, putJson("u/1", { mail: 1 }));
+      const expected = await eventsOf(east, start, end);
+      const [{ disk }] = pair[full].members.values();
+      disk.capacityBytes = disk.usedBytes();
+      await sites.clock.sleep(3_000);
+      const freeing = sites.clock.sleep(15_000).then(() => disk.capacityBytes = Infinity);
+      await Promise.all([switchOver(sites, east, west), freeing]);
+      deepEqual(await eventsOf(west, start, end), expected);
+      await commit(west, putJson("u/2", { mail: 2 }));
+      await switchOver(sites, west, east);
+      await checkIndexes(sites, east, ["mail"]);
     });
   });
 }
