@@ -43,6 +43,8 @@ export interface RouteRequest {
   readonly prefix?: string;
   /** Avoids backups, which lack history, if log segments of at most this size continue from `from`. */
   readonly logBytesMax?: number;
+  /** The version that those segments must reach. */
+  readonly logEndMin?: number;
 }
 
 /** A way as listing and manifests show it. */
@@ -229,14 +231,15 @@ export async function followRoute(
 
 function preferredRoute(
   pieces: readonly Piece[],
-  { logBytesMax, sizes, ...span }: RouteRequest & Pick<ListedPast, "sizes">,
+  { logBytesMax, logEndMin = 0, sizes, ...span }: RouteRequest & Pick<ListedPast, "sizes">,
 ): ReturnType<typeof findRoute> {
   const shortest = findRoute(pieces, span);
   if (logBytesMax === undefined || span.from === 0) return shortest;
   const log = findRoute(pieces.filter(({ job }) => job === undefined), span);
   const sizeBytes = log.steps.reduce((sum, piece) => sum + (sizes.get(pieceName(piece)) ?? 0), 0);
   // A backup may be archived just before the segment that covers its end.
-  return log.steps.length > 0 && sizeBytes <= logBytesMax ? log : shortest;
+  const isLongEnough = log.steps.length > 0 && log.reached >= logEndMin;
+  return isLongEnough && sizeBytes <= logBytesMax ? log : shortest;
 }
 
 /** Returns the message of an error that says that an object is damaged or missing. Throws any other one. */

@@ -266,10 +266,12 @@ export class ArchiveFollower {
   #fetch(folder: string, span: { from: number; to: number }): Promise<FollowedRoute> {
     const { store, scratch, clock, signal, progress } = this.#config;
     // An interrupted step must reach its target again, perhaps through a backup.
-    const prefersLog = this.#imports.historyFrom !== undefined &&
-      this.#config.shards.every(({ replica }) => (replica.following?.target ?? 0) <= span.from);
-    const logBytesMax = prefersLog ? historyBytesMax : undefined;
-    return followRoute({ store, folder, ...span, logBytesMax }, {
+    const targets = this.#config.shards.map(({ replica }) => replica.following?.target ?? 0);
+    const logEndMin = Math.max(...targets);
+    const logBytesMax = this.#imports.historyFrom === undefined
+      ? undefined
+      : this.#config.historyBytesMax ?? historyBytesMax;
+    return followRoute({ store, folder, ...span, logBytesMax, logEndMin }, {
       scratch,
       clock,
       signal,

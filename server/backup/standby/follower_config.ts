@@ -65,6 +65,8 @@ export interface FollowerConfig {
     /** Commits the move to another timeline, which the next worker replays. */
     follow(next: NextTimeline, position: number): Promise<void>;
   };
+  /** Replaces the default of `kept_history.ts`. */
+  readonly historyBytesMax?: number;
   readonly retryScope: RetryScopeStore;
   /** Returns the state as this node knows it now; undefined once the replay has ended. */
   standby(): StandbyState | undefined;

@@ -10,11 +10,14 @@ import type { FollowedRoute } from "../../../storage/mod.ts";
 export const historyBytesMax = 268_435_456;
 
 /** Returns the version above which a route is imported with its history; 0 if all of it is. */
-export function historyStartOf(steps: FollowedRoute["steps"]): number {
+export function historyStartOf(
+  steps: FollowedRoute["steps"],
+  sizeBytesMax: number = historyBytesMax,
+): number {
   let sizeBytes = 0;
   for (const { fetched: { piece, runs }, to } of steps.toReversed()) {
     // A backup lacks the versions that VACUUM had removed.
-    if (piece.job !== undefined || sizeBytes >= historyBytesMax) return to;
+    if (piece.job !== undefined || sizeBytes >= sizeBytesMax) return to;
     for (const table of runs.flat()) sizeBytes += table.sizeBytes;
   }
   return 0;

@@ -141,7 +141,8 @@ export class StepImport {
     { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
   ): number {
     if (this.#imports.historyFrom !== undefined) {
-      return Math.min(reached, Math.max(from, this.#imports.historyFrom, historyStartOf(steps)));
+      const start = historyStartOf(steps, this.#config.historyBytesMax);
+      return Math.min(reached, Math.max(from, this.#imports.historyFrom, start));
     }
     const isWhole = !isBegun && steps.every(({ fetched }) => fetched.piece.job === undefined) &&
       reached - from <= historyMicrosMax;

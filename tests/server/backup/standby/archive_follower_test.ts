@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, notEqual } from "node:assert/strict";
+import { deepEqual, equal, match, notEqual, rejects } from "node:assert/strict";
 import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
 import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
 import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_work.ts";
@@ -8,6 +8,7 @@ import type { AbandonedSpan } from "../../../../sharding/shard/model/abandoned_s
 import { decodeCommand, type ImportCommand } from "../../../../sharding/shard/commands/command.ts";
 import type { AppliedResult } from "../../../../sharding/shard/model/command_result.ts";
 import { type Following, nothingFollowed } from "../../../../sharding/shard/commands/following.ts";
+import { changesOf } from "../../../../sharding/shard/model/change_record.ts";
 import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { noHorizons, pieceName } from "../../../../storage/mod.ts";
@@ -367,6 +368,56 @@ Deno.test("ArchiveFollower shows no history with holes in a step that another wo
       [shard.applied.story("a"), shard.applied.horizons.userVersion],
       isBegun ? [["150 delete"], 200] : [["120 delete", "150 delete"], 0],
     );
+  }
+});
+
+/** Replays until a shard is at the version 400. Returns the versions of its change records. */
+async function replayHistory(shard: BareShard, config: BareConfig): Promise<unknown[]> {
+  const state = { past: folder.slice(0, -1), delayMs: 0 } as StandbyState;
+  const standby = () => shard.following?.position === 400 ? undefined : state;
+  const pace = Object.assign(new ReplayPace(config.clock), { sleep: () => config.clock.yield() });
+  await bareFollower([shard], { ...config, standby, pace }).run();
+  const commits = changesOf(shard.applied.store, { after: 0, through: 400 });
+  return Array.from(commits, (commit) => commit?.version);
+}
+
+const withHistory = { kind: "import", worker: 1, writes: [], historyFrom: 100 } as const;
+
+Deno.test("ArchiveFollower repeats a step through a backup only if the log does not reach its target", async () => {
+  for (const hasGap of [false, true]) {
+    const archive = new TestArchive();
+    await archive.log(100, 200, [write("ka", 150)]);
+    if (!hasGap) await archive.log(200, 300, [write("ka", 250)]);
+    await archive.backup({ from: 100, to: 300 }, [{ level: 1, writes: [write("ka", 250)] }]);
+    await archive.log(300, 400, [write("ka", 350)]);
+    const shard = new BareShard();
+    shard.take({ ...withHistory, number: 1, from: 0, to: 100, end: "step" });
+    shard.take({ ...withHistory, number: 2, from: 100, to: 300, end: "none" });
+    deepEqual(await replayHistory(shard, archive), hasGap ? [350] : [150, 250, 350]);
+    equal(shard.following?.historyFrom, hasGap ? 300 : 100);
+  }
+});
+
+Deno.test("ArchiveFollower keeps the newest history of a long step, wherever that is interrupted", async () => {
+  const archive = new TestArchive();
+  for (const from of [100, 200, 300]) {
+    await archive.log(from, from + 100, [write("ka", from + 20), write("ka", from + 50)]);
+  }
+  for (const failingImport of [4, 5]) {
+    const shard = new BareShard();
+    shard.take({ ...withHistory, number: 1, from: 0, to: 100, end: "step" });
+    let count = 0;
+    const onImport = (): void => {
+      if (++count === failingImport) throw new Error("Interrupted");
+    };
+    await rejects(
+      replayHistory(shard, { ...archive, historyBytesMax: 1, onImport }),
+      /Interrupted/,
+    );
+    // By its own limit, the next worker would keep everything.
+    deepEqual(await replayHistory(shard, { ...archive, worker: 3 }), [320, 350]);
+    deepEqual(shard.applied.story("a"), ["250 delete", "320 delete", "350 delete"]);
+    deepEqual([shard.following?.historyFrom, shard.applied.horizons.userVersion], [300, 300]);
   }
 });
 
