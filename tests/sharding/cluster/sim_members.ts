@@ -130,7 +130,6 @@ export class SimMember {
     const disk: SimDisk = new SimDisk(image, {
       clock,
       latencyMs: () => diskLatencyMs,
-      keepChanges: true,
       onOperation: ({ number }) => {
         if (number !== power.lostAt) return;
         disk.freeze();

@@ -53,9 +53,9 @@ export class Sites {
   readonly all: Site[] = [];
   readonly #otherStores = new Map<string, ObjectStore>();
 
-  constructor(seed: number) {
+  constructor(seed: number, store: ObjectStore = new FolderStore(new MemoryDisk(), "/archive")) {
     this.random = new SeededRandom(seed);
-    this.store = new FaultyStore(new FolderStore(new MemoryDisk(), "/archive"), {
+    this.store = new FaultyStore(store, {
       random: this.random.fork("store"),
       clock: this.clock,
       failedOneIn: 1e9,

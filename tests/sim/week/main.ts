@@ -1,4 +1,3 @@
-// deno-lint-ignore-file no-console
 /**
  * Runs the simulated week: `deno task week [--seed N] [--day-hours N] [--economical]`.
  *
@@ -24,5 +23,7 @@ log(`seed ${seed} passed`);
 function log(line: string): void {
   const { user, system } = process.cpuUsage();
   const sizeMiB = Math.round(Deno.memoryUsage().rss / 2 ** 20);
-  console.log(`${line} (${((user + system) / 1e6).toFixed(1)} s of CPU, ${sizeMiB} MiB)`);
+  process.stdout.write(
+    `${line} (${((user + system) / 1e6).toFixed(1)} s of CPU, ${sizeMiB} MiB)\n`,
+  );
 }

@@ -1,4 +1,3 @@
-// deno-lint-ignore-file no-console
 /**
  * A week in the life of an application (`shop.ts`), on a primary and a standby with three nodes each.
  *
@@ -13,6 +12,7 @@ import { type SiteOptions, Sites } from "../switchover/sites.ts";
 import { Operator } from "./operator.ts";
 import { loadPrograms } from "./programs.ts";
 import { Shop } from "./shop.ts";
+import { SortedStore } from "./sorted_store.ts";
 
 /** Options of {@linkcode simulateWeek}. */
 export interface WeekOptions {
@@ -54,7 +54,7 @@ const days: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
 /** Runs the week. @throws if a check fails. */
 export async function simulateWeek({ seed, dayMs, isEconomical, log }: WeekOptions): Promise<void> {
   const programs = await loadPrograms();
-  const sites = new Sites(seed);
+  const sites = new Sites(seed, new SortedStore());
   const { clock } = sites;
   const clients = new SiteClients(sites);
   const { error, warn } = console;
@@ -75,7 +75,7 @@ export async function simulateWeek({ seed, dayMs, isEconomical, log }: WeekOptio
         connect: () => clients.connect(urlsOf(...sites.all)),
       });
       // The manual's workers report their failures there.
-      console.error = console.warn = shop.report;
+      Object.assign(console, { error: shop.report, warn: shop.report });
       const stage = { shop, clock, operator: new Operator(sites) };
       await shop.open();
       shop.search.start();
