@@ -190,7 +190,9 @@ export class Connection {
     // One for all tries: the cluster knows a write again by its key and its token.
     const secret = typeof token === "function" ? token() : token;
     if (secret) headers.authorization = `Bearer ${secret}`;
-    const write = isWrite ? this.#scopes.begin(isLast && headers["idempotency-key"]) : undefined;
+    const write = isWrite
+      ? this.#scopes.begin(secret, isLast && headers["idempotency-key"])
+      : undefined;
     if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
     const leader = isStale || request.url ? undefined : this.routing.routes()?.urlOf(request.key);
     let doubt: unknown;

@@ -19,6 +19,12 @@ interface StatedScope {
   readonly previous: string | undefined;
 }
 
+/** The scope in which the new writes of a token begin. */
+interface KnownScope {
+  readonly token: string | undefined;
+  id: string | undefined;
+}
+
 /** The attempts that may have been applied. */
 interface Doubt {
   readonly firstSentAt: number;
@@ -28,39 +34,40 @@ interface Doubt {
 
 const header = "ankylo-retry-scope";
 /** The scope of no cluster, in which a write can only get its recorded result. */
-const noScope = "0".repeat(16);
+const noScope = "0".repeat(24);
 /** An attempt that a promotion overtakes by more than this may have been sent elsewhere first, by a proxy. */
 const transitMsMax = 1_000;
 const moveCountMax = 4;
-const unresolvedCountMax = 1_024;
+const repeatableCountMax = 1_024;
 
 /** What one client knows about scopes. */
 export class RetryScopes {
-  /** The scope in which new writes begin. */
-  current: string | undefined;
-  readonly urlCount: number;
+  #known: KnownScope = { token: undefined, id: undefined };
+  readonly #urlCount: number;
   readonly #repeatable = new Map<string, ScopedWrite>();
 
   constructor(urlCount: number) {
-    this.urlCount = urlCount;
+    this.#urlCount = urlCount;
   }
 
   /** Begins a write. @param key Set if the caller may send the write again with this `Idempotency-Key`. */
-  begin(key?: string): ScopedWrite {
-    if (key === undefined) return new ScopedWrite(this);
+  begin(token: string | undefined, key?: string): ScopedWrite {
+    if (token !== this.#known.token) this.#known = { token, id: undefined };
+    const write = new ScopedWrite(this.#known, this.#urlCount);
+    if (key === undefined) return write;
     const earlier = this.#repeatable.get(key);
     if (earlier?.isInDoubt) return earlier;
-    const write = new ScopedWrite(this);
     this.#repeatable.set(key, write);
     const [oldest] = this.#repeatable.keys();
-    if (this.#repeatable.size > unresolvedCountMax) this.#repeatable.delete(oldest);
+    if (this.#repeatable.size > repeatableCountMax) this.#repeatable.delete(oldest);
     return write;
   }
 }
 
 /** The attempts of one write. */
 export class ScopedWrite {
-  readonly #scopes: RetryScopes;
+  readonly #known: KnownScope;
+  readonly #urlCount: number;
   #scope: string | undefined;
   #stated: StatedScope | undefined;
   #doubt: Doubt | undefined;
@@ -68,9 +75,10 @@ export class ScopedWrite {
   #moveCount = 0;
   #refusalCount = 0;
 
-  constructor(scopes: RetryScopes) {
-    this.#scopes = scopes;
-    this.#scope = scopes.current;
+  constructor(known: KnownScope, urlCount: number) {
+    this.#known = known;
+    this.#urlCount = urlCount;
+    this.#scope = known.id;
   }
 
   get isInDoubt(): boolean {
@@ -98,7 +106,7 @@ export class ScopedWrite {
     const ageMs = Number(/; age=(\d+)/.exec(text)?.[1] ?? Infinity);
     const previous = /; previous=(\w+)/.exec(text)?.[1];
     this.#stated = { id: text.split(";")[0], beganAt: now() - ageMs, previous };
-    this.#scopes.current = this.#stated.id;
+    this.#known.id = this.#stated.id;
   }
 
   /**
@@ -113,7 +121,7 @@ export class ScopedWrite {
       this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: true };
       this.#doubt.isRefused &&= isConnectionRefused(error);
       // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
-      if (!error.problem?.code) this.#scopes.current = undefined;
+      if (!error.problem?.code) this.#known.id = undefined;
     }
     if (stated === undefined) return false;
     if (!isScopeRefusal(error)) {
@@ -132,7 +140,7 @@ export class ScopedWrite {
       this.#scope = noScope;
     } else {
       // Another URL may still lead to the original cluster.
-      if (++this.#refusalCount > this.#scopes.urlCount) throw unknownOutcome(error);
+      if (++this.#refusalCount > this.#urlCount) throw unknownOutcome(error);
       return false;
     }
     return ++this.#moveCount <= moveCountMax;

@@ -2,11 +2,16 @@
  * The header `Ankylo-Retry-Scope`, with which a write is executed only by a cluster that would know its earlier
  * attempts. The write path compares it (`sharding/shard/writes/writer.ts`).
  *
+ * Records belong to a token's name, which a successor may assign differently. The header therefore consists of the
+ * cluster's scope and a checksum of that name.
+ *
  * A client that knows no scope sends `Prefer: retry-scope` instead. Older releases ignore that, and already allow it
  * in cross-origin requests.
  *
  * @module
  */
+import { crc32 } from "node:zlib";
+import { type Caller, stranger } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
 import { batchSizeBytesMax } from "../wire/limits.ts";
 import type { Exchange } from "./exchange.ts";
@@ -14,14 +19,17 @@ import type { Route } from "./route.ts";
 
 const header = "ankylo-retry-scope";
 const preference = /(?:^|,)\s*retry-scope\s*(?:,|$)/i;
-const scopePattern = /^[0-9a-f]{16}(?:;|$)/;
+const scopePattern = /^[0-9a-f]{24}(?:;|$)/;
 const idLength = 16;
 /** The scope of no cluster. */
 const noScope = "0".repeat(idLength);
+const suffixes = new WeakMap<Caller, string>();
 
 /** Returns the scope to which a write with an `Idempotency-Key` is restricted, if any. */
-export function requestedScope(exchange: Pick<Exchange, "header">): string | undefined {
-  return exchange.header(header)?.slice(0, idLength) ?? (asks(exchange) ? noScope : undefined);
+export function requestedScope(exchange: Pick<Exchange, "header" | "caller">): string | undefined {
+  const given = exchange.header(header);
+  if (given === null) return asks(exchange) ? noScope : undefined;
+  return given.startsWith(suffixOf(exchange.caller), idLength) ? given.slice(0, idLength) : noScope;
 }
 
 /** Checks the header of a write. @throws {RequestError} `invalid_request`. */
@@ -65,7 +73,7 @@ export async function answerDiscovery(exchange: Exchange): Promise<Response> {
 /** States the cluster's scope if the request has asked for it, or has named another. */
 export function stateRetryScope(exchange: Exchange, response: Response): void {
   const requested = requestedScope(exchange);
-  if (requested === undefined) return;
+  if (requested === undefined || exchange.caller === stranger) return;
   const { database } = exchange.context;
   const { retryScope } = database;
   if (retryScope === undefined || retryScope.id === requested) return;
@@ -74,7 +82,17 @@ export function stateRetryScope(exchange: Exchange, response: Response): void {
   const age = since
     ? `; age=${Math.max(0, Math.floor((database.versionNow - since) / 1_000))}`
     : "";
-  response.headers.set(header, id + age + (previous === undefined ? "" : `; previous=${previous}`));
+  const suffix = suffixOf(exchange.caller);
+  const replaced = previous === undefined ? "" : `; previous=${previous}${suffix}`;
+  response.headers.set(header, id + suffix + age + replaced);
+}
+
+function suffixOf(caller: Caller): string {
+  let suffix = suffixes.get(caller);
+  if (suffix === undefined) {
+    suffixes.set(caller, suffix = crc32(caller.id).toString(16).padStart(8, "0"));
+  }
+  return suffix;
 }
 
 function asks(exchange: Pick<Exchange, "header">): boolean {

@@ -41,6 +41,7 @@ const descriptions: Readonly<Record<string, string>> = {
   "If-None-Match": "On a read, return 304 for these ETags; on a write, * requires an absent key",
   "Idempotency-Key": "A retry with the same key within ten minutes returns the first result",
   "Prefer": "return=representation responds with the new document",
+  "Ankylo-Retry-Scope": "Execute the write only in this retry scope; needs an Idempotency-Key",
   "Last-Event-ID": "Resume after this event; overrides from and initial",
   "Ankylo-Session":
     "The same header of an earlier response, for read-your-writes and monotonic reads",
@@ -89,6 +90,7 @@ export function parametersOf(
       schema: describedSchema(field),
     })),
     ...[...headers, ...commonHeaders].map((name) => parameter(name, "header")),
+    ...headers.includes("Idempotency-Key") ? [parameter("Ankylo-Retry-Scope", "header")] : [],
   ];
 }
 
@@ -100,7 +102,8 @@ export function responseHeadersOf(route: Route, status: number): readonly Respon
   if (status < 400) {
     return [...route.responseHeaders ?? [], ...warning, "Ankylo-Role", ...commonResponseHeaders];
   }
+  if (status === 428) return ["X-Request-Id", "Ankylo-Retry-Scope"];
   if (status === 401) return ["X-Request-Id", "WWW-Authenticate"];
-  if (status === 503) return ["X-Request-Id", "Retry-After", "Ankylo-Role"];
+  if (status === 503) return ["X-Request-Id", "Retry-After", "Ankylo-Role", "Ankylo-Retry-Scope"];
   return [429, 507].includes(status) ? ["X-Request-Id", "Retry-After"] : ["X-Request-Id"];
 }

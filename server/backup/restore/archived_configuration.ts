@@ -53,7 +53,7 @@ export interface ArchivedConfiguration extends Configuration {
 
 /** The things that no archive contains. */
 export const neverArchived =
-  "members, shard placement, node flags and token files, the audit log, idempotency keys: " +
+  "members, shard placement, node flags and token files, the audit log: " +
   "they are not archived";
 
 const namedCountMax = 10;
