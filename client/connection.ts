@@ -298,6 +298,7 @@ export class Connection {
         const isBypassRefused = isRouted && url !== this.#nextUrl && refusesAddress(error);
         if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
+        doubt = write?.outcome ?? doubt;
         if (isWrite && (doubt || request.isPartlyApplied?.())) appliedSince ??= tried;
         if (!error.problem && !late.signal.aborted) refusedCount++;
         // A write that the deadline cuts short would turn a definite failure into an unknown outcome.

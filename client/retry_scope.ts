@@ -66,6 +66,8 @@ export class RetryScopes {
 
 /** The attempts of one write. */
 export class ScopedWrite {
+  /** The error with which the write ends if no cluster knows it. Set once one has refused it in doubt. */
+  outcome: AnkyloError | undefined;
   readonly #known: KnownScope;
   readonly #urlCount: number;
   #scope: string | undefined;
@@ -140,7 +142,8 @@ export class ScopedWrite {
       this.#scope = noScope;
     } else {
       // Another URL may still lead to the original cluster.
-      if (++this.#refusalCount > this.#urlCount) throw unknownOutcome(error);
+      this.outcome = unknownOutcome(error);
+      if (++this.#refusalCount > this.#urlCount) throw this.outcome;
       return false;
     }
     return ++this.#moveCount <= moveCountMax;

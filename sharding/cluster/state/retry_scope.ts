@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { hash } from "node:crypto";
+import { createHash } from "node:crypto";
 import type { RetryScope } from "../../shard/model/request_memory.ts";
 
 export type { RetryScope };
@@ -31,5 +31,8 @@ export function retryScopeOf({ identity, machine: { state } }: ScopedNode): Retr
 
 /** Returns the ID of the scope that a cluster begins at a version. It does not reveal the cluster ID. */
 export function retryScopeId(clusterId: string, version: number): string {
-  return hash("sha256", `retry scope ${version} of ${clusterId}`).slice(0, 16);
+  return createHash("sha256").update(`retry scope ${version} of ${clusterId}`).digest("hex").slice(
+    0,
+    16,
+  );
 }

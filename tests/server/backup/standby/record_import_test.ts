@@ -90,7 +90,10 @@ function withApplication(
 
 async function failOver({ sites, east, west }: Pair): Promise<void> {
   for (const name of east.names) east.kill(name);
-  await west.insist(({ standby }, options) => standby!.promote({ ...options, force: true }));
+  await west.insist(({ standby }, options) => {
+    ok(standby);
+    return standby.promote({ ...options, force: true });
+  });
   await sites.until(() =>
     west.call(({ clusterRole }) => Promise.resolve(clusterRole.role === "primary"))
   );
@@ -174,7 +177,11 @@ for (const [layout, options] of Object.entries(layouts)) {
     async (app, pair) => {
       const { east, west, sites } = pair;
       const isPlaced = layout === "placed shards";
-      if (isPlaced) await sites.clock.sleep(30_000);
+      if (isPlaced) {
+        await sites.until(() =>
+          [...east.members.values()].every(({ node }) => node.cluster.isPlaced)
+        );
+      }
       for (
         const [from, to] of isPlaced ? [[east, west]] : [[east, west], [west, east], [east, west]]
       ) {
@@ -292,11 +299,13 @@ withApplication("a pending log carries the records", {}, async (app, pair) => {
 });
 
 for (const waitMs of [3_000, 700_000]) {
-  const name = `a standby that was upgraded ${waitMs} ms before a switchover`;
+  const name = `a standby that was upgraded ${
+    waitMs < 600_000 ? "just" : "long"
+  } before a switchover`;
   const isRecent = waitMs < 600_000;
   withApplication(`${name} ${isRecent ? "begins a new" : "keeps the"} scope`, {
-    west: { protocolVersion: 16 },
-    isLong: !isRecent,
+    west: { nodeCount: 2, protocolVersion: 16 },
+    isLong: true,
   }, async (app, pair) => {
     const { sites, east, west } = pair;
     const scope = await app.scopeOf(east);
@@ -304,6 +313,7 @@ for (const waitMs of [3_000, 700_000]) {
     await sites.clock.sleep(3_000);
     west.configure({ protocolVersion: undefined });
     await west.restart(100);
+    await sites.clock.sleep(5_000);
     await sites.clock.sleep(waitMs);
     await pair.switchOver();
     app.release(west);
@@ -338,7 +348,7 @@ for (const protocolVersion of [undefined, 16]) {
   const name = `a switchover ${protocolVersion ? "without" : "with"} records`;
   withApplication(`${name} neither fails, repeats nor reorders the writes of a batch`, {
     east: { nodeCount: 3, shardCount: 2 },
-    west: { protocolVersion },
+    west: { nodeCount: 2, protocolVersion },
     isLong: true,
   }, async (app, pair) => {
     const { sites, east, west } = pair;
