@@ -120,13 +120,16 @@ function* digest(
   texts: readonly string[],
   body: Uint8Array = new Uint8Array(0),
 ): Steps<Uint8Array> {
-  const hash = createHash("sha256");
-  for (const text of texts) hash.update(`${text.length}:`).update(text, "utf8");
+  // Each update is a call into the runtime, which costs more than hashing a short text.
+  let joined = "";
+  for (const text of texts) joined += `${text.length}:${text}`;
+  const hash = createHash("sha256").update(joined, "utf8");
   for (; body.length > hashedBytesPerStep; body = body.subarray(hashedBytesPerStep)) {
     hash.update(body.subarray(0, hashedBytesPerStep));
     yield;
   }
-  return new Uint8Array(hash.update(body).digest()).subarray(0, identitySizeBytes);
+  if (body.length > 0) hash.update(body);
+  return new Uint8Array(hash.digest()).subarray(0, identitySizeBytes);
 }
 
 /** Returns the error for a command that was not applied. */
