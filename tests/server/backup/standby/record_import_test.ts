@@ -164,7 +164,7 @@ async function everyKindInDoubt(
 const layouts = {
   "fewer shards": { east: { shardCount: 3 }, west: { shardCount: 1 } },
   "placed shards": {
-    east: { nodeCount: 4, shardCount: 4, replicaCount: 3 },
+    east: { nodeCount: 3, shardCount: 3 },
     west: { shardCount: 2 },
     isLong: true,
   },
@@ -178,9 +178,13 @@ for (const [layout, options] of Object.entries(layouts)) {
       const { east, west, sites } = pair;
       const isPlaced = layout === "placed shards";
       if (isPlaced) {
-        await sites.until(() =>
-          [...east.members.values()].every(({ node }) => node.cluster.isPlaced)
-        );
+        const command = { kind: "rebalance", replicaCount: 1 } as const;
+        ok((await east.insist(({ cluster }, given) => cluster.run(command, given))).isDone);
+        await sites.until(async () => {
+          const shards = await east.insist(({ cluster }, given) => cluster.shards(given));
+          return shards.every(({ replicas }) => replicas.length === 1) &&
+            east.call(({ cluster }) => Promise.resolve(!cluster.resharding));
+        });
       }
       for (
         const [from, to] of isPlaced ? [[east, west]] : [[east, west], [west, east], [east, west]]
@@ -364,3 +368,22 @@ for (const protocolVersion of [undefined, 16]) {
     await Promise.all([...loops, pair.switchOver().then(() => isOver = true)]);
   });
 }
+
+withApplication(
+  "a restored cluster knows only the requests whose writes it has",
+  {},
+  async (app, pair) => {
+    const { sites, east } = pair;
+    const before = await app.add("before");
+    const until = await east.call(({ database }) => Promise.resolve(database.versionNow));
+    const after = await app.add("after");
+    await sites.clock.sleep(3_000);
+    const restored = await sites.open("north", { isArchiving: false });
+    await restored.insist(async ({ standby }, options) => {
+      ok((await standby?.follow({ from: archiveUrl, until }, options))?.isDone);
+    });
+    app.release(restored);
+    deepEqual([await before.result, await after.result], [1, "unknown"]);
+    equal(await app.connect().get("after"), undefined);
+  },
+);
