@@ -138,9 +138,9 @@ for (const frontCount of [0, 1]) {
       deepEqual(refused.map(({ status }) => status), [410, 410, 410, 410]);
       deepEqual(served.map(({ status }) => status), [200, 200, 200, 200]);
       ok(served.every(({ session }) => (session ?? "") > versionstampText(lost)));
-      // A batch may have written, so the next request is the one to be refused.
+      // A batch waits for its session before it runs.
       const { status, session } = await scheduler.until(batch);
-      deepEqual([status, session], [200, versionstampText(lost)]);
+      deepEqual([status, session], [410, versionstampText(lost)]);
     }),
   );
 }

@@ -183,9 +183,11 @@ export class Site {
     const member = this.members.get(name);
     if (member === undefined) return;
     this.members.delete(name);
+    // Closing its connections may make it write to the disk that has just lost power.
+    const fatal = [...member.fatal];
     this.#images.set(name, member.kill());
     for (const notify of this.onKill) notify(member);
-    if (member.fatal.length > 0) throw member.fatal[0];
+    if (fatal.length > 0) throw fatal[0];
   }
 
   /** Kills some nodes, by default all, and starts them again after a while. */
