@@ -249,9 +249,11 @@ export class Connection {
           await this.#checkSecondary(answer, { url, request, signal: late.signal });
         } else if (primary && answer.ok) {
           this.#foundPrimary(url);
-        } else if (role === "former-primary" && /consistency=/.test(path)) {
+        } else if (
+          role === "former-primary" && /consistency=/.test(path) && url === this.#nextUrl
+        ) {
           // Its data no longer changes.
-          if (url === this.#nextUrl) this.#failureCount++;
+          this.#failureCount++;
         }
         write?.received(answer);
         this.saw(answer.headers.get("ankylo-session"));

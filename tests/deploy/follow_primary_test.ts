@@ -93,6 +93,18 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
   await check(east, west, "standby");
   equal((await ankylo(`${west},${west}`, "get", "k")).trim(), "first");
   await ankylo(west, "standby", "resume");
+  const written = await fetch(`${east}/v1/kv/k`, { method: "PUT", body: "session" });
+  const headers = {
+    "ankylo-session": (await written.json()).versionstamp,
+    "ankylo-timeout": "60s",
+  };
+  for (
+    const response of await Promise.all(
+      [1, 2, 3, 4].map(() => fetch(`${west}/v1/kv/k`, { headers })),
+    )
+  ) {
+    equal(await response.text(), "session");
+  }
   await ankylo(east, "switchover", "--to", west, "--yes");
   await check(west, east, "former-primary");
 });

@@ -75,6 +75,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     "GET /readyz",
     "GET /readyz/replicas",
     "GET /leader",
+    "GET /primary",
     "GET /replica",
     "GET /v1/identity",
     "GET /dashboard/{file}",
