@@ -267,7 +267,7 @@ class WatchStream {
     const role = await database.confirmRole({ deadlineMs: clock.monotonicMs() + reportMsMax })
       .catch(() => undefined);
     // After a failover, progress here would make the client skip the successor's commits.
-    if (role === undefined || role.hasDiverged === true) throw error;
+    if (role === undefined || (role.name === "former-primary" && role.hasDiverged)) throw error;
     for (const watch of this.#watches.values()) {
       const { watcher: { position }, start, eventRevision = start - 1, sentAtMs } = watch;
       const isQuiet = this.#nowMs() - sentAtMs >= notifyMs;

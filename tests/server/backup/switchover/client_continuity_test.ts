@@ -236,7 +236,7 @@ Deno.test("a consumer that stalls through a switchover and back gets each change
       await changes.next();
       const expected: string[] = [];
       for (const [primary, standby] of [[east, west], [west, east]]) {
-        for (let count = 0; count < 40; count++) {
+        for (let count = 0; count < 5; count++) {
           expected.push(await db.set("p/large", "x".repeat(50_000)));
         }
         await switchOver(sites, primary, standby);

@@ -43,7 +43,13 @@ export async function switchOver({ clock }: Sites, from: Site, to: Site): Promis
 export function eventsOf(site: Site, from: number, through: number): Promise<string[]> {
   return site.insist(async ({ database }, options) => {
     await database.reach(through, options);
-    const watch = await database.watch({ range: {}, from, withPrevious: true, owner: "test" });
+    const watch = await database.watch({
+      range: {},
+      from,
+      withPrevious: true,
+      withConflicts: true,
+      owner: "test",
+    });
     const texts: string[] = [];
     while (watch.version < through) {
       const batch = await watch.next();

@@ -1,8 +1,11 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { encodeHead } from "../../../../sharding/shard/model/value.ts";
+import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { listPast, pieceName } from "../../../../storage/mod.ts";
 import { archiveUrl, type Site, Sites } from "../../../sim/switchover/sites.ts";
-import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
+import { createIndex, putJson, putText } from "../../../support/sharding/entry_building.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
+import { setLinks } from "../linked_history.ts";
 import { checkIndexes, commit, eventsOf, openPair, run, switchOver } from "./continuity_fixture.ts";
 
 /** Moves a few unique values between keys, by updates, deletions, expiries and drops. */
@@ -92,3 +95,58 @@ for (const hasGap of [false, true]) {
     }),
   );
 }
+
+Deno.test("a watch whose events the old primary had only queued resumes without a gap", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const { east, west, start } = await openPair(sites);
+    const [{ node: { database } }] = east.members.values();
+    const stalled = await database.watch({
+      range: {},
+      from: start,
+      withPrevious: false,
+      owner: "test",
+    });
+    await churn(sites, east);
+    const end = await commit(east, putJson("end", 1));
+    const expected = await eventsOf(east, start, end);
+    await switchOver(sites, east, west);
+    await rejects(stalled.next(), { code: "read_only" });
+    deepEqual(await eventsOf(west, stalled.version, end), expected);
+  });
+});
+
+Deno.test("a successor has the events of linked keys, with conflicts, and of keys with a retention rule", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const { east, west, start } = await openPair(sites, { west: { shardCount: 2 } });
+    await commit(east, {
+      kind: "retention",
+      prefix: "u/",
+      rule: { kind: "duration", retentionMicros: 3.6e9 },
+    });
+    await churn(sites, east);
+    const settingsVersion = await commit(east, setLinks());
+    await commit(east, putText("l/0", "near"));
+    const out = new ByteWriter();
+    encodeHead(out, { contentType: "text/plain" });
+    out.latin1("far");
+    const write = { identity: 9, version: 1, isAmount: false, kind: "value", rank: 1 } as const;
+    const fresh = [{ ...write, envelope: out.copy() }];
+    const offer = { known: [], fresh, seen: new Map([[9, 1]]), isTold: false };
+    await commit(east, {
+      kind: "link",
+      settingsVersion,
+      states: [],
+      changes: [["l/0", offer], ["l/1", offer]],
+    });
+    for (const [from, to] of [[east, west], [west, east]]) {
+      await commit(from, putText("l/0", from.name));
+      const end = await commit(from, { kind: "delete", key: "l/0" });
+      const expected = await eventsOf(from, start, end);
+      ok(expected.some((text) => text.includes("conflict l/0")));
+      await switchOver(sites, from, to);
+      deepEqual(await eventsOf(to, start, end), expected);
+    }
+  });
+});
