@@ -14,8 +14,8 @@ const changes = ["tests/storage/archive/catalog_changes_test.ts"];
 export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "a drop waits for the next write before it is archived",
-    file: "server/backup/archiving/log_shipping.ts",
-    find: " && part.changes === undefined",
+    file: "server/backup/archiving/log_reader.ts",
+    find: " && changes === undefined",
     replace: "",
     tests: restored,
     filter: "no other write",
@@ -39,8 +39,8 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "the log of placed shards has no drops",
     file: "server/backup/archiving/log_reader.ts",
-    find: "through, ...changes && { changes } }",
-    replace: "through }",
+    find: ", ...changes && { changes } }",
+    replace: " }",
     tests: restored,
     filter: "placed shards",
   },

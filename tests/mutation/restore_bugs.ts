@@ -76,8 +76,8 @@ export const restoreBugs: readonly PlantedBug[] = [
   {
     name: "an HTTP worker hears of a promotion after the results that follow it",
     file: "server/threads/served_database.ts",
-    find: "if (awaitsPromotion && ",
-    replace: "if (false && ",
+    find: "database.retryScope !== toldScope || (awaitsPromotion && hasNews())",
+    replace: "false",
     tests: ["tests/server/middleware/restore_wait_test.ts"],
   },
 ];
