@@ -25,6 +25,7 @@ import { needsPrimary, PrimarySearch } from "./primary_search.ts";
 import { RetryScopes } from "./retry_scope.ts";
 import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
+import { SearchLeader } from "./search_leader.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
 import { warningsOf } from "./warnings.ts";
@@ -58,7 +59,7 @@ export interface RouteRequest<Answer> {
   /** Returns whether an attempt has applied a part of the write, which a retry must not repeat. */
   readonly isPartlyApplied?: () => boolean;
   /** Hears of each try that has failed, and is worth another. It may throw to end them. */
-  readonly failed?: (failure: AnkyloError, isInDoubt: boolean) => void;
+  readonly failed?: (failure: AnkyloError, isInDoubt?: boolean) => void;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
    * without a time limit, a session or a search for the leader.
@@ -110,6 +111,7 @@ export class Connection {
   readonly #primary: PrimarySearch | undefined;
   /** Set from a refusal by a cluster that is not the primary until the primary responds. */
   #hasLostPrimary = false;
+  readonly #searchLeader = new SearchLeader();
 
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
   constructor(given: readonly string[], options: ConnectOptions, reportsEveryWarning = false) {
@@ -237,6 +239,7 @@ export class Connection {
       // A standby would otherwise wait for the session, or apply an admin request to itself.
       const insists = primary?.isAbsent === false && !isWrite &&
         (isLast !== undefined || tryCount > 0 || primary.secondaries.has(url));
+      let isRetried = false;
       try {
         const answer = await fetch(url + path, {
           method,
@@ -317,8 +320,11 @@ export class Connection {
         request.failed?.(error, doubt !== undefined);
         const isSkipped = /^(standby|read_only)$/.test(error.problem?.code ?? "");
         this.#hasLostPrimary ||= isSkipped;
+        const isFollower = isSkipped && primary !== undefined && !isLast && !primary.isAbsent &&
+          !this.#searchLeader.claim(request, { mayLead: waitMs === 0 });
+        if (isFollower) await this.#searchLeader.follow(endsAt - now(), signal);
         // The holder of a lock must hear of the failure when its lease ends, not later.
-        if (isSkipped && (tryCount + 1) % this.#urls.length !== 0) skippedCount++;
+        if (isFollower || (isSkipped && (tryCount + 1) % this.#urls.length !== 0)) skippedCount++;
         else await pauseBefore(tryCount - skippedCount, endsAt - now());
         // The 429 may be that of one operation in a batch.
         if (error.problem?.status === 429 && !isLast) {
@@ -343,7 +349,9 @@ export class Connection {
         if (now() + nextTryMs >= endsAt || (!isWithdrawn && isLast?.(error, tryCount + 1))) {
           throw doubt ?? error;
         }
+        isRetried = !this.closing.signal.aborted;
       } finally {
+        if (!isRetried) this.#searchLeader.release(request);
         silence?.clear();
         late.clear();
       }

@@ -91,9 +91,12 @@ async function readClusters(io: CliIo, options: ServerVerbOptions): Promise<Clus
   const { urls } = clientOf(io, options);
   const results = await Promise.allSettled(urls.map((url) => readShape(io, { ...options, url })));
   const found = results.flatMap((result) => result.status === "fulfilled" ? [result.value] : []);
+  const errors = results.flatMap((result) => result.status === "rejected" ? [result.reason] : []);
+  // A node that has responded knows more than one that is unreachable.
+  if (found.length === 0) throw errors.find(({ code }) => code !== "unreachable") ?? errors[0];
   for (const [at, result] of results.entries()) {
     if (result.status === "fulfilled") continue;
-    if (found.length === 0 || !(result.reason instanceof CliError)) throw result.reason;
+    if (!(result.reason instanceof CliError)) throw result.reason;
     if (found.some(({ members }) => members.some(({ url }) => url === urls[at]))) continue;
     io.writeError(
       `warning: if ${

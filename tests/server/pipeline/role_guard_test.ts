@@ -250,3 +250,17 @@ test(
     await rejects(caller.connect(urlsOf(west, east)).get("k"), { code: "unavailable" });
   },
 );
+
+test("calls that wait for a switchover do not flood the clusters", {}, async (pair, caller) => {
+  const db = caller.connect(urlsOf(pair.east, pair.west));
+  await db.set("n", 0);
+  await pair.stopBefore("commit");
+  let requestCount = 0;
+  caller.losesResponse = () => (requestCount++, false);
+  const commits = Promise.all(Array.from({ length: 50 }, () => db.atomic().add("n").commit()));
+  await pair.sites.clock.sleep(900);
+  ok(requestCount < 100, `${requestCount} requests`);
+  await pair.switchOver();
+  await commits;
+  equal(await db.get("n"), 50);
+});
