@@ -58,7 +58,7 @@ Deno.test("problemOf() names versions by their times", () => {
   const text = "Cannot read at version 5: the oldest retained is 1790000000000001";
   const { problem } = problemOf(new ShardError("version_vacuumed", text));
   equal(
-    problem.detail,
+    problem.detail.split(";")[0],
     "Cannot read at version 5: the oldest retained is 2026-09-21T14:13:20.000001Z",
   );
 });

@@ -1,9 +1,9 @@
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, testSeed } from "../../support/share.ts";
 import { simulateWeek } from "./simulate_week.ts";
 
 // Guarantee: REQ-3
 Deno.test(
   "the manual's programs outlast a week's events",
   { ignore: !isLongRun },
-  () => simulateWeek({ seed: 1, dayMs: 0 }),
+  () => simulateWeek({ seed: testSeed, dayMs: 0 }),
 );
