@@ -3,7 +3,8 @@
  * model.
  *
  *  1. Only recorded descent relates two timelines. An unrelated one is never touched, however old it is.
- *  2. A related timeline has ended once its writer has been silent for long enough: see `whyNotEnded`.
+ *  2. A related timeline has ended once its writer has been silent for long enough: see `whyNotEnded`. It is
+ *     left alone while another cluster, which has its own window, continues it: see `claims`.
  *  3. It is deleted once a later timeline covers the start of the window, and no standby needs it. Until then it is
  *     trimmed like the current one.
  *  4. Its record goes last, and after those of earlier timelines, so that an interrupted run can be repeated.
@@ -47,8 +48,8 @@ export interface TimelinesOutcome extends ExpireOutcome {
 
 const hourMicros = 3_600_000_000;
 const dayMicros = 24 * hourMicros;
-/** A standby that has published nothing for this long is taken to be gone. */
-const standbySilenceMicrosMax = 7 * dayMicros;
+/** A standby or another cluster that has written nothing for this long is taken to be gone. */
+const silenceMicrosMax = 7 * dayMicros;
 /** An idle cluster archives once a minute, so the present may be that far beyond its last segment. */
 const idleMicros = 60_000_000;
 
@@ -62,7 +63,7 @@ export async function expireTimelines(request: TimelinesRequest): Promise<Timeli
   const listing = await listTimeline(store, name);
   const { nowMicros } = presentOf(request, { ends: listing.ends, idleMicros });
   const standbys = (await standbyPositions(store)).filter(({ publishedAt, clusterId, timeline }) =>
-    nowMicros - publishedAt < standbySilenceMicrosMax &&
+    nowMicros - publishedAt < silenceMicrosMax &&
     !all.values().some((one) => one.clusterId === clusterId && predecessorOf(one) === timeline)
   );
   return await new Expiry({ ...request, own, all, nowMicros, standbys }).run(listing);
@@ -74,6 +75,15 @@ interface ExpiryFacts extends TimelinesRequest {
   readonly all: ReadonlyMap<string, Timeline>;
   readonly nowMicros: number;
   readonly standbys: readonly StandbyPosition[];
+}
+
+interface Inspection {
+  readonly listing: TimelineListing;
+  /** The version at which a promotion branched the next timeline off. */
+  readonly branch: number | undefined;
+  readonly end: number;
+  /** Why it may not have ended. */
+  readonly doubt: string | undefined;
 }
 
 class Expiry {
@@ -104,9 +114,11 @@ class Expiry {
     const { start, reason } = this.#count(await expireArchive(current));
     const earlier = isOnlyOne === true ? [] : this.#earlierRelatives();
     if (earlier.length > 0) await this.#noteCoverage(own, listing);
+    const claims = await this.#claims(earlier);
     let emptied: string[] = [];
     for (const timeline of earlier) {
-      emptied = await this.#expire(timeline) ? [timeline.name, ...emptied] : [];
+      const isEmpty = await this.#expire(timeline, claims.get(timeline.name));
+      emptied = isEmpty ? [timeline.name, ...emptied] : [];
     }
     for (const name of isDryRun === true ? [] : emptied) await deletePast(store, name);
     return {
@@ -119,22 +131,53 @@ class Expiry {
     };
   }
 
-  /** Returns true if nothing is left of a timeline but its record and its kept backups. */
-  async #expire(timeline: Timeline): Promise<boolean> {
-    const { name: past } = timeline;
-    const listing = await listTimeline(this.#facts.store, past);
-    if (listing.objects.length === 0) return true;
-    const next = this.#line.find((one) => predecessorOf(one) === past) ??
-      this.#line.findLast(({ beganAt }) => beganAt > timeline.beganAt) ??
+  /** Returns the timelines on which other clusters may rely, each with the current timeline of such a cluster. */
+  async #claims(earlier: readonly Timeline[]): Promise<ReadonlyMap<string, string>> {
+    const { own, all, nowMicros } = this.#facts;
+    const claims = new Map<string, string>();
+    const ownHistory = namesOf(this.#ancestry(own, continuedBy));
+    for (const other of all.values()) {
+      const history = namesOf(this.#ancestry(other, continuedBy));
+      // A restored copy has no claim on the history of its original.
+      const claimed = namesOf(this.#ancestry(other, predecessorOf)).slice(1)
+        .filter((name) => history.includes(name) || !ownHistory.includes(name));
+      if (other === own || !earlier.some(({ name }) => claimed.includes(name))) continue;
+      const { end, doubt } = await this.#inspect(other);
+      const hasEnded = earlier.includes(other) && doubt === undefined;
+      if (hasEnded || nowMicros - end >= silenceMicrosMax) continue;
+      for (const name of claimed) claims.set(name, claims.get(name) ?? other.name);
+    }
+    // The abandoned branches of those timelines lie within the other cluster's window too.
+    for (const branch of earlier.filter((one) => !this.#line.includes(one)).toReversed()) {
+      const claimant = claims.get(predecessorOf(branch) ?? "");
+      if (claimant !== undefined) claims.set(branch.name, claimant);
+    }
+    return claims;
+  }
+
+  async #inspect(timeline: Timeline): Promise<Inspection> {
+    const { name, beganAt, parent } = timeline;
+    const listing = await listTimeline(this.#facts.store, name);
+    const next = this.#line.find((one) => predecessorOf(one) === name) ??
+      this.#line.findLast((one) => one.beganAt > beganAt) ??
       this.#facts.own;
-    const branch = next.parent?.timeline === past ? next.parent.version : 0;
-    const end = Math.max(listing.end, branch, timeline.beganAt);
-    const doubt = await this.#whyNotEnded(timeline, { next, end });
-    if (doubt !== undefined) {
-      this.#retained.push(`timeline ${past} may belong to a running cluster: ${doubt}`);
+    const branch = next.parent?.timeline === name ? next.parent.version : undefined;
+    const end = Math.max(listing.end, branch ?? 0, beganAt, parent?.promotedAt ?? 0);
+    return { listing, branch, end, doubt: await this.#whyNotEnded(timeline, { next, end }) };
+  }
+
+  /** Returns true if nothing is left of a timeline but its record and its kept backups. */
+  async #expire(timeline: Timeline, claimant: string | undefined): Promise<boolean> {
+    const { name: past } = timeline;
+    const { listing, branch = Infinity, end, doubt } = await this.#inspect(timeline);
+    if (listing.objects.length === 0) return claimant === undefined;
+    if (doubt !== undefined || claimant !== undefined) {
+      const reason = doubt ?? `it is part of the history of timeline ${claimant}`;
+      this.#retained.push(`timeline ${past} may belong to a running cluster: ${reason}`);
       return false;
     }
-    const keepFrom = this.#neededFrom(timeline, end);
+    // A backup from beyond the branch does not have the data from which the next timeline began.
+    const keepFrom = Math.min(this.#neededFrom(timeline, end), this.#isCovered ? Infinity : branch);
     const request = { ...this.#facts, past, keepFrom, keepFullCount: this.#fullCountMin };
     if (this.#isCovered && end < this.#windowStart && keepFrom === Infinity) {
       this.#count(await deleteTimelineObjects(request, listing));
@@ -177,12 +220,17 @@ class Expiry {
   /** Returns the lowest position of the standbys that have yet to replay a part of a timeline. */
   #neededFrom(timeline: Timeline, end: number): number {
     const { standbys, own } = this.#facts;
-    const parents = this.#ancestry(timeline, ({ parent }) => parent?.timeline).slice(1);
+    const parents = this.#ancestry(timeline, ({ parent }) => parent?.timeline).flatMap((
+      { parent },
+    ) => parent ?? []);
     // A standby that has merely fallen behind on the current timeline starts again from a full backup.
     const needing = standbys.filter(({ timeline: name, position, isHeld }) =>
       name === timeline.name
         ? position < end && (isHeld || timeline !== own)
-        : parents.some((parent) => parent.name === name)
+        : parents.some(({ timeline, cause, version }) =>
+          // One that has replayed abandoned writes never follows.
+          timeline === name && (position <= version || cause === "switchover" || isHeld)
+        )
     );
     for (const { clusterId, position } of needing) {
       if (position >= this.#windowStart) continue;
@@ -222,6 +270,15 @@ class Expiry {
     this.#deletedBytes += outcome.deletedBytes;
     return outcome;
   }
+}
+
+function namesOf(timelines: readonly Timeline[]): readonly string[] {
+  return timelines.map(({ name }) => name);
+}
+
+/** Returns the predecessor, unless the timeline began with a restore. */
+function continuedBy(timeline: Timeline): string | undefined {
+  return predecessorOf({ ...timeline, source: undefined });
 }
 
 /** The timeline that a clone has left belongs to the other clone. */

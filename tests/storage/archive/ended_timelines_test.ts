@@ -120,6 +120,56 @@ Deno.test("the timeline of another cluster stays", async () => {
   }
 });
 
+// Guarantee: BAK-12
+Deno.test("a restored copy leaves the earlier timelines of a running cluster to that cluster", async () => {
+  for (const [index, start] of [[0, 39.5], [0, 75], [1, 75], [2, 75]]) {
+    const archive = new Archive();
+    const chain = await archive.addChain();
+    const past = await archive.add([start, 100], { source: chain[index] });
+    await archive.expire(1, { past });
+    match(await archive.reach(), /^10-40 .*40-70 70-100/, `${index} at ${start}`);
+    deepEqual((await archive.expire(1, { past: chain[2] })).expiredTimelines, [chain[1], chain[0]]);
+  }
+});
+
+Deno.test("the timeline before two clusters stays until one has been silent for a week", async () => {
+  for (const [end, expected] of [[100, /^10-40 /], [300, /^41-90 /]] as const) {
+    const archive = new Archive();
+    const source = await archive.add([10, 40]);
+    await archive.add([41, 90], { source });
+    await archive.add([50, end], { source });
+    await archive.expire(1);
+    match(await archive.reach(), expected);
+  }
+});
+
+Deno.test("the branch point stays restorable until the successor has a backup", async () => {
+  const archive = new Archive();
+  const timeline = await archive.add([10, 40]);
+  const parent = {
+    timeline,
+    version: 25 * hour,
+    promotedAt: 41 * hour,
+    cause: "failover",
+  } as const;
+  const next = await archive.add([25, 60], { parent });
+  for (const { name } of await archive.store.list(`${next}/backup/`)) {
+    await archive.store.delete(name);
+  }
+  await archive.expire(1);
+  equal(await archive.reach(), "20-40");
+});
+
+Deno.test("a standby that has passed the branch point retains nothing of the new timeline", async () => {
+  const archive = new Archive();
+  const timeline = await archive.add([10, 40]);
+  await archive.promote(timeline, [39.5, 100], "failover");
+  const standby = { clusterId: "ab", publishedAt: 99 * hour, timeline, position: 40 * hour };
+  await putStandbyPosition(archive.store, { ...standby, isHeld: false });
+  await archive.expire(1);
+  equal(await archive.reach(), "89.5-100");
+});
+
 Deno.test("an ended timeline stays until its successor has a verified backup", async () => {
   const archive = new Archive();
   const next = await archive.promote(await archive.add([10, 40]), [40, 60]);
