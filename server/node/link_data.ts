@@ -94,9 +94,10 @@ export function openLinks(
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
     standbyReason: () => {
-      const { replays, runsJobs, successor } = parts.role();
+      const { role, replays, runsJobs, successor } = parts.role();
       if (replays) return standby?.reason ?? "it is a standby";
-      return runsJobs ? undefined : `the cluster is read-only after a switchover to ${successor}`;
+      const cause = role === "fenced" ? "failover" : "switchover";
+      return runsJobs ? undefined : `the cluster is read-only after a ${cause} to ${successor}`;
     },
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };

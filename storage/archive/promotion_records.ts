@@ -21,6 +21,8 @@ export interface PromotionRecord {
   readonly version: number;
   /** The time of the promotion, as a version of the successor. */
   readonly promotedAt: number;
+  /** The time at which the record was written, on the same clock. */
+  readonly recordedAt?: number;
   /** The successor's cluster ID. */
   readonly successorId: string;
   /** The URL of one of its nodes. */

@@ -4,13 +4,13 @@
  * @module
  */
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
-import { ArchiveError, getPromotion, type ObjectStore } from "../../../storage/mod.ts";
+import { ArchiveError, getPromotion, listPast, type ObjectStore } from "../../../storage/mod.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import type { FoundPromotion } from "../../../sharding/cluster/state/fencing_state.ts";
 import { pause } from "../../../sharding/shard/model/pause.ts";
 import { requireArchive } from "../archiving/found_store.ts";
 import { endingStore, storeWithin } from "../ending_store.ts";
-import { endBeyond } from "../standby/timeline_end.ts";
+import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
 export interface PromotionWatchConfig {
@@ -33,9 +33,9 @@ export interface Finding {
   readonly atMs: number;
 }
 
-/** A check that takes longer counts as an outage, and writes wait no longer for it. */
+/** An archive that is silent for this long during a check has an outage, and writes wait no longer for it. */
 export const checkMsMax = 3_000;
-const callMsMax = 10_000;
+const readCountMax = 20;
 const attemptCount = 3;
 const retryMs = 150;
 /** Uploads rely on a check for this long. */
@@ -44,23 +44,30 @@ const freshMs = 5_000;
 /** Watches the timelines of a cluster in one archive. */
 export class PromotionWatch {
   readonly #config: PromotionWatchConfig;
+  readonly #history = new WatchHistory();
+  readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: Finding | undefined;
-  /** The version since which all checks have succeeded, and the cluster has been archiving. */
-  #watchedSince = Infinity;
-  #hasSeenNoRecord = false;
+  #silentSinceMs = 0;
+  /** True if the last read took longer than a check should. */
+  #isSlow = false;
   #checkedAtMs = -Infinity;
   #failure: ArchiveError | undefined;
 
   constructor(config: PromotionWatchConfig) {
     this.#config = config;
+    this.#startedAt = config.versionNow();
   }
 
   get finding(): Finding | undefined {
     if (this.#finding === undefined) return undefined;
     const { ownsTimeline, decidedCount } = this.#config;
     const { timeline, number } = this.#finding.promotion;
-    if (!ownsTimeline() || number <= decidedCount(timeline)) this.#finding = undefined;
+    // A node that lags may have found the record of a timeline that the cluster has left since.
+    const archive = this.#config.archive();
+    const isOwn = ownsTimeline() && archive !== undefined &&
+      timelinesOf(archive).includes(timeline);
+    if (!isOwn || number <= decidedCount(timeline)) this.#finding = undefined;
     return this.#finding;
   }
 
@@ -77,7 +84,7 @@ export class PromotionWatch {
 
   /** Records that the cluster is not archiving, or that this node cannot tell. */
   noteOutage(): void {
-    this.#watchedSince = Infinity;
+    this.#history.noteOutage();
     this.#checkedAtMs = -Infinity;
   }
 
@@ -99,6 +106,7 @@ export class PromotionWatch {
       }
       try {
         await store.put(name, bytes);
+        this.#noteResponse();
       } catch (error) {
         this.#checkedAtMs = -Infinity;
         throw error;
@@ -110,13 +118,15 @@ export class PromotionWatch {
   async #check(): Promise<void> {
     const { clock, signal } = this.#config;
     if (this.#config.archive() === undefined) return;
-    const startMs = clock.monotonicMs();
+    this.#silentSinceMs = clock.monotonicMs();
     for (let attempt = 1; attempt <= attemptCount; attempt++) {
       if (attempt > 1) await pause(retryMs, { clock, signal });
       try {
-        await withTimeLimit(this.#read(startMs), { clock, limitMs: callMsMax });
+        // An outage may have delayed the result. If the next one is slow too, so is the archive.
+        const wasSlow = this.#isSlow;
+        this.#isSlow = await this.#firstRead() > checkMsMax;
+        if (this.#isSlow && !wasSlow) this.#isSlow = await this.#firstRead() > checkMsMax;
         this.#failure = undefined;
-        if (clock.monotonicMs() - startMs > checkMsMax) this.#watchedSince = Infinity;
         this.#checkedAtMs = clock.monotonicMs();
         return;
       } catch (error) {
@@ -128,39 +138,74 @@ export class PromotionWatch {
     this.noteOutage();
   }
 
-  async #read(startMs: number): Promise<void> {
-    const { clock, signal, decidedCount, versionNow } = this.#config;
+  /** Starts further reads while none completes, because a request may be lost. Returns the duration of the winner. */
+  async #firstRead(): Promise<number> {
+    const { clock, signal } = this.#config;
+    const losers = new AbortController();
+    const ending = endingStore(endingStore(this.#config.store, losers.signal), signal);
+    const store = storeWithin(ending, async (call) => {
+      const result = await call();
+      this.#noteResponse();
+      return result;
+    });
+    const reads: Promise<number>[] = [];
+    try {
+      while (reads.length < readCountMax) {
+        const startMs = clock.monotonicMs();
+        reads.push(this.#read(store).then(() => clock.monotonicMs() - startMs));
+        const durationMs = await withTimeLimit(Promise.race(reads), { clock, limitMs: checkMsMax });
+        if (durationMs !== undefined) return durationMs;
+      }
+      throw new ArchiveError("store_unavailable", "The archive does not respond to reads");
+    } finally {
+      if (reads.length > 1) losers.abort();
+    }
+  }
+
+  #noteResponse(): void {
+    const nowMs = this.#config.clock.monotonicMs();
+    const wasSilent = this.#running !== undefined && nowMs - this.#silentSinceMs >= checkMsMax;
+    if (wasSilent) this.#history.noteOutage();
+    this.#silentSinceMs = nowMs;
+  }
+
+  async #read(store: ObjectStore): Promise<void> {
+    const { clock, decidedCount } = this.#config;
     const archive = this.#config.archive();
     if (archive === undefined || !this.#config.ownsTimeline() || this.finding !== undefined) return;
     const { target, knownPast } = archive;
-    const store = endingStore(this.#config.store, signal);
+    const startMs = clock.monotonicMs();
     for (const timeline of timelinesOf(archive)) {
       const number = decidedCount(timeline) + 1;
       const record = await getPromotion(store, { timeline, number });
-      if (clock.monotonicMs() - startMs > checkMsMax) this.#watchedSince = Infinity;
-      if (record !== undefined) return await this.#judge({ ...record, target, number }, store);
+      if (record !== undefined) return await this.#judge({ ...record, target, number });
     }
     // An unmounted directory has no records either.
     await requireArchive(store, { target, knownPast: () => knownPast });
-    this.#hasSeenNoRecord = true;
-    this.#watchedSince = Math.min(this.#watchedSince, versionNow());
+    // A period must not begin within the outage that has delayed this read.
+    const isCurrent = clock.monotonicMs() - startMs < checkMsMax || this.#isSlow;
+    if (isCurrent) this.#history.noteCheck(clock.monotonicMs());
   }
 
-  async #judge(promotion: FoundPromotion, store: ObjectStore): Promise<void> {
-    const { clock, versionNow, onFinding } = this.#config;
-    const { timeline: past, promotedAt } = promotion;
+  async #judge(promotion: FoundPromotion): Promise<void> {
+    const { clock, store, signal, versionNow, onFinding } = this.#config;
+    const { timeline, promotedAt } = promotion;
     if (this.finding !== undefined) return;
     const finding = { promotion, keptArchiving: undefined, atMs: clock.monotonicMs() };
     this.#finding = finding;
     onFinding();
     if (this.#config.wasSuspended()) this.noteOutage();
-    let keptArchiving = this.#watchedSince < (promotedAt || versionNow());
+    const { isEmpty } = this.#history;
+    const now = { nowMs: finding.atMs, versionNow: versionNow() };
+    const time = this.#history.timeOf(promotion, now);
+    const above = Math.round(now.versionNow - (now.nowMs - time.from) * 1_000);
+    let keptArchiving = this.#history.covers(time);
     try {
-      if (this.#hasSeenNoRecord || promotedAt === 0) return;
-      // An earlier process may have gone on archiving: one of an older release, for example.
-      const listing = endBeyond(store, { past, position: promotedAt });
-      const end = await withTimeLimit(listing, { clock, limitMs: checkMsMax });
-      keptArchiving = (end ?? 0) > promotedAt;
+      if (keptArchiving || promotedAt === 0 || (!isEmpty && above >= this.#startedAt)) return;
+      // An earlier process may have gone on archiving. What this one has uploaded since its start proves nothing.
+      const listing = listPast(endingStore(store, signal), `${timeline}/`, { above });
+      const { pieces = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
+      keptArchiving = pieces.some(({ to }) => to > above && (isEmpty || to <= this.#startedAt));
     } finally {
       this.#finding = { ...finding, keptArchiving };
       onFinding();

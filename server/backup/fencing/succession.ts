@@ -152,13 +152,14 @@ export class Succession {
   }
 
   async #record(parent: TimelineParent): Promise<readonly PromotionRecord[]> {
-    const { open, state, clock, clusterId: successorId, url } = this.#config;
+    const { open, state, clock, clusterId: successorId, url, versionNow } = this.#config;
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
     const target = state().standby?.from ?? "";
     const store = impatientStore(open(target), clock);
     await requireArchive(store, { target, knownPast: () => timeline });
     return await putPromotion(store, {
       ...{ timeline, version, promotedAt, successorId, successor: url() },
+      recordedAt: versionNow(),
       ...cause === "switchover" && { switchoverId },
     });
   }

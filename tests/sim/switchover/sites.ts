@@ -32,6 +32,7 @@ export interface SiteOptions {
   readonly replicaCount?: number;
   readonly segmentSizeBytes?: number;
   readonly protocolVersion?: number;
+  readonly clockAheadMs?: number;
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
   readonly options?: NodeConfig["options"];
@@ -110,6 +111,8 @@ export class Site {
   readonly onKill = new Set<(member: SimMember) => void>();
   /** Cuts this cluster alone off from the archives. A hanging call never ends. */
   archiveFault: "failing" | "hanging" | "unmounted" | undefined;
+  /** Delays or fails single calls of this cluster to the archives. */
+  beforeArchiveCall: ((method: keyof ObjectStore, name: string) => Promise<void>) | undefined;
   readonly #sites: Sites;
   #options: SiteOptions;
   readonly #images = new Map<string, DiskImage>();
@@ -170,11 +173,13 @@ export class Site {
       if (fault === "failing") return Promise.reject(new ArchiveError("store_unavailable", "Cut"));
       return use(fault === "unmounted" ? empty : this.#sites.storeOf(url));
     };
+    const hooked = (method: keyof ObjectStore, name: string): typeof call => (use) =>
+      this.beforeArchiveCall?.(method, name).then(() => call(use)) ?? call(use);
     return {
-      put: (name, bytes) => call((store) => store.put(name, bytes)),
-      get: (name) => call((store) => store.get(name)),
-      list: (prefix, options) => call((store) => store.list(prefix, options)),
-      delete: (name) => call((store) => store.delete(name)),
+      put: (name, bytes) => hooked("put", name)((store) => store.put(name, bytes)),
+      get: (name) => hooked("get", name)((store) => store.get(name)),
+      list: (prefix, options) => hooked("list", prefix)((store) => store.list(prefix, options)),
+      delete: (name) => hooked("delete", name)((store) => store.delete(name)),
     };
   }
 

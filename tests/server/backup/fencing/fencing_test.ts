@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { findSource } from "../../../../server/backup/standby/standby_source.ts";
-import { expireTimelines, pasts, versionMax } from "../../../../storage/mod.ts";
+import { ArchiveError, expireTimelines, pasts, versionMax } from "../../../../storage/mod.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
@@ -174,6 +174,37 @@ scenario("a failover during a switchover fences the primary", {}, async (pair) =
   await pair.sites.until(() => isFenced(pair.east), 5_000);
   await override(pair.east);
   equal(await write(pair.east), "committed");
+});
+
+scenario("a standby with read-only credentials follows, and takes over", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  west.beforeArchiveCall = (method) =>
+    method === "get" || method === "list"
+      ? Promise.resolve()
+      : Promise.reject(new ArchiveError("store_refused", "Denied"));
+  west.configure({ isArchiving: false });
+  await west.restart(100);
+  await write(east);
+  await sites.clock.sleep(5_000);
+  equal((await west.contents()).get("k"), "2");
+  match((await promote(west)).end ?? "", /not recorded/);
+  equal(await write(west), "committed");
+});
+
+scenario("a primary that fails during a split is fenced", {}, async ({ sites, east, west }) => {
+  await write(east, putText("lost", "1"));
+  ok(
+    (await east.call(({ cluster }, given) => cluster.run({ kind: "split", shard: 1 }, given)))
+      .isDone,
+  );
+  await whileDown(east, () => promote(west));
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+  await sites.until(() =>
+    east.members.get("east0")?.node.fencing.view.failover?.isSettled === true
+  );
+  deepEqual(await exported(east), ["lost=1"]);
+  await override(east);
+  for (const key of "abcdef") equal(await write(east, putText(key, "1")), "committed");
 });
 
 scenario("a corrupt record still fences", {}, async ({ sites, east, west }) => {

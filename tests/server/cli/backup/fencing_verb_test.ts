@@ -22,6 +22,8 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
   const primary = { archive: [follow], dataDir: `${folder}/primary` };
   await withNode(async (standby, successor) => {
     await withNode(async (run) => {
+      await run(["partition", "set", "tenant/", "--by", "segment"]);
+      await run(["put", "tenant/acme/a", "1"]);
       await run(["put", "old", "1"]);
       await until(standby, ["get", "old"], /1/);
       await withNode(async (spare) => {
@@ -34,6 +36,7 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
       await standby(["standby", "pause"]);
       await run(["put", "lost", "9007199254740993"]);
       equal((await run(["del", "old"])).exitCode, 0);
+      equal((await run(["partition", "drop", "tenant/", "acme", "--yes"])).exitCode, 0);
     }, primary);
     equal((await standby(["promote-standby", "--force"])).exitCode, 0);
     await withNode(async (run, server) => {
@@ -42,10 +45,14 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
       match(await metricsOf(server), /^ankylo_fenced 1$/m);
       const lines = (await run(["fencing", "export"])).stdout.trim().split("\n");
       const writes = lines.map((line) => JSON.parse(line));
-      deepEqual(writes.map(({ op, key }) => `${op} ${key}`), ["put lost", "delete old"]);
+      deepEqual(writes.map(({ op, key }) => `${op} ${key}`), [
+        "put lost",
+        "delete old",
+        "drop tenant/acme/",
+      ]);
       match(lines[0], /9007199254740993/);
       const rest = await run(["fencing", "export", "--after", writes[0].versionstamp]);
-      equal(rest.stdout.trim(), lines[1]);
+      equal(rest.stdout.trim(), lines.slice(1).join("\n"));
       match((await run(["fencing", "override"])).stdout, /overridden/);
       equal((await run(["put", "x", "1"])).exitCode, 0);
       await until(standby, ["status", "-o", "json"], /"split_brain","severity":"critical"/);

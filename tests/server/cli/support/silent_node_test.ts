@@ -14,6 +14,7 @@ const commandLines: Readonly<Record<string, string>> = {
   export: "export city/",
   restore: "restore --prefix city/ --to latest --yes",
   check: "check",
+  "fencing export": "fencing export",
   "gen keepalived": "gen keepalived --node n1 --address 192.0.2.1",
   "link add": "link add west https://west.invalid --as east",
   "partition drop": "partition drop tenant/ acme --yes",

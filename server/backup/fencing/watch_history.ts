@@ -1,0 +1,59 @@
+/**
+ * The periods in which a node saw its cluster archive without an outage. All times are milliseconds on its
+ * monotonic clock, because versions may jump or stand still.
+ *
+ * @module
+ */
+import type { PromotionRecord, Span } from "../../../storage/mod.ts";
+
+const periodCountMax = 1_000;
+/** The time that the upload of a record may take. */
+const uploadMsMax = 3_000;
+
+/** Relates a promotion to the checks of one process. */
+export class WatchHistory {
+  /** From the first check after an outage to the last one before the next. Oldest first. */
+  readonly #periods: { readonly from: number; to: number }[] = [];
+  #isInterrupted = true;
+
+  get isEmpty(): boolean {
+    return this.#periods.length === 0;
+  }
+
+  /** Records a check that has found no promotion. */
+  noteCheck(nowMs: number): void {
+    const periods = this.#periods;
+    if (this.#isInterrupted) periods.push({ from: nowMs, to: nowMs });
+    else periods[periods.length - 1].to = nowMs;
+    if (periods.length > periodCountMax) periods.shift();
+    this.#isInterrupted = false;
+  }
+
+  noteOutage(): void {
+    this.#isInterrupted = true;
+  }
+
+  /**
+   * Returns the span in which a promotion took place. Its record has appeared since the last check, and states how late
+   * it is. The successor's clock counts only if it agrees with that.
+   */
+  timeOf(
+    { promotedAt, recordedAt = promotedAt }: PromotionRecord,
+    { nowMs, versionNow }: { readonly nowMs: number; readonly versionNow: number },
+  ): Span {
+    const statedMs = nowMs - (versionNow - promotedAt) / 1_000;
+    const last = this.#periods.at(-1);
+    if (last === undefined) return { from: statedMs, to: nowMs };
+    const lateMs = Math.max(0, recordedAt - promotedAt) / 1_000;
+    const [from, to] = [last.to - lateMs, nowMs - lateMs];
+    const isPlausible = statedMs >= from - uploadMsMax && statedMs <= to;
+    return { from: isPlausible ? statedMs : from, to };
+  }
+
+  /** Tells whether a span had no outage. */
+  covers({ from, to }: Span): boolean {
+    const period = this.#periods.findLast((period) => period.from <= from);
+    if (period === undefined) return false;
+    return to <= period.to || (period === this.#periods.at(-1) && !this.#isInterrupted);
+  }
+}
