@@ -123,8 +123,9 @@ export class JobRun implements DeliveryObserver {
       } catch (error) {
         if (!isRepeated || !isRefusal(error)) report(error, this.#job);
         if (!isRefusal(error)) break;
-        // Only a refused take, extension or release makes the server reclaim space.
         if ((error as AnkyloError).problem?.status !== 507) unsettled.add(this);
+        // Unlike a refused batch, a refused extension makes the server reclaim space.
+        else if (!this.#release && !stopping.aborted) await this.#extend({}).catch(() => {});
         await sleep(settlePauseMs, stopping).catch(() => {});
         if (stopping.aborted) break;
       }

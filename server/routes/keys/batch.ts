@@ -70,6 +70,7 @@ import {
   isOfQueue,
   planQueueOperations,
   queueResultOf,
+  refusingUnplanned,
   settleQueueResults,
 } from "./queue_batch.ts";
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
@@ -168,12 +169,13 @@ export const batchRoutes: readonly Route[] = [route({
     return await exchange.resources.inTurn(
       { count, sizeBytesMax: batchAnswerSizeBytesMax },
       async () => {
+        const refusalOf = editRefusalOf ?? exchange.quotas.refusalOf;
         const results = await database.batch(operations, {
           deadlineMs,
           writer: caller.id,
           request,
           freshness,
-          refusalOf: editRefusalOf ?? exchange.quotas.refusalOf,
+          refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
         });
         exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
         const replacing = warnOfReplacingMerges(

@@ -21,7 +21,7 @@ export function queueRoutes(context: AppContext, lines: QueueLines): readonly Ro
     enqueueRoute,
     takeRoute(lines, reclaimer),
     extendRoute(reclaimer),
-    ackRoute,
+    ackRoute(reclaimer),
     releaseRoute(counts, reclaimer),
     redriveRoute(counts),
     ...queueJobRoutes,

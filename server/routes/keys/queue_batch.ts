@@ -7,6 +7,7 @@
 import {
   type BatchOperation,
   type BatchOperationResult,
+  type Command,
   type CommandResult,
   type RequestIdentity,
   ShardError,
@@ -44,11 +45,12 @@ import {
 import { enableJobIds, storeOf } from "./queue_store.ts";
 
 type Given = BatchOperation | Enqueue | RequestError;
+type Refusing = ((command: Command) => Error | undefined) | undefined;
 
 /** What is known about an operation that was planned here. An acknowledgement has no field. */
 interface Planned {
   readonly plan?: EnqueuePlan;
-  /** Set if it could not be planned. It then only reads, so that the later operations keep their identities. */
+  /** Set if it could not be planned. It is then refused in its place, so that later operations keep their identities. */
   readonly error?: ShardError | RequestError;
   /** Runs an enqueue with `replace`, which may need several plans. In the batch itself, it only reads too. */
   readonly replace?: () => ReturnType<typeof runEnqueue>;
@@ -78,7 +80,10 @@ export async function planQueueOperations(
   const deadlineMs = (store.clock.monotonicMs() + exchange.deadlineMs) / 2;
   const enqueues = given.filter(isEnqueue);
   const lastOnKey = new Map(
-    given.map((one, at) => ["op" in one && !isAcknowledgement(one) ? one.key : "", at]),
+    given.map((
+      one,
+      at,
+    ) => ["op" in one && one.op !== "get" && !isAcknowledgement(one) ? one.key : "", at]),
   );
   let planner: ReturnType<typeof enqueuePlanner> | undefined;
   const plan = async (one: Given, at: number): Promise<BatchOperation | RequestError> => {
@@ -86,7 +91,7 @@ export async function planQueueOperations(
       planner ??= enqueuePlanner(exchange, store, { enqueues, request, deadlineMs });
       return await (await planner)(one, at);
     }
-    // After a failed check the delete runs last, so only acknowledgements may later have its key.
+    // After a failed check the delete runs last, so only acknowledgements may later write its key.
     if (!isAcknowledgement(one) || (lastOnKey.get(one.key) ?? at) > at) return one;
     const { key } = one;
     try {
@@ -107,6 +112,26 @@ export async function planQueueOperations(
     planned.push(...await Promise.all(some.map((one, at) => plan(one, start + at))));
   }
   return planned;
+}
+
+/**
+ * Adds the refusal of operations that could not be planned. If their placeholders ran, a retry would find the
+ * remembered result, and report it as the success of the operation.
+ */
+export function refusingUnplanned(
+  operations: readonly BatchOperation[],
+  refusalOf: Refusing,
+): Refusing {
+  const errors = new Map<string, Error>();
+  for (const operation of operations) {
+    const error = plans.get(operation)?.error;
+    if (error !== undefined) errors.set(operation.key, error);
+  }
+  if (errors.size === 0) return refusalOf;
+  return (command) => {
+    const isRead = command.kind === "transaction" && command.mutations.length === 0;
+    return (isRead ? errors.get(command.reads[0]) : undefined) ?? refusalOf?.(command);
+  };
 }
 
 /** Returns the results, in which a duplicate job and an item that is gone are no failures. */

@@ -87,39 +87,43 @@ export function extendRoute(reclaimer: QueueReclaimer): Route {
   });
 }
 
-/** The route of acknowledgements. */
-export const ackRoute: Route = route({
-  method: "DELETE",
-  // The name in braces stands for the rest of the path.
-  path: "/v1/queue/{queue}",
-  operation: "endItem",
-  traits: traits.dataWrite,
-  workload: "write",
-  access: "token",
-  summary: "Acknowledge and delete an item",
-  parameters: { queue: "Queue name, a slash, and the item ID" },
-  headers: ["Idempotency-Key"],
-  answer: deleted,
-  problems: [...keyWriteProblems, "not_found", "key_too_large"],
-  async handle(exchange) {
-    const key = itemKeyOf(exchange);
-    const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
-    const { deadlineMs } = exchange;
-    const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
-      { kind: "delete", key } as const;
-    const first = await submit(exchange, command, { request });
-    const result = first.outcome === "check_failed"
-      ? await acknowledgeChanged(storeOf(exchange), key)
-      : first;
-    const committed = result === undefined
-      ? await runCommand(exchange, { kind: "delete", key }, { key })
-      : committedOf(exchange, command, result, key);
-    const isDeleted = isAcknowledged(committed);
-    if (!isDeleted) warnOfMistypedPath(exchange);
-    const versionstamp = versionstampText(committed.version);
-    return exchange.answerObject({ deleted: isDeleted, versionstamp });
-  },
-});
+/** Returns the route of acknowledgements. */
+export function ackRoute(reclaimer: QueueReclaimer): Route {
+  return route({
+    method: "DELETE",
+    // The name in braces stands for the rest of the path.
+    path: "/v1/queue/{queue}",
+    operation: "endItem",
+    traits: traits.dataWrite,
+    workload: "write",
+    access: "token",
+    summary: "Acknowledge and delete an item",
+    parameters: { queue: "Queue name, a slash, and the item ID" },
+    headers: ["Idempotency-Key"],
+    answer: deleted,
+    problems: [...keyWriteProblems, "not_found", "key_too_large"],
+    async handle(exchange) {
+      const key = itemKeyOf(exchange);
+      const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
+      const { deadlineMs } = exchange;
+      const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
+        { kind: "delete", key } as const;
+      const submitting = submit(exchange, command, { request });
+      const isMove = command.kind === "transaction" && command.isMove;
+      const first = await (isMove ? reclaimer.observe(queueOfKey(key), submitting) : submitting);
+      const result = first.outcome === "check_failed"
+        ? await acknowledgeChanged(storeOf(exchange), key)
+        : first;
+      const committed = result === undefined
+        ? await runCommand(exchange, { kind: "delete", key }, { key })
+        : committedOf(exchange, command, result, key);
+      const isDeleted = isAcknowledged(committed);
+      if (!isDeleted) warnOfMistypedPath(exchange);
+      const versionstamp = versionstampText(committed.version);
+      return exchange.answerObject({ deleted: isDeleted, versionstamp });
+    },
+  });
+}
 
 /** Returns the route of releases. Below `/v1/queue/`, its path would enqueue to `QUEUE/release`. */
 export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer): Route {

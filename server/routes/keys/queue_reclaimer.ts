@@ -10,8 +10,9 @@
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
-import type { RetentionTerm } from "../../node/mod.ts";
-import { timeoutMsDefault } from "../../wire/limits.ts";
+import { prefixRange, type RetentionTerm } from "../../node/mod.ts";
+import { queueItemCountMax, timeoutMsDefault } from "../../wire/limits.ts";
+import { isItemName } from "../../wire/queue_item.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
 
 /** How the name of every item begins. With `term`, it identifies a rule that a stopped node has left behind. */
@@ -23,18 +24,23 @@ const vacuumMsMax = 300_000;
 /** A removed rule counts against the limit of rules for a retention period, and operators need some too. */
 const queueCountMax = 16;
 
+/** The last reclaim of a queue. */
+interface Reclaim {
+  atMs: number;
+  /** Doubles for as long as reclaiming does not help. */
+  pauseMs: number;
+}
+
 /** Reclaims space for one queue at a time. */
 export class QueueReclaimer {
   readonly #context: AppContext;
   readonly #vacuums: NodeQuestion<string, null>;
   /** The prefixes of the items to reclaim. */
   readonly #pending = new Set<string>();
-  /** When each prefix was last chosen, within the retention period. */
-  readonly #chosenAtMs = new Map<string, number>();
+  /** By prefix, for a retention period. */
+  readonly #recent = new Map<string, Reclaim>();
   #isRunning = false;
   #endedAtMs = -Infinity;
-  /** Doubles for as long as reclaiming does not help. */
-  #pauseMs = pauseMsMin;
   #searchedAtMs = -Infinity;
 
   constructor(context: AppContext) {
@@ -49,10 +55,15 @@ export class QueueReclaimer {
   }
 
   /** Waits for a consumer's request, and starts to reclaim if it fails for lack of space. */
-  async observe<Result>(queue: string, request: Promise<Result>): Promise<Result> {
+  async observe<Result>(
+    queue: string,
+    request: Promise<Result>,
+    hasMoved: (result: Result) => boolean = Boolean,
+  ): Promise<Result> {
     try {
       const result = await request;
-      this.#pauseMs = pauseMsMin;
+      const last = this.#recent.get(queue + itemStart);
+      if (last !== undefined && hasMoved(result)) last.pauseMs = pauseMsMin;
       this.#findLeftovers();
       return result;
     } catch (error) {
@@ -70,13 +81,18 @@ export class QueueReclaimer {
 
   #start(prefix: string): void {
     const { clock, cluster, database, onFatal } = this.#context;
-    if (clock.monotonicMs() - this.#endedAtMs < this.#pauseMs) return;
+    const [recent, nowMs] = [this.#recent, clock.monotonicMs()];
+    const last = recent.get(prefix);
+    if (this.#pending.has(prefix) || nowMs - this.#endedAtMs < pauseMsMin) return;
+    if (last !== undefined && nowMs - last.atMs < last.pauseMs) return;
     if (!cluster.features.isAvailable("queueVacuum")) return;
-    const chosen = this.#chosenAtMs;
-    const expiredMs = clock.monotonicMs() - database.retention().retentionMicros / 1_000;
-    for (const [other, atMs] of chosen) if (atMs < expiredMs) chosen.delete(other);
-    if (chosen.size === queueCountMax && !chosen.has(prefix)) return;
-    chosen.set(prefix, clock.monotonicMs());
+    const expiredMs = nowMs - Math.max(pauseMsMax, database.retention().retentionMicros / 1_000);
+    for (const [other, { atMs }] of recent) if (atMs < expiredMs) recent.delete(other);
+    if (recent.size === queueCountMax && !recent.has(prefix)) return;
+    recent.set(prefix, {
+      atMs: nowMs,
+      pauseMs: Math.min(2 * (last?.pauseMs ?? pauseMsMin), pauseMsMax),
+    });
     this.#pending.add(prefix);
     if (!this.#isRunning) this.#run().catch(onFatal);
   }
@@ -87,10 +103,11 @@ export class QueueReclaimer {
     // This includes the queues that are refused meanwhile, each of them once.
     for (const prefix of this.#pending) {
       if (!closing.aborted) await this.#logged(() => this.#reclaim(prefix));
+      const last = this.#recent.get(prefix);
+      if (last !== undefined) last.atMs = clock.monotonicMs();
     }
     this.#pending.clear();
     this.#endedAtMs = clock.monotonicMs();
-    this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax);
     this.#isRunning = false;
   }
 
@@ -106,7 +123,7 @@ export class QueueReclaimer {
     // Waits until this node has all acknowledged rules.
     await database.catalog(deadline());
     const rule = database.retention().rules.findLast((one) => prefix.startsWith(one.prefix));
-    const mayDiscard = rule === undefined || isTemporary(rule);
+    const mayDiscard = rule === undefined ? await this.#hasOnlyItems(prefix) : isTemporary(rule);
     if (mayDiscard) {
       await setRule(term);
       logger.log("warn", "queue_history_discarded", { prefix });
@@ -115,6 +132,29 @@ export class QueueReclaimer {
     await this.#vacuums.ask(prefix, clock.monotonicMs() + vacuumMsMax);
     if (mayDiscard) await setRule(undefined);
     await this.#vacuums.ask(prefix, clock.monotonicMs() + vacuumMsMax);
+  }
+
+  /** Any writer can name a queue `orders`, which must not cost `orders/000123` its history. */
+  async #hasOnlyItems(prefix: string): Promise<boolean> {
+    const { clock, database, logger } = this.#context;
+    const nameStart = prefix.length - itemStart.length;
+    for (let start = prefix;;) {
+      const { entries, hasMore } = await database.scan({ ...prefixRange(prefix), start }, {
+        deadlineMs: clock.monotonicMs() + timeoutMsDefault,
+        limit: queueItemCountMax,
+        keysOnly: true,
+      });
+      if (entries.some(({ key }) => !isItemName(key.slice(nameStart)))) {
+        logger.log("warn", "queue_reclaim_failed", {
+          prefix,
+          error: "The prefix has keys that are not jobs",
+        });
+        return false;
+      }
+      if (!hasMore) return true;
+      start = `${entries[entries.length - 1].key}\0`;
+      await clock.yield();
+    }
   }
 
   /** Consumers report the shortage themselves, and their next refusal repeats a step that has failed. */

@@ -113,3 +113,13 @@ for (const line of ["POST /v1/txn", "DELETE /v1/queues/jobs/jobs/a?state=waiting
     deepEqual(await depth(h), [1, 0, 0, 0]);
   });
 }
+
+Deno.test("a batch that reads the item after acknowledging it keeps the further run", async () => {
+  const h = harness();
+  await add(h, "old", "?job_id=a");
+  const item = `jobs/${(await take(h))?.id}`;
+  await replace(h);
+  const operations = [{ op: "delete", key: item }, { op: "get", key: item }];
+  const { results } = await json(h, "POST /v1/batch", { body: { operations } });
+  deepEqual([results[0].deleted, results[1].status, (await take(h))?.value], [true, 404, "new"]);
+});
