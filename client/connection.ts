@@ -41,6 +41,8 @@ export interface RouteRequest<Answer> {
   readonly method?: string;
   /** Headers in lower case, in place of those for JSON. */
   readonly headers?: Readonly<Record<string, string>>;
+  /** Returns the `Prefer` header of each attempt. */
+  readonly prefer?: () => string;
   readonly body?: string | Uint8Array<ArrayBuffer>;
   /** Gives the request an `Idempotency-Key`, unless it has one. */
   readonly isWrite?: boolean;
@@ -236,6 +238,7 @@ export class Connection {
         // The node gives up first, and can tell that nothing was applied.
         headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
       }
+      if (request.prefer) headers.prefer = request.prefer();
       // A standby would otherwise wait for the session, or apply an admin request to itself.
       const insists = primary?.isAbsent === false && !isWrite &&
         (isLast !== undefined || tryCount > 0 || primary.secondaries.has(url));

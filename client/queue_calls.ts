@@ -7,6 +7,7 @@ import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { checkedJobId } from "./identifiers.ts";
+import { TakeSeries } from "./take_series.ts";
 import { millisecondsOf, now } from "./time.ts";
 import type {
   AddedJob,
@@ -117,16 +118,23 @@ export class QueueCalls {
 
   async take(
     limit: number,
-    options: Taking & { readonly failed?: (error: AnkyloError) => void },
+    options: Taking & {
+      readonly series?: TakeSeries;
+      readonly failed?: (error: AnkyloError) => void;
+    },
   ): Promise<LeasedItem[]> {
-    const { lease, wait } = options;
+    const { lease, wait, series = new TakeSeries() } = options;
     const waitMs = wait ? millisecondsOf(wait) : 0;
     const items = await this.connection.send<ShownItem[]>({
       path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit }),
       method: "POST",
       key: this.#key,
       waitMs: waitMs + takePatienceMs,
-      failed: options.failed,
+      prefer: () => series.next(),
+      failed(error) {
+        series.fail(error);
+        options.failed?.(error);
+      },
       options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
       read: async (answer) =>
         answer.status === 204

@@ -13,6 +13,7 @@ import { host, type Timer } from "./host.ts";
 import { Backoff } from "./queue_backoff.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
 import { type JobContext, JobRun, reasonOf } from "./queue_job.ts";
+import { TakeSeries } from "./take_series.ts";
 import { alarm, type Instant, instant, millisecondsOf, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, QueueWorker, WorkOptions } from "./types.ts";
 import { checkOnly, warn } from "./warnings.ts";
@@ -160,6 +161,7 @@ class WorkLoop {
     const { signal } = this.#closing;
     const { lease, leaseMs, backoff, unsettled } = this.#context;
     const wait = `${Math.ceil(Math.min(waitMsMax, leaseMs / 4))}ms` as const;
+    let series = new TakeSeries();
     for (let failureCount = 0; !stopping.aborted;) {
       // A slot is free while its item is acknowledged, unless acknowledgments fall behind.
       const freeCount = Math.min(
@@ -184,7 +186,8 @@ class WorkLoop {
           stopping.throwIfAborted();
           if (unsettled.size > 0 && !isFinal(error)) throw error;
         };
-        const items = await this.#calls.take(freeCount, { lease, wait, signal, failed });
+        const items = await this.#calls.take(freeCount, { lease, wait, signal, failed, series });
+        series = new TakeSeries();
         for (const item of items) this.#process(item, since).catch((error) => this.#report(error));
         failureCount = 0;
       } catch (error) {

@@ -78,6 +78,11 @@ export async function buryExpired(
       if (!(job === undefined ? isOwn : isLocal(job.entry))) return;
       if (job !== undefined && isExhausted(job) && job.terms.undelivered.length === 0) {
         const target = deadTarget(store, await withReason(store, job, reading), now);
+        // The move fails its check if the worker comes first.
+        for (let waitMs; (waitMs = store.grace.remainingMs([job])) > 0;) {
+          if (store.clock.monotonicMs() + waitMs > deadlineMs) return;
+          await store.clock.sleep(waitMs);
+        }
         return void await move(store, job, target, { isMaintenance: true });
       }
       await store.submit({

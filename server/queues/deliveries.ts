@@ -64,6 +64,8 @@ interface MovedItem {
   readonly told: number;
 }
 
+const refusalCodes: readonly string[] = ["disk_full", "quota_exceeded", "overloaded"];
+
 /** Extends a lease, which changes the ID. Returns undefined if the job is not the worker's any more. */
 export async function extend(
   store: QueueStore,
@@ -184,7 +186,10 @@ async function tryMove(
     const now = await presentVersion(store, { prefix, ...reading });
     const target = plan({ ...job, terms: { ...job.terms, jobId } }, now);
     numbers = [target.due, Number(target.prefix !== prefix), target.told, target.tryCount];
-    result = await move(store, job, target, { request, numbers });
+    result = await move(store, job, target, { request, numbers }).catch((error) => {
+      if (refusalCodes.includes(error?.code)) store.grace.noteRefusal(job.entry.key);
+      throw error;
+    });
   } else if (request !== undefined) {
     result = await recall(store, prefix + given, request);
   }

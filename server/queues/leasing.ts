@@ -31,6 +31,8 @@ export interface Lease {
   readonly until: number;
   /** The first job's position among all that are leased at once. They keep that order if their leases expire. */
   readonly firstPlace: number;
+  /** By job: the tag of its worker's take. */
+  readonly tags: readonly (string | undefined)[];
   readonly counts: QueueCounts;
 }
 
@@ -85,7 +87,7 @@ export async function lease(
 function grantOf(
   store: QueueStore,
   job: Job,
-  { terms: { now, until, firstPlace }, jobId, place }: {
+  { terms: { now, until, firstPlace, tags }, jobId, place }: {
     readonly terms: Lease;
     readonly jobId: string | undefined;
     readonly place: number;
@@ -100,7 +102,7 @@ function grantOf(
     (firstPlace + place) * slackOf(store);
   const target = tryCount > pausesMs.length
     ? deadTarget(store, { prefix, terms }, now)
-    : inOwnShard(store, job, { prefix, due, tryCount: tryCount + 1, terms }, 1);
+    : inOwnShard(store, job, { prefix, due, tryCount: tryCount + 1, terms, take: tags[place] }, 1);
   // A job has no record before its first move, unless this item is a copy. That is written well after it was due.
   const mayBeCopy = jobId !== undefined && job.terms.jobId === undefined &&
     job.entry.version > job.due + copyMicrosMin;

@@ -9,7 +9,7 @@
  * @module
  */
 import { InvariantError, Slices } from "../../storage/env/mod.ts";
-import type { Watch } from "../node/mod.ts";
+import { ShardError, type Watch } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
 import { deadFolder, isDeadQueue, parseItemName } from "../wire/queue_item.ts";
@@ -43,6 +43,8 @@ export interface Taker {
   readonly startedAtMs: number;
   /** False if it wants to know at once that there is nothing. */
   readonly isPatient: boolean;
+  /** Set if its retry releases the jobs of a failed take (`lost_takes.ts`). */
+  readonly tag: string | undefined;
   resolve(items: readonly Delivery[]): void;
   reject(error: unknown): void;
   /** Called instead if its deadline passes in line. Nothing was taken then. */
@@ -80,6 +82,8 @@ const dueMsMin = 5;
 const reservedShare = 0.1;
 /** Lets a read with about the same deadline report its own failure first, such as a missing leader. */
 const graceMs = 100;
+/** How often the line checks whether a worker has used its grace period. */
+const gracePollMs = 100;
 /** The workers of a dead-letter queue look this often for last attempts that have expired. */
 const burialMs = 1_000;
 /** Time between two searches for records without a job. */
@@ -175,7 +179,8 @@ export class QueueLine {
       const { clock, onFatal } = this.#store;
       if (clock.monotonicMs() >= this.#sweepAtMs) this.#sweep().catch(onFatal);
       if (look.items.length > 0) {
-        await this.#give(look);
+        const waitMs = this.#store.grace.remainingMs(look.items);
+        await (waitMs > 0 ? clock.sleep(Math.min(waitMs, gracePollMs)) : this.#give(look));
         continue;
       }
       for (const taker of asking) if (!taker.isPatient) this.leave(taker);
@@ -345,16 +350,25 @@ export class QueueLine {
   /** Returns the workers who still wait: another node was faster, or their items had no attempts left. */
   async #lease({ takers, jobs, firstPlace }: Party, now: number): Promise<Taker[]> {
     const [{ store, heldMicros }] = takers;
-    const terms = { now, until: now + heldMicros, counts: this.#counts, firstPlace };
+    const tags = takers.flatMap(({ tag, countMax }) =>
+      Array<string | undefined>(countMax).fill(tag)
+    );
+    const terms = { now, until: now + heldMicros, counts: this.#counts, firstPlace, tags };
     const { deliveries, failures } = await lease(store, jobs, terms);
     let end = 0;
     return takers.filter((taker) => {
       const start = end;
       end += taker.countMax;
       const taken = deliveries.slice(start, end).filter((one) => one !== undefined);
-      const failure = failures.slice(start, end).find((one) => one !== undefined);
-      // A failure must not strand the items that were leased.
-      if (taken.length > 0) taker.resolve(taken);
+      const own = failures.slice(start, end);
+      const doubt = own.find((one) =>
+        one?.reason instanceof ShardError && one.reason.code === "outcome_unknown"
+      );
+      const failure = doubt ?? own.find((one) => one !== undefined);
+      // A failure must not strand the items that were leased. Only a retry can find those that are in doubt.
+      const needsRetry = doubt !== undefined && taker.tag !== undefined &&
+        taken.every(({ jobId }) => jobId !== undefined);
+      if (taken.length > 0 && !needsRetry) taker.resolve(taken);
       else if (failure !== undefined) taker.reject(failure.reason);
       return taken.length === 0 && failure === undefined;
     });

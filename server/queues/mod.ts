@@ -28,8 +28,10 @@ export {
   serialStride,
   storedJob,
 } from "./enqueue.ts";
+export { LeaseGrace } from "./grace.ts";
 export { findJob, type Job, jobIdOf, type JobState, stateOf } from "./jobs.ts";
 export { QueueLine, type Taker } from "./line.ts";
+export { releaseLost } from "./lost_takes.ts";
 export { readWithOwner, requireLocal } from "./ownership.ts";
 export { cancel, type Cancellation, isCancellable, purge } from "./removal.ts";
 export { hasRerun } from "./reruns.ts";

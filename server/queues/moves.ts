@@ -32,6 +32,8 @@ export interface Target {
   readonly tryCount: number;
   /** With a `jobId` if the job is to have a record. */
   readonly terms: ItemTerms;
+  /** The tag of the take that leases the job. */
+  readonly take?: string;
   /** Keys that get the payload instead, if they can. */
   readonly undelivered?: readonly string[];
 }
@@ -188,7 +190,11 @@ export function renaming(
   if (jobId === undefined) return [...removalOf(job), item];
   const key = recordKey(prefix, jobId, job.serial);
   const mutations = removalOf(job, key);
-  mutations.push(item, { op: "set", key, value: recordValue({ id, reason: terms.reason }) });
+  mutations.push(item, {
+    op: "set",
+    key,
+    value: recordValue({ id, reason: terms.reason, take: target.take }),
+  });
   if (hasMarker(target)) {
     mutations.push({ op: "set", key: markerKey(prefix, id), value: markerValue });
   }

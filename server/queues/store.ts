@@ -15,6 +15,7 @@ import type {
   WatchRequest,
 } from "../node/mod.ts";
 import { versionNever } from "../wire/times.ts";
+import type { LeaseGrace } from "./grace.ts";
 
 /** Every change of a job is one of these. */
 export type Transaction = Extract<Command, { readonly kind: "transaction" }>;
@@ -44,6 +45,7 @@ export interface CommitOptions {
 export interface QueueStore {
   readonly database: QueueDatabase;
   readonly clock: Clock;
+  readonly grace: LeaseGrace;
   readonly shardMap: ShardMap;
   readonly valueSizeBytesMax: number;
   /** On the monotonic clock. */

@@ -20,6 +20,8 @@ import { isDeadQueue, isItemName, jobIdToken } from "./queue_item.ts";
 export interface JobRecord {
   readonly id: string;
   readonly reason?: string;
+  /** The tag of the take that has leased the item. It has no characters that JSON escapes. */
+  readonly take?: string;
 }
 
 /** Content type of a record. It is no JSON type, so that indexes and totals see only payloads. */
@@ -67,7 +69,7 @@ export const markerValue: NewValue = { bytes: new Uint8Array(0), contentType: re
 /** Returns a record as it is stored. */
 export function recordValue(record: JobRecord): NewValue {
   const bytes = record.reason === undefined
-    ? latin1Bytes(`{"id":"${record.id}"}`)
+    ? latin1Bytes(`{"id":"${record.id}"${record.take ? `,"take":"${record.take}"` : ""}}`)
     : encoder.encode(JSON.stringify(record));
   return { bytes, contentType: recordType };
 }
@@ -76,9 +78,13 @@ export function recordValue(record: JobRecord): NewValue {
 export function parseRecord({ bytes, contentType }: NewValue): JobRecord | undefined {
   if (contentType !== recordType) return undefined;
   try {
-    const { id, reason } = JSON.parse(decoder.decode(bytes)) ?? {};
+    const { id, reason, take } = JSON.parse(decoder.decode(bytes)) ?? {};
     if (typeof id !== "string" || !isItemName(id)) return undefined;
-    return typeof reason === "string" ? { id, reason } : { id };
+    return {
+      id,
+      ...typeof reason === "string" && { reason },
+      ...typeof take === "string" && { take },
+    };
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;

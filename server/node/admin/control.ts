@@ -349,6 +349,8 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
 
   #tellRole(group: AdminGroup, { isLeader, term, why }: RoleChange): void {
     this.lags.get(group)?.roleChanged();
+    // Records the time of the change.
+    this.leadershipChangedAtMs();
     if (!isLeader || this.#isStopped) return;
     campaignAlong(this.#parts, group);
     if (group === this.#parts.metaGroup) {

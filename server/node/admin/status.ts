@@ -7,6 +7,7 @@ import { type NodeId, slowSyncMs } from "../../../consensus/mod.ts";
 import type { LeaderView } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { whyLeaderless } from "../../../sharding/cluster/journal.ts";
+import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import { JoinProgress } from "./join_progress.ts";
 import type {
   ClusterAdmin,
@@ -40,6 +41,7 @@ export class ClusterStatus {
   readonly #joining: JoinProgress;
   #moves: { readonly of: ShardsState; readonly isMoving: boolean } | undefined;
   #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
+  #leadership = { sum: 0, role: "", changedAtMs: -Infinity };
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
@@ -91,6 +93,20 @@ export class ClusterStatus {
     const leaders = new Map(shardGroupsOf(this.#parts).map((one) => [one.groupId, one.leaderId]));
     if (leaders.size === 0) return [];
     return shardsOf(this.#parts).current.map(({ groupId }) => leaders.get(groupId));
+  }
+
+  leadershipChangedAtMs(): number {
+    const { clock, machine } = this.#parts;
+    const { role } = roleOf(machine.state);
+    // It changes with each new term, and again when that term has a leader.
+    let sum = 0;
+    for (const { term, leaderId } of shardGroupsOf(this.#parts)) {
+      sum += 2 * term + Number(leaderId !== undefined);
+    }
+    if (sum !== this.#leadership.sum || role !== this.#leadership.role) {
+      this.#leadership = { sum, role, changedAtMs: clock.monotonicMs() };
+    }
+    return this.#leadership.changedAtMs;
   }
 
   get leader(): LeaderView {

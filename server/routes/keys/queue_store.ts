@@ -9,7 +9,7 @@ import type { RequestView } from "../../access/request_view.ts";
 import { Rights } from "../../access/rights.ts";
 import type { AppContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import type { QueueStore } from "../../queues/mod.ts";
+import { LeaseGrace, type QueueStore } from "../../queues/mod.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
 import { timeoutMsDefault } from "../../wire/limits.ts";
 import { refusalOf } from "./commands.ts";
@@ -17,11 +17,16 @@ import { refusalOf } from "./commands.ts";
 /** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
 const enablingMsMax = 1_000;
 
+const graces = new WeakMap<AppContext, LeaseGrace>();
+
 /** Returns the store of a request. */
 export function storeOf(exchange: Exchange): QueueStore {
   const { context, caller } = exchange;
   const { database, clock, cluster, config: { valueSizeBytesMax } } = context;
+  let grace = graces.get(context);
+  if (grace === undefined) graces.set(context, grace = new LeaseGrace(context));
   return {
+    grace,
     database,
     clock,
     shardMap: cluster.shardMap,

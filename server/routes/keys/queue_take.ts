@@ -8,6 +8,7 @@ import {
   giveBack,
   QueueLine,
   type QueueStore,
+  releaseLost,
   type Taker,
 } from "../../queues/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -42,6 +43,7 @@ interface Take {
 }
 
 const lineCountMax = 1_000;
+const tagPattern = /(?:^|,)\s*take=([\w-]{1,64}\.\d{1,9})(?:\s*;\s*lost-ms=(\d{1,12}))?\s*(?:,|$)/;
 
 const taken = objectSchema("Taken", {
   ...itemProperties,
@@ -106,7 +108,9 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
       const store = storeOf(exchange);
       const line = lines.of(store, prefix);
       const taking = takeInLine(exchange, { line, store, prefix, holdMs, waitMs, countMax });
-      const items = await reclaimer.observe(prefix, taking).catch(explainOutage(exchange, prefix));
+      const items = await reclaimer.observe(prefix, taking, ({ length }) => length > 0).catch(
+        explainOutage(exchange, prefix),
+      );
       exchange.resources.chargeOperations(items.length);
       if (items.length === 0) {
         warnOfRemoteJobs(exchange, prefix, line.remoteOwner);
@@ -133,11 +137,15 @@ async function takeInLine(
   exchange: Exchange,
   { line, store, prefix, holdMs, waitMs, countMax }: Take,
 ): Promise<readonly Delivery[]> {
+  const [, tag, lostMs] = tagPattern.exec(exchange.header("prefer") ?? "") ?? [];
+  if (tag !== undefined && lostMs !== undefined) {
+    await releaseLost(store, { prefix, tag, holdMs, elapsedMs: Number(lostMs) });
+  }
   const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();
   const heldMicros = holdMs * 1_000;
   const isPatient = waitMs > 0;
   const taker: Taker = {
-    ...{ heldMicros, countMax, store, isPatient, resolve, reject },
+    ...{ heldMicros, countMax, store, isPatient, tag, resolve, reject },
     startedAtMs: exchange.startedAtMs,
     expire: () => reject(lateError(exchange, prefix)),
   };

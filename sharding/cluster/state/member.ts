@@ -441,6 +441,8 @@ export interface ClusterAdmin {
   shards(options: { readonly deadlineMs: number }): Promise<readonly ShardView[]>;
   /** Returns the known leader of each shard of `shardMap`, without asking other nodes. Empty on a router. */
   shardLeaders(): readonly (NodeId | undefined)[];
+  /** Returns when this node last saw a shard's leader or the cluster's role change, on the monotonic clock. */
+  leadershipChangedAtMs?(): number;
   /** Returns the members as this node knows them. */
   members(): readonly Member[];
   /** Returns events after a sequence number, oldest first. */
