@@ -9,6 +9,7 @@ import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isConflict } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import type { Operation } from "./operation_types.ts";
+import { isScopeRefusal } from "./retry_scope.ts";
 import type { Routes } from "./routing.ts";
 import { isTypedPatch, patchJsonOf } from "./schema_patches.ts";
 import { batchFormsOf, type Encoded } from "./schema_upserts.ts";
@@ -33,7 +34,7 @@ const frontCountMax = 1_024;
 const shardCodes = /no_leader|outcome_unknown|contended/;
 
 /** Failures after which the next attempt may reach a cluster without the records of the settled writes. */
-const clusterCodes = /read_only|standby|retry_scope/;
+const clusterCodes = /read_only|standby/;
 
 /** A call about one key, on its way into a batch. */
 interface KeyCall {
@@ -313,7 +314,8 @@ export class CallQueue {
       isPartlyApplied: () => results.open.length < calls.length,
       failed: (failure, isInDoubt) => {
         const { open } = results;
-        const mayLeave = isWrite && !isInDoubt && clusterCodes.test(failure.problem?.code ?? "");
+        const mayLeave = isWrite && !isInDoubt &&
+          (isScopeRefusal(failure) || clusterCodes.test(failure.problem?.code ?? ""));
         if (mayLeave && open.length < calls.length) {
           // None of them was applied, so they continue as a new request.
           this.#send(open, hasPlace);

@@ -128,9 +128,9 @@ export class Connection {
     }
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;
-    this.#scopes = new RetryScopes(urls.length);
     this.json = new JsonCodec(options.bigint);
     this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
+    this.#scopes = new RetryScopes(urls.length, this.warnings);
     this.session = options.session ?? noSession;
     this.routing = new Routing(this.#urls, options, this.closing.signal);
     this.#primary = urls.length > 1
@@ -384,7 +384,10 @@ export class Connection {
     // The outcome of a write holds whatever the role: it may have been applied just before the change.
     if (request.isWrite && (ok || status >= 500)) return;
     const refreshing = primary.refresh(signal);
-    if (!primary.isAbsent && (request.isLast || !primary.hasSeenPrimary)) await refreshing;
+    const mustWait = primary.isAbsent
+      ? primary.isOutdated
+      : request.isLast || !primary.hasSeenPrimary;
+    if (mustWait) await refreshing;
     if (primary.isAbsent || status >= 500) return;
     // So does that of an admin request, which would have been refused unless it had begun on a primary.
     if (ok && request.path.startsWith("/v1/admin/") && (request.method ?? "GET") !== "GET") return;

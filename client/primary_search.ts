@@ -44,6 +44,8 @@ export class PrimarySearch {
   readonly #closing: AbortSignal;
   readonly #clusters = new Map<string, Cluster>();
   #running: Promise<void> | undefined;
+  /** Set once a URL has led to a former primary, whose successor may still be a standby. */
+  #hasSeenFormer = false;
   #validUntil = -Infinity;
   #probeMs = probeMsMin;
 
@@ -56,6 +58,11 @@ export class PrimarySearch {
   /** The search in progress. It never rejects. */
   get running(): Promise<void> | undefined {
     return this.#running;
+  }
+
+  /** True if `isAbsent` is too old to be used during the next search: another cluster may have been promoted. */
+  get isOutdated(): boolean {
+    return now() > this.#validUntil + absentMs && this.#clusterCount > 1;
   }
 
   /** Notes that a primary has served a request. */
@@ -81,7 +88,7 @@ export class PrimarySearch {
   }
 
   get #listsBothSides(): boolean {
-    return this.hasSeenPrimary && this.#clusterCount > 1;
+    return (this.hasSeenPrimary || this.#hasSeenFormer) && this.#clusterCount > 1;
   }
 
   async #search(): Promise<void> {
@@ -114,6 +121,7 @@ export class PrimarySearch {
     const response = await fetch(`${url}/v1/shards/map`, { headers, redirect: "manual", signal });
     const cluster: Cluster | undefined = (await response.json().catch(() => {}))?.cluster;
     if (cluster?.id) this.#clusters.set(url, cluster);
+    this.#hasSeenFormer ||= response.headers.get("ankylo-role") === "former-primary";
     if (response.headers.has("ankylo-role")) return "secondary";
     if (response.ok) return "primary";
     // A proxy may refuse this path.

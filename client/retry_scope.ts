@@ -9,6 +9,8 @@
  */
 import { AnkyloError, isFinal } from "./errors.ts";
 import { now } from "./time.ts";
+import type { Warning } from "./types.ts";
+import type { WarningReporter } from "./warning_reporter.ts";
 
 /** The scope that a response states. */
 interface StatedScope {
@@ -23,6 +25,8 @@ interface StatedScope {
 interface KnownScope {
   readonly token: string | undefined;
   id: string | undefined;
+  /** Until then, writes do not ask for a scope, because a proxy has removed it from a response. */
+  hiddenUntil?: number;
 }
 
 /** The attempts that may have been applied. */
@@ -37,23 +41,34 @@ const header = "ankylo-retry-scope";
 const noScope = "0".repeat(24);
 /** An attempt that a promotion overtakes by more than this may have been sent elsewhere first, by a proxy. */
 const transitMsMax = 1_000;
+/** The age of a scope is the difference between the clocks of two nodes. */
+const ageErrorMsMax = 60_000;
+const hiddenMs = 60_000;
 const moveCountMax = 4;
 const repeatableCountMax = 1_024;
+
+const hiddenWarning: Warning = {
+  code: "retry_scope_hidden",
+  message: "A proxy hides the response header Ankylo-Retry-Scope, so a write that is retried on " +
+    "another cluster may be applied twice. Let it pass that header, and expose it to browsers",
+};
 
 /** What one client knows about scopes. */
 export class RetryScopes {
   #known: KnownScope = { token: undefined, id: undefined };
   readonly #urlCount: number;
   readonly #repeatable = new Map<string, ScopedWrite>();
+  readonly #warnings: WarningReporter;
 
-  constructor(urlCount: number) {
+  constructor(urlCount: number, warnings: WarningReporter) {
+    this.#warnings = warnings;
     this.#urlCount = urlCount;
   }
 
   /** Begins a write. @param key Set if the caller may send the write again with this `Idempotency-Key`. */
   begin(token: string | undefined, key?: string): ScopedWrite {
     if (token !== this.#known.token) this.#known = { token, id: undefined };
-    const write = new ScopedWrite(this.#known, this.#urlCount);
+    const write = new ScopedWrite(this.#known, this.#urlCount, this.#warnings);
     if (key === undefined) return write;
     const earlier = this.#repeatable.get(key);
     if (earlier?.isInDoubt) return earlier;
@@ -70,6 +85,7 @@ export class ScopedWrite {
   outcome: AnkyloError | undefined;
   readonly #known: KnownScope;
   readonly #urlCount: number;
+  readonly #warnings: WarningReporter;
   #scope: string | undefined;
   #stated: StatedScope | undefined;
   #doubt: Doubt | undefined;
@@ -77,7 +93,8 @@ export class ScopedWrite {
   #moveCount = 0;
   #refusalCount = 0;
 
-  constructor(known: KnownScope, urlCount: number) {
+  constructor(known: KnownScope, urlCount: number, warnings: WarningReporter) {
+    this.#warnings = warnings;
     this.#known = known;
     this.#urlCount = urlCount;
     this.#scope = known.id;
@@ -96,9 +113,12 @@ export class ScopedWrite {
   attempt(headers: Record<string, string>): Record<string, string> {
     this.#sentAt = now();
     this.#stated = undefined;
-    return this.#scope === undefined
-      ? { ...headers, prefer: headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope" }
-      : { ...headers, [header]: this.#scope };
+    if (this.#scope !== undefined) return { ...headers, [header]: this.#scope };
+    if (this.#sentAt < (this.#known.hiddenUntil ?? -Infinity)) return headers;
+    return {
+      ...headers,
+      prefer: headers.prefer ? `${headers.prefer}, retry-scope` : "retry-scope",
+    };
   }
 
   /** Notes the response to the attempt. */
@@ -125,7 +145,12 @@ export class ScopedWrite {
       // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
       if (!error.problem?.code) this.#known.id = undefined;
     }
-    if (stated === undefined) return false;
+    if (stated === undefined) {
+      if (error.problem?.code !== "retry_scope_required") return false;
+      this.#known.hiddenUntil = now() + hiddenMs;
+      this.#warnings.reportOnce(this.#known, header, hiddenWarning);
+      return ++this.#moveCount <= moveCountMax;
+    }
     if (!isScopeRefusal(error)) {
       // Such a failure says nothing about an attempt on another cluster.
       if (isFinal(error) && this.isStranded) throw unknownOutcome(error);
@@ -151,16 +176,17 @@ export class ScopedWrite {
 
   #mayMoveTo({ beganAt, previous }: StatedScope): boolean {
     if (this.#doubt === undefined) return true;
-    const isOlder = beganAt < this.#doubt.firstSentAt;
+    const { firstSentAt, isRefused } = this.#doubt;
+    const isOlder = beganAt + (isRefused ? 0 : ageErrorMsMax) < firstSentAt;
     // Only an older release executes a write without a scope, and its successor names no previous scope.
     if (this.#scope === undefined) return isOlder || previous !== undefined;
     // A refusal alone proves nothing, since `fetch` may have sent the request twice. But this cluster had taken over.
-    return this.#doubt.isRefused && isOlder && previous === this.#scope;
+    return isRefused && isOlder && previous === this.#scope;
   }
 }
 
 /** Tells whether a server has refused an attempt because it named no scope, or another one. */
-function isScopeRefusal({ problem }: AnkyloError): boolean {
+export function isScopeRefusal({ problem }: AnkyloError): boolean {
   // The body of the response may have been cut off.
   return problem?.status === 428 || problem?.code === "retry_scope_changed";
 }

@@ -64,10 +64,16 @@ export async function answerDiscovery(exchange: Exchange): Promise<Response> {
       code: "request_too_large",
     });
   }
-  return exchange.problem(
+  // Clients take a 428 without the header for the work of a proxy, so the role must not change in between.
+  if (exchange.context.database.retryScope === undefined) {
+    throw new RequestError("read_only", "Cannot write: the cluster has just become read-only");
+  }
+  const response = exchange.problem(
     "retry_scope_required",
     "Send the request again with the Ankylo-Retry-Scope header of this response",
   );
+  stateRetryScope(exchange, response);
+  return response;
 }
 
 /** States the cluster's scope if the request has asked for it, or has named another. */
