@@ -256,7 +256,7 @@ export class Proxy {
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
       const isFinal = isInDoubt
         ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
-        : answer.status !== 503 || isLate || await isRoleRefusal(answer);
+        : answer.status !== 503 || isLate || await isClusterRefusal(answer);
       if (isFinal) return answer;
       if (traits.isLongPoll) {
         passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
@@ -275,11 +275,11 @@ export class Proxy {
 }
 
 /** Tells whether the other nodes would refuse too. The client then needs its time to find the primary. */
-async function isRoleRefusal(response: Response): Promise<boolean> {
+async function isClusterRefusal(response: Response): Promise<boolean> {
   const code = (await response.clone().json().catch(() => undefined))?.code;
   return code === undefined
     ? response.headers.has(roleHeader)
-    : code === "standby" || code === "read_only";
+    : code === "standby" || code === "read_only" || code === "retry_scope_changed";
 }
 
 /** Waits for an answer, but no longer than the secret of its caller counts on this node. */

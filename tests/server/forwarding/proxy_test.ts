@@ -321,3 +321,13 @@ Deno.test("a long poll fails long before its deadline if no data node is reachab
   equal(response.status, 503);
   match((await response.json()).detail, /^Cannot wait: no node has current data/);
 });
+
+Deno.test("a refusal for the retry scope reaches the client, and no other node is asked", async () => {
+  const refusal = { code: "retry_scope_changed" };
+  await using given = await Forwarding.open(() =>
+    given.sent.length > 1 ? ok() : Response.json(refusal, { status: 503 })
+  );
+  const response = await given.app.request("/v1/kv/a", { method: "PUT", body: "1" });
+  equal(response.status, 503);
+  deepEqual(await response.json(), refusal);
+});
