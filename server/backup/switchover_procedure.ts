@@ -391,6 +391,11 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
   if (primary.indexCount > 0 && standby.keepsHistory !== true) {
     warnings.push("writes stay paused until the standby has built the indexes");
   }
+  if (standby.keepsHistory !== true) {
+    warnings.push(
+      "a standby node before release 0.4.0 can apply a retried write twice: check that all are upgraded",
+    );
+  }
   if (primary.hasLinks) {
     warnings.push("links will be paused on the successor: resume them, and redirect their peers");
   }

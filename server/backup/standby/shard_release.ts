@@ -37,12 +37,13 @@ export class ShardRelease {
   /** Lets the cluster go on by itself. All shards have everything up to `position`. */
   async run(position: number): Promise<void> {
     if (this.#imports.historyFrom !== undefined) await this.#completeUniqueIndexes(position);
+    const to = await this.#lastAbandoned(position);
+    // The versions may have just jumped ahead, which must not count toward the age of the scope.
     await chooseRetryScope(this.#config, {
       position,
-      now: this.#imports.versionNow,
+      now: Math.max(to, this.#imports.versionNow),
       isSwitchover: this.#config.promotion.isSwitchover(),
     });
-    const to = await this.#lastAbandoned(position);
     const catalog = this.#releasedCatalog(position);
     await this.#imports.end(this.#isLossless ? "takeover" : "release", {
       span: { from: position, to },

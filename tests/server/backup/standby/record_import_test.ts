@@ -1,9 +1,10 @@
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import type { Client } from "../../../../client/mod.ts";
-import { backUpNewer, Gatherer, openScratch } from "../../../../storage/mod.ts";
+import { backUpNewer, Gatherer, openScratch, pieceName } from "../../../../storage/mod.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+import { isFenced } from "../fencing/failover.ts";
 import { Pair, scenario } from "../switchover/pair.ts";
 
 const scopeHeader = "ankylo-retry-scope";
@@ -312,6 +313,7 @@ for (const waitMs of [3_000, 700_000]) {
     isLong: true,
   }, async (app, pair) => {
     const { sites, east, west } = pair;
+    match((await pair.procedure().plan(west.peer, "http://west")).warnings.join(), /twice/);
     const scope = await app.scopeOf(east);
     const { result } = await app.add("n");
     await sites.clock.sleep(3_000);
@@ -387,3 +389,79 @@ withApplication(
     equal(await app.connect().get("after"), undefined);
   },
 );
+
+for (const hasWaited of [true, false]) {
+  const name = hasWaited ? "a fenced primary" : "a primary that is about to be fenced";
+  withApplication(
+    `${name} does not confirm a write that the failover lost`,
+    {},
+    async (app, pair) => {
+      const { sites, east, west } = pair;
+      const headers = { "idempotency-key": "1", [scopeHeader]: await app.scopeOf(east) };
+      east.archiveFault = "failing";
+      const { result } = await app.add("lost");
+      equal((await app.put(east, headers)).status, 200);
+      await failOver(pair);
+      east.archiveFault = undefined;
+      await east.start("east0");
+      if (hasWaited) await sites.until(() => isFenced(east));
+      ok((await app.put(east, headers)).status > 500);
+      app.release(east);
+      await sites.clock.sleep(5_000);
+      app.release(west);
+      equal(await result, "unknown");
+      equal(await app.connect().get("lost"), undefined);
+    },
+  );
+}
+
+withApplication(
+  "the age of a scope does not include the old primary's clock error",
+  {},
+  async (app, pair) => {
+    const { sites: { clock, store }, west } = pair;
+    // The promotion moves the versions beyond this segment.
+    const to = clock.wallMicros() + 30_000_000;
+    const { folder } = await archiveOf(pair);
+    await store.put(pieceName({ folder, from: to - 1, to, job: undefined }), new Uint8Array(1));
+    const startMs = clock.monotonicMs();
+    await failOver(pair);
+    const ageMs = Number(/age=(\d+)/.exec(await app.scopeOf(west))?.[1]);
+    ok(ageMs <= clock.monotonicMs() - startMs, `The age is ${ageMs} ms`);
+  },
+);
+
+const shortages: Record<string, (app: Application, site: Site) => Promise<void> | void> = {
+  "over its quota": async ({ clients }, site) => {
+    const init = {
+      method: "PUT",
+      headers: { "content-type": "application/json" },
+      body: '{"bytes":1}',
+    };
+    ok((await clients.fetch(`${urlsOf(site)[0]}/v1/admin/quotas?prefix=n`, init)).ok);
+  },
+  "with a full disk": (_app, { members }) => {
+    for (const { disk } of members.values()) disk.capacityBytes = disk.usedBytes() + 4_000;
+  },
+};
+
+for (const [name, cause] of Object.entries(shortages)) {
+  withApplication(
+    `a successor ${name} neither fails nor repeats a recorded write`,
+    {},
+    async (app, pair) => {
+      const { result } = await app.add("n");
+      await pair.switchOver();
+      app.target = pair.west;
+      await cause(app, pair.west);
+      const db = app.connect();
+      await pair.sites.until(() =>
+        db.set("n/ballast", "x".repeat(20_000)).then(() => false, () => true)
+      );
+      app.release(pair.west);
+      await pair.sites.clock.sleep(3_000);
+      for (const { disk } of pair.west.members.values()) disk.capacityBytes = 2 ** 40;
+      deepEqual([await result, await db.get("n")], [1, 1]);
+    },
+  );
+}
