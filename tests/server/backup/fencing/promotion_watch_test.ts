@@ -1,5 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
-import { pasts } from "../../../../storage/mod.ts";
+import { deepEqual, equal, fail } from "node:assert/strict";
+import { ArchiveError, pasts } from "../../../../storage/mod.ts";
 import type { Site, Sites } from "../../../sim/switchover/sites.ts";
 import { type Pair, scenario, write } from "../switchover/pair.ts";
 import { promote, whileDown } from "./failover.ts";
@@ -116,7 +116,7 @@ scenario("a node that missed a switchover and the switch back accepts writes", {
   east: { nodeCount: 3 },
 }, async (pair) => {
   const { sites, east, west } = pair;
-  const absent = east.members.get("east2")!;
+  const absent = east.members.get("east2") ?? fail();
   east.hub.isolate("east2");
   east.members.delete("east2");
   await sites.clock.sleep(10_000);
@@ -128,4 +128,16 @@ scenario("a node that missed a switchover and the switch back accepts writes", {
   east.members.set("east2", absent);
   await sites.clock.sleep(20_000);
   deepEqual([absent.node.clusterRole.role, absent.node.fencing.isChecking], ["primary", false]);
+});
+
+scenario("a primary that could only read its archive is fenced", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  east.beforeArchiveCall = (method) =>
+    method === "put"
+      ? Promise.reject(new ArchiveError("store_unavailable", "Full"))
+      : Promise.resolve();
+  await write(east);
+  await sites.clock.sleep(4_000);
+  await promote(west);
+  equal(await decision(pair), "fenced");
 });

@@ -1,0 +1,45 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import {
+  type DivergedSources,
+  readDiverged,
+} from "../../../../server/backup/fencing/diverged_writes.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
+import { FolderStore } from "../../../../storage/archive/folder_store.ts";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { EntryKind, openScratch, pieceName, writeLogPiece } from "../../../../storage/mod.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+
+Deno.test("a large segment is exported in pages of whole commits", async () => {
+  const [disk, clock] = [new MemoryDisk(), new SystemClock()];
+  const store = new FolderStore(disk, "archive");
+  const scratch = openScratch({ disk, directory: "scratch" });
+  const piece = { folder: "t/", from: 1, to: 100, job: undefined };
+  const value = new Uint8Array(200_000);
+  const commits = Array.from(
+    { length: 60 },
+    (_, n) => ({ key: `k${n * 7 % 60}`, version: 2 + Math.floor(n / 3) }),
+  );
+  const writes = commits.map(({ key, version }) => ({
+    key: treeKeyOf(key),
+    version,
+    kind: EntryKind.value,
+    value,
+  }));
+  const note = { clusterId: "c", rules: [] };
+  await store.put(pieceName(piece), await writeLogPiece(piece, writes, { scratch, clock, note }));
+  const hold = (): never => {
+    throw new ShardError("version_vacuumed", "Gone");
+  };
+  const sources: DivergedSources = {
+    ...{ store, clock, owner: "test", timeline: "t", position: 100, scratch: () => scratch },
+    replica: { hold } as unknown as DivergedSources["replica"],
+  };
+  const first = await readDiverged(sources, { after: 1, through: 100 });
+  ok(first.next !== undefined);
+  const second = await readDiverged(sources, { after: first.next, through: 100 });
+  equal(second.next, undefined);
+  const read = [...first.writes, ...second.writes];
+  deepEqual(read.map(({ version }) => version), commits.map(({ version }) => version));
+  deepEqual(new Set(read.map(({ key }) => key)), new Set(commits.map(({ key }) => key)));
+});
