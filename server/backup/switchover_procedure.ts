@@ -365,7 +365,6 @@ function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): stri
     return `The ${primary.followsTimelines ? "standby" : "primary"} lacks peer protocol 17 ` +
       "(release 0.4.0): upgrade it first, or create a new standby afterwards";
   }
-  if (typeof primary.rejoinObstacle === "string") return primary.rejoinObstacle;
   return standby.hasArchive
     ? undefined
     : "It becomes a standby once the new primary has an archive";

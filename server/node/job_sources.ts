@@ -156,11 +156,11 @@ function* archiveJobs(
 function standbySource(parts: NodeParts): JobSource {
   let state: JobState | undefined;
   return function* () {
-    const { standby, shards, clock } = parts;
+    const { standby, clock } = parts;
     const here = standby?.here;
     if (here === undefined && standby?.isActive === true) {
       yield ["standby_replay", { failure: state?.failure ?? standby.reason }];
-    } else if (here !== undefined && here.end === undefined && shards.at(0)?.group.isLeader) {
+    } else if (here !== undefined && here.end === undefined && standby?.leadsReplay) {
       yield ["standby_replay", state, here.from];
     } else {
       state = undefined;

@@ -46,6 +46,7 @@ import { nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
 import { Resharder } from "../../sharding/resharding/resharder.ts";
 import type { ShardParts } from "./shard.ts";
+import { StandbyShards } from "./standby_shards.ts";
 import type { StatisticsSources } from "./statistics.ts";
 import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { watchConfiguredPeers } from "../../sharding/cluster/bootstrap/peer_checks.ts";
@@ -200,6 +201,7 @@ export async function openParts(
   for (const { group, replica } of identity.role === "router" ? [] : shards.all) {
     control.add(group, holdsData ? replica : undefined);
   }
+  const replayed = new StandbyShards({ router, machine, control, shards, clock });
   const standby = !holdsData ? undefined : new Standby({
     ...config,
     machine,
@@ -208,8 +210,13 @@ export async function openParts(
     metaGroup,
     identity,
     get shards() {
-      return shards.serving;
+      return replayed.all;
     },
+    get data() {
+      return replayed.data;
+    },
+    firstGroup: () => replayed.firstGroup,
+    isRejoining: () => replayed.isRejoining,
     get map() {
       return control.shardMap;
     },

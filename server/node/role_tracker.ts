@@ -39,12 +39,7 @@ export class RoleTracker implements RoleSource {
       this.#derived = this.#derive(recorded);
     }
     if (recorded.ownsTimeline && parts.fencing.isChecking) return unconfirmedRole;
-    if (
-      recorded.replays &&
-      parts.shards.some(({ replica }) => !replica.isFollowing && replica.appliedIndex > 0)
-    ) {
-      return changingRole;
-    }
+    if (recorded.replays && this.#hasShardOutsideReplay) return changingRole;
     if (!recorded.ownsTimeline || !parts.holdsData) return this.#derived;
     if (parts.router.replica.isFollowing) return changingRole;
     return this.#fenceId > this.#knownFenceId ? unconfirmedRole : this.#derived;
@@ -56,6 +51,14 @@ export class RoleTracker implements RoleSource {
     await this.#parts.control.refreshAccess(options);
     this.#knownFenceId = Math.max(this.#knownFenceId, fenceId);
     return this.role;
+  }
+
+  /** True if a shard does not follow yet, or has been released. */
+  get #hasShardOutsideReplay(): boolean {
+    const { shards, router, machine, holdsData } = this.#parts;
+    return router.isPlaced && holdsData && machine.state.demotionId !== undefined
+      ? router.placed.shards.some(({ isFollowing }) => !isFollowing)
+      : shards.some(({ replica }) => !replica.isFollowing && replica.appliedIndex > 0);
   }
 
   /** The newest fence of a replica that this node holds or has read from. */

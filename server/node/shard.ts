@@ -198,15 +198,20 @@ function openReads(
     if (!replica.isServing) throw resharding();
     return answer;
   };
+  // For a node that has not heard of the replay yet. Newer versions would show a part of a step.
+  const replayed = (version: number): number =>
+    replica.isFollowing ? replica.closedVersion : version;
   return new LocalDatabase({
     replica,
     leader,
     gate: {
       version(options, key) {
         const version = gate.version(options, key);
-        return typeof version === "number" ? version : version.then(served);
+        return typeof version === "number"
+          ? replayed(version)
+          : version.then((found) => replayed(served(found)));
       },
-      versionNow: (key) => gate.versionNow(key),
+      versionNow: (key) => replica.isFollowing ? undefined : gate.versionNow(key),
       reach: (version, options) => gate.reach(version, options).then(served),
     },
     clock,

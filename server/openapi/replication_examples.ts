@@ -28,7 +28,6 @@ const switchoverStatus = {
   archives: ["s3://backups/shop"],
   lastId: 0,
   followsTimelines: true,
-  rejoinObstacle: null,
   versionCeiling: null,
 };
 

@@ -21,6 +21,7 @@ import type { Clock, Timer } from "../../storage/env/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
+import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import type { ShardCall } from "../shard/reads/dispatcher.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import { withSpareMarks } from "./byte_order_marks.ts";
@@ -41,8 +42,8 @@ export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
   /** Set only in a restored cluster. Known since peer protocol 15. */
   readonly abandoned?: AbandonedSpan;
-  /** The ID of the last write fence, if there was one. Known since peer protocol 17. */
-  readonly fenceId?: number;
+  /** Set if the shard was ever fenced. Known since peer protocol 17. */
+  readonly stage?: FenceStage;
   readonly answer: Answer;
 }
 
@@ -114,11 +115,9 @@ export class HolderCalls {
       oracle.heard(given);
       const call = { kind, groupId, question: question as Question };
       let told = await this.#answer(call, options, id);
-      const fenceId = this.#config.shardOf(groupId)?.replica.tenure.writeFence?.id;
-      if (
-        fenceId !== undefined && source !== undefined && peerSupports(channel, source, "timelines")
-      ) {
-        told = { ...told, fenceId };
+      if (told.stage && (source === undefined || !peerSupports(channel, source, "timelines"))) {
+        const { stage: _, ...older } = told;
+        told = older;
       }
       const isOlder = told.abandoned !== undefined && source !== undefined &&
         !peerSupports(channel, source, "abandonedInAnswers");
@@ -186,7 +185,7 @@ export class HolderCalls {
 
   #decode<Answer>(bytes: Uint8Array): HolderAnswer<Answer> {
     const response: HolderAnswer<Answer> = packr.unpack(bytes);
-    this.fenceId = Math.max(this.fenceId, response.fenceId ?? 0);
+    this.fenceId = Math.max(this.fenceId, response.stage?.id ?? 0);
     return response;
   }
 
@@ -212,9 +211,13 @@ export class HolderCalls {
     try {
       const shard = shardOf(groupId);
       if (shard === undefined) throw resharding();
+      const before = fenceStageOf(shard.replica);
       const answer = await kind.answer(question, { shard, clock, deadlineMs, onStep });
       const { closedVersion, abandoned } = shard.replica;
-      return { closedVersion, ...abandoned && { abandoned }, answer };
+      const stage = fenceStageOf(shard.replica);
+      // It may have read at a version that it had closed behind the fence.
+      if (stage?.phase === "following" && precedes(before, stage)) throw resharding();
+      return { closedVersion, ...abandoned && { abandoned }, ...stage && { stage }, answer };
     } catch (error) {
       throw toCallError(error);
     } finally {

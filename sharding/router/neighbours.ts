@@ -25,6 +25,7 @@ import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import type { FenceStage } from "../shard/model/fence_stage.ts";
 import {
   encodeQuestion,
   type GroupCalls,
@@ -42,6 +43,8 @@ export interface ShardReport {
   readonly hasLinks?: true;
   readonly usesExactJson?: boolean;
   readonly abandoned?: AbandonedSpan;
+  /** Set if the shard was ever fenced. Nodes before peer protocol 17 ignore it. */
+  readonly stage?: FenceStage;
   readonly membership: Membership;
   readonly isChanging: boolean;
 }

@@ -33,6 +33,8 @@ export interface PlacedHoldsConfig {
     range: KeyRange,
   ): readonly Pick<PlacedShard, "closedVersion" | "horizons" | "abandoned">[];
   versionNow(): number;
+  /** The shards that follow an archive. */
+  readonly following: { readonly size: number };
 }
 
 const elsewhere = (): never => {
@@ -49,7 +51,6 @@ export class PlacedHolds implements ReplicaView {
     cursor: elsewhere,
     sizeOf: elsewhere,
   };
-  readonly isFollowing = false;
   readonly #config: PlacedHoldsConfig;
   readonly #holds = new Map<number, { readonly holder: TreeHolder; end(): void }>();
   #lastId = 0;
@@ -57,6 +58,10 @@ export class PlacedHolds implements ReplicaView {
 
   constructor(config: PlacedHoldsConfig) {
     this.#config = config;
+  }
+
+  get isFollowing(): boolean {
+    return this.#config.following.size > 0;
   }
 
   get closedVersion(): number {

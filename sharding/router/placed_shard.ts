@@ -4,8 +4,9 @@
  * Commands go to its leader. Reads go to a holder: this node if it is one, else the leader, or any holder in turn if
  * they may be stale. Nothing here changes when a replica comes or goes, but whom it asks.
  *
- * Invariant: the closed version never falls. It is one that some holder has closed, so any holder can reach it.
- * The versions that a restore has discarded are learned together with it.
+ * Invariant: the closed version is one that some holder has closed, so any holder can reach it. It falls only when the
+ * shard begins to follow an archive (`fence_stage.ts`). The versions that a restore or a promotion has discarded are
+ * learned together with it.
  *
  * @module
  */
@@ -17,6 +18,7 @@ import type { ReadScope } from "../shard/api/database.ts";
 import { type AbandonedSpan, checkKept } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
 import { hasCode, resharding } from "../shard/model/failures.ts";
+import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
 import { type GateOptions, type ReadGate, staleReadSessionOf } from "../shard/replica/read_gate.ts";
@@ -31,6 +33,8 @@ export interface PlacedShardConfig {
   readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce" | "leaderSupports" | "clock">;
   readonly holders: Pick<HolderCalls, "ask">;
   readonly neighbours: Pick<Neighbours, "isThere" | "whileThere">;
+  /** A shard is in it while it is known to follow an archive. */
+  readonly following: Set<PlacedShard>;
   /** The way to all shards, for when others have taken the place of this one. */
   readonly all: {
     readonly leader: Pick<Leader, "run">;
@@ -73,6 +77,7 @@ export class PlacedShard implements KnownGroup {
   #local: RoutedShard | undefined;
   #closedVersion: number;
   #abandoned: AbandonedSpan | undefined;
+  #stage: FenceStage | undefined;
   /** The newest report of a leader, and that leader while it is one. */
   #told: { readonly report: ShardReport; readonly leaderId: NodeId | undefined } | undefined;
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();
@@ -136,8 +141,17 @@ export class PlacedShard implements KnownGroup {
   }
 
   get closedVersion(): number {
-    const here = this.#local?.replica.closedVersion ?? 0;
-    return this.#closedVersion = Math.max(this.#closedVersion, here);
+    this.noteLocal();
+    return this.#closedVersion;
+  }
+
+  /** The latest stage that a replica has shown. */
+  get stage(): FenceStage | undefined {
+    return this.#stage;
+  }
+
+  get isFollowing(): boolean {
+    return this.#stage?.phase === "following";
   }
 
   get horizons(): Horizons {
@@ -153,7 +167,8 @@ export class PlacedShard implements KnownGroup {
   }
 
   get abandoned(): AbandonedSpan | undefined {
-    return this.#local?.replica.abandoned ?? this.#abandoned;
+    this.noteAbandoned(this.#local?.replica.abandoned);
+    return this.#abandoned;
   }
 
   /** True once this node has heard from a replica, and so knows `abandoned`. */
@@ -170,7 +185,27 @@ export class PlacedShard implements KnownGroup {
 
   /** Takes the versions that a restore has discarded. They are the same in all shards. */
   noteAbandoned(span: AbandonedSpan | undefined): void {
-    this.#abandoned ??= span;
+    if (span !== undefined && span.before > (this.#abandoned?.before ?? 0)) this.#abandoned = span;
+  }
+
+  /** Takes the progress of the replica on this node. */
+  noteLocal(): void {
+    const replica = this.#local?.replica;
+    if (replica !== undefined) this.#noteClosed(replica.closedVersion, fenceStageOf(replica));
+  }
+
+  /** Takes the closed version of a replica. Returns false if that is still behind a fence which the shard has left. */
+  #noteClosed(closedVersion: number, stage: FenceStage | undefined): boolean {
+    if (stage?.phase === "fenced" && precedes(stage, this.#stage)) return false;
+    if (precedes(this.#stage, stage) && !this.#isGone) {
+      this.#stage = stage;
+      if (this.isFollowing) {
+        this.#closedVersion = 0;
+        this.#config.following.add(this);
+      } else this.#config.following.delete(this);
+    }
+    this.#closedVersion = Math.max(this.#closedVersion, closedVersion);
+    return true;
   }
 
   get #newest(): Pick<KnownGroup, "membership" | "isChanging"> | undefined {
@@ -189,9 +224,10 @@ export class PlacedShard implements KnownGroup {
     this.#record = record;
     if (local === this.#local) return;
     this.#stopObserving();
-    this.#closedVersion = this.closedVersion;
+    this.noteLocal();
     this.noteAbandoned(this.abandoned);
     this.#local = local;
+    this.noteLocal();
     let wasLeader = this.isLeader;
     this.#stopObserving = local?.group.observe({
       roleChanged: () => {
@@ -207,13 +243,14 @@ export class PlacedShard implements KnownGroup {
   end(): void {
     this.use(this.#record, undefined, () => {});
     this.#isGone = true;
+    this.#config.following.delete(this);
   }
 
   /** Takes what a node tells of it; undefined if that node does not lead it. */
   hear(nodeId: NodeId, report: ShardReport | undefined): void {
     const told = this.#told;
     if (report !== undefined) {
-      this.#closedVersion = Math.max(this.#closedVersion, report.closedVersion);
+      this.#noteClosed(report.closedVersion, report.stage);
       this.noteAbandoned(report.abandoned);
       this.#firstToldVersion ??= report.closedVersion;
       if (report.term < (told?.report.term ?? 0)) return;
@@ -297,7 +334,7 @@ export class PlacedShard implements KnownGroup {
     const told = await (nodeId === own ? asking : neighbours.whileThere(nodeId, asking));
     // Its answer is right, but who took its place knows nothing of it.
     if (this.#isGone && options.nodeId === undefined) throw resharding();
-    this.#closedVersion = Math.max(this.#closedVersion, told.closedVersion);
+    if (!this.#noteClosed(told.closedVersion, told.stage)) throw resharding();
     this.noteAbandoned(told.abandoned);
     checkKept(this.#abandoned, staleReadSessionOf(options));
     return told.answer;

@@ -21,6 +21,7 @@ import type { KeyRange } from "../shard/api/database.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import type { ArchivedLog } from "../shard/replica/horizon_drawing.ts";
 import type { HashRange, ShardMap } from "../shard/model/shard_map.ts";
+import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import { prefixRange } from "../shard/model/key_codec.ts";
 import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica/replica.ts";
@@ -86,6 +87,8 @@ export class PlacedShards {
   readonly #reported = new Map<NodeId, ReadonlySet<number>>();
   /** The commands about retention rules that each replica had applied when it last told. */
   readonly #ruleCounts = new WeakMap<Replica, number>();
+  /** The stage and the replay position that each replica had when it last told. */
+  readonly #replays = new WeakMap<Replica, { stage: FenceStage; position: number | undefined }>();
 
   constructor(config: PlacedShardsConfig, all: PlacedShardConfig["all"]) {
     const { oracle, time } = config;
@@ -102,9 +105,10 @@ export class PlacedShards {
       },
     });
     const { holders, neighbours } = this;
-    this.#shardConfig = { ...config, holders, neighbours, all };
+    const following = new Set<PlacedShard>();
+    this.#shardConfig = { ...config, holders, neighbours, following, all };
     const versionNow = () => Math.max(time.wallMicros(), neighbours.newestVersion);
-    this.holds = new PlacedHolds({ ...config, shardsOf, versionNow });
+    this.holds = new PlacedHolds({ ...config, shardsOf, versionNow, following });
     const shardOf = (key: string) => this.#shards[this.#map?.shardOf(key) ?? 0];
     this.reads = new PlacedReads({
       ...config,
@@ -198,10 +202,22 @@ export class PlacedShards {
     if (!this.#isTelling) return;
     const { isLeading, lastVersion, counts: { retention } } = replica;
     this.neighbours.applied(lastVersion, isLeading);
+    this.#noteReplay(replica);
     if (retention === (this.#ruleCounts.get(replica) ?? 0)) return;
     this.#ruleCounts.set(replica, retention);
     // Before the client is answered: it may look at the rules next.
     if (isLeading) this.neighbours.tell();
+  }
+
+  /** Announces a replica's new stage or replay position at once, because a switchover waits for both. */
+  #noteReplay(replica: Replica): void {
+    const stage = fenceStageOf(replica);
+    if (stage === undefined) return;
+    const [known, position] = [this.#replays.get(replica), replica.following?.position];
+    if (!precedes(known?.stage, stage) && known?.position === position) return;
+    this.#replays.set(replica, { stage, position });
+    this.#shards.find(({ local }) => local?.replica === replica)?.noteLocal();
+    if (replica.isLeading) this.neighbours.tellSoon();
   }
 
   /** Stops. Resolves once nothing is running. */
@@ -283,6 +299,7 @@ export class PlacedShards {
           closedVersion,
           horizons,
           abandoned,
+          stage: fenceStageOf(replica),
           ...replica.usesExactJson && { usesExactJson: true },
         };
         return hasLinks(replica.horizons.catalog) ? { ...report, hasLinks: true } : report;

@@ -23,6 +23,7 @@ export interface RoutedShard extends TransactionShard, ServingShard {
   readonly group: TransactionShard["group"] & {
     readonly membership: Membership;
     readonly isChanging: boolean;
+    whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
   };
   /** Returns a sample that tells enough of a prefix; draws one if it must. */
   sampleOf(prefix: string, deadlineMs: number): Promise<Sample>;

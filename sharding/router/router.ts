@@ -27,6 +27,7 @@ import type { Replica } from "../shard/replica/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
 import type { ProbedShard, WatchScope } from "../shard/watch/staleness_monitor.ts";
+import { type FenceStage, fenceStageOf } from "../shard/model/fence_stage.ts";
 import { watchRefusal } from "../shard/model/write_fence.ts";
 import { ChangeFeed } from "./change_feed.ts";
 import { MergedGate } from "./merged_gate.ts";
@@ -135,6 +136,13 @@ export class Router {
   /** True once each shard is on some nodes only. */
   get isPlaced(): boolean {
     return this.#isPlaced;
+  }
+
+  /** The stages of all shards, as this node knows them. */
+  get fenceStages(): readonly (FenceStage | undefined)[] {
+    return this.#isPlaced
+      ? this.placed.shards.map(({ stage }) => stage)
+      : this.#replicas.map(fenceStageOf);
   }
 
   /** The leaders of all shards, wherever they are. */

@@ -46,6 +46,7 @@ import type {
 import { type ClusterFeatures, uncheckedFeatures } from "./api/features.ts";
 import { checkDeadline, isLogBlocked, toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
+import type { StoreValue } from "./model/replica_store.ts";
 import { type Attempt, retryingAfter } from "./model/repair_retry.ts";
 import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
@@ -65,7 +66,14 @@ import {
   type ReadLimits,
   type ShardReader,
 } from "./reads/dispatcher.ts";
-import { getPlaced, historyRead, localGet, remembersRead, versionNowOf } from "./reads/key.ts";
+import {
+  getPlaced,
+  historyRead,
+  localGet,
+  recordRead,
+  remembersRead,
+  versionNowOf,
+} from "./reads/key.ts";
 import { queryRead } from "./reads/query.ts";
 import { type RangeAt, readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
@@ -349,6 +357,17 @@ export class LocalDatabase implements Database, ShardReader {
     );
   }
 
+  /** Returns the idempotency record of a request. Needs peer protocol 17. */
+  recordOf(
+    key: string,
+    options: { readonly id: Uint8Array; readonly deadlineMs: number },
+  ): Promise<StoreValue | undefined> {
+    return this.mending(
+      options,
+      (context) => dispatch(recordRead, { key, id: options.id }, context),
+    );
+  }
+
   batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
@@ -479,6 +498,11 @@ export class LocalDatabase implements Database, ShardReader {
     if (!isPlaced(placed)) return undefined;
     const { snapshot, at, deadlineMs } = options;
     checkDeadline(this.#clock.monotonicMs(), deadlineMs);
+    if (snapshot === undefined && at === undefined && this.#replica.isFollowing) {
+      // One shard does not know how far all have replayed.
+      return Promise.resolve(this.#config.gate.version(options, key))
+        .then((at) => getPlaced(placed, key, { ...options, at }));
+    }
     return getPlaced(placed, key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
   }
 

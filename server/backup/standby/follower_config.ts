@@ -9,11 +9,11 @@ import type { ObjectStore, Scratch } from "../../../storage/mod.ts";
 import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
 import type { VersionGiver } from "../../../sharding/shard/replica/given_versions.ts";
-import type { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";
+import type { GroupCalls, GroupView } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { Leader } from "../../../sharding/shard/replica/leader.ts";
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { Replica } from "../../../sharding/shard/replica/replica.ts";
-import type { ReplicaView } from "../../../sharding/shard/replica/replica_view.ts";
+import type { ReplayedData } from "./replayed_data.ts";
 import type { PromotionMeans } from "./promotion_run.ts";
 import type { RetryScopeStore } from "./record_import.ts";
 import type { ReplayPace } from "./replay_pace.ts";
@@ -23,14 +23,16 @@ import type { TimelineBranches } from "./timeline_branches.ts";
 export interface FollowingShard {
   readonly replica: Pick<
     Replica,
-    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove" | "store"
+    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
   >;
-  readonly leader: Pick<Leader, "run" | "runStep"> & {
-    readonly reads: Pick<Leader["reads"], "readIndex">;
-  };
-  readonly group: {
-    whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
-  };
+  readonly leader: Pick<Leader, "run" | "runStep">;
+  /** Makes one attempt to bring `replica` up to date with the shard's leader. */
+  catchUp(options: { readonly deadlineMs: number }): Promise<void>;
+}
+
+/** A shard whose leader can be called. */
+export interface StandbyShard extends FollowingShard {
+  readonly group: GroupView;
 }
 
 /** Work on a step, for whoever waits. */
@@ -46,8 +48,7 @@ export interface FollowerConfig {
   readonly map: ShardMap;
   readonly clusterId: string;
   readonly calls: Pick<GroupCalls, "retry">;
-  /** The data of all shards on this node. */
-  readonly replica: Pick<ReplicaView, "store" | "watermark">;
+  readonly data: ReplayedData;
   /** The source of versions if there are several shards. */
   readonly oracle: VersionGiver | undefined;
   readonly store: ObjectStore;

@@ -16,7 +16,6 @@ import {
   retryScopeOf,
 } from "../../../sharding/cluster/state/retry_scope.ts";
 import { importedName, type ImportedWrite } from "../../../sharding/shard/commands/import.ts";
-import type { ReadStore } from "../../../sharding/shard/model/replica_store.ts";
 import { isClientRecord, requestTreeKey } from "../../../sharding/shard/model/request_memory.ts";
 import { type Clock, latin1Bytes } from "../../../storage/env/mod.ts";
 import {
@@ -25,7 +24,6 @@ import {
   isFull,
   mergeRecords,
   PieceMerge,
-  readWithoutBlocking,
   requestMemoryMicros,
   type Scratch,
   versionMax,
@@ -37,6 +35,7 @@ import {
   type RecordCoverage,
 } from "../record_coverage.ts";
 import { runScratchJob } from "../scratch_job.ts";
+import type { ReplayedData } from "./replayed_data.ts";
 
 /** The retry scope in the meta group. */
 export interface RetryScopeStore {
@@ -49,7 +48,7 @@ export interface RetryScopeStore {
 /** Dependencies of the import. */
 export interface RecordImportConfig {
   readonly clusterId: string;
-  readonly replica: { readonly store: Pick<ReadStore, "entry"> };
+  readonly data: Pick<ReplayedData, "get">;
   readonly retryScope: RetryScopeStore;
   readonly scratch: Scratch;
   readonly clock: Clock;
@@ -177,12 +176,10 @@ async function coverageEntries(
 }
 
 async function markerAt(
-  { replica }: RecordImportConfig,
+  { data }: RecordImportConfig,
   version: number,
 ): Promise<RecordCoverage | undefined> {
-  const entry = await readWithoutBlocking(() => replica.store.entry(markerKey, version));
+  const entry = await data.get({ key: "", treeKey: markerKey, version, isRaw: true });
   if (entry?.version !== version) return undefined;
-  return decodeCoverage(
-    entry.source.subarray(entry.valueStart + markerHead.length, entry.valueEnd),
-  );
+  return decodeCoverage(entry.bytes.subarray(markerHead.length));
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { type Catalog, type Declared, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
+import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { ImportedWrite, ImportEnd } from "../../../sharding/shard/commands/import.ts";
 import type { Following } from "../../../sharding/shard/commands/following.ts";
@@ -32,13 +33,6 @@ export class ShardImports {
     this.feeds = config.shards.map(({ leader }) => new ImportFeed({ ...config, leader }));
     this.indexes = new StandbyIndexes({
       ...config,
-      store: config.replica.store,
-      storeOf: (key, version) => {
-        const { store, following } = config.shards[config.map.shardOf(key)].replica;
-        // A repair may install an older Raft snapshot.
-        if ((following?.position ?? 0) >= version) return store;
-        throw new ShardError("repairing", "Cannot maintain indexes: a shard is catching up");
-      },
       catalogs: () => config.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog),
       add: (write) => this.add(write),
       flush: (catalog) => this.end("none", { catalog }),
@@ -110,12 +104,20 @@ export async function catchUp(
   { shards, calls }: Pick<FollowerConfig, "shards" | "calls">,
   options: { readonly deadlineMs: number },
 ): Promise<void> {
-  await Promise.all(shards.map(({ leader, group }) =>
-    calls.retry(async () => {
-      const { index } = await leader.reads.readIndex({ version: 0, keys: noKeys }, options);
-      await group.whenApplied(index, options);
-    }, { ...options, effect: "read" })
-  ));
+  await Promise.all(
+    shards.map((shard) =>
+      calls.retry(() => shard.catchUp(options), { ...options, effect: "read" })
+    ),
+  );
+}
+
+/** Waits until a replica on this node has applied all that its leader has committed. */
+export async function applyCommitted(
+  { leader, group }: Pick<RoutedShard, "leader" | "group">,
+  options: { readonly deadlineMs: number },
+): Promise<void> {
+  const { index } = await leader.reads.readIndex({ version: 0, keys: noKeys }, options);
+  await group.whenApplied(index, options);
 }
 
 /** Returns what all shards have; undefined once one was released. @throws {ShardError} */

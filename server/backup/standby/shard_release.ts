@@ -20,7 +20,7 @@ import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts"
 import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { impatientStore } from "./timeline_end.ts";
 import type { FollowerConfig, FollowingShard } from "./follower_config.ts";
-import { nothing, type ShardImports } from "./shard_imports.ts";
+import { askMsMax, catchUp, nothing, type ShardImports } from "./shard_imports.ts";
 
 const builtLookMs = 25;
 
@@ -141,6 +141,7 @@ export class ShardRelease {
       onAttempt("indexes are being built");
       await pause(builtLookMs, { clock, signal });
       signal.throwIfAborted();
+      await catchUp(this.#config, { deadlineMs: clock.monotonicMs() + askMsMax });
     }
     await end(
       [

@@ -39,6 +39,7 @@ import {
   roleOf,
   startingStandby,
 } from "../../../sharding/cluster/state/cluster_role.ts";
+import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { VersionGiver } from "../../../sharding/shard/replica/given_versions.ts";
 import {
@@ -52,7 +53,7 @@ import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import { type FeatureSources, knownOlderMember } from "../../../sharding/cluster/features.ts";
 import { ArchiveFollower } from "./archive_follower.ts";
-import type { FollowerProgress, FollowingShard } from "./follower_config.ts";
+import type { FollowerConfig, FollowerProgress, StandbyShard } from "./follower_config.ts";
 import { catchUp, replayPlace } from "./shard_imports.ts";
 import { neverArchived } from "../restore/archived_configuration.ts";
 import { endingStore, unlessAborted } from "../ending_store.ts";
@@ -94,11 +95,15 @@ export interface StandbyConfig {
   readonly control: MetaProposer & {
     refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
   };
-  /** Those of this node, in order. They, the map and the oracle may change while the cluster is a primary. */
-  readonly shards:
-    readonly (FollowingShard & { readonly group: GroupView & { readonly term: number } })[];
+  /** In order. They, the map and the oracle may change while the cluster is a primary. */
+  readonly shards: readonly StandbyShard[];
+  readonly data: FollowerConfig["data"];
+  /** Returns the group of the first shard, if it has a replica on this node. */
+  firstGroup(): GroupView & { readonly term: number } | undefined;
+  /** Tells whether some shards of a former primary have yet to follow. */
+  isRejoining(): boolean;
   readonly map: ShardMap;
-  /** The data of all shards on this node. */
+  /** All shards, as this node knows them. */
   readonly replica: ReplicaView;
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
@@ -230,13 +235,12 @@ export class Standby {
     this.shardsChanged();
   }
 
-  /** Attaches the worker to the first shard, which a split or a merge may have replaced. */
+  /** Attaches the worker to the first shard, which a split, a merge or a move may have replaced. */
   shardsChanged(): void {
-    const { calls, shards } = this.#config;
-    const group = shards.at(0)?.group;
-    if (group === undefined || this.#isStopped) return;
+    const { calls, firstGroup } = this.#config;
+    const group = firstGroup();
     this.#aborter.abort();
-    if (group === this.#group) return;
+    if (group === undefined || group === this.#group || this.#isStopped) return;
     this.#group = group;
     this.#stopObserving();
     calls.handle(reportKind, group, () =>
@@ -276,6 +280,16 @@ export class Standby {
     return this.role.replays;
   }
 
+  /** True if this node is the worker whenever the cluster replays. */
+  get leadsReplay(): boolean {
+    return this.#config.firstGroup()?.isLeader === true;
+  }
+
+  /** True while some shards of a former primary have yet to follow. */
+  get isRejoining(): boolean {
+    return this.#config.isRejoining();
+  }
+
   /** The reason why the cluster takes no writes of clients; undefined if it does. */
   get reason(): string | undefined {
     const { machine, follow } = this.#config;
@@ -300,7 +314,7 @@ export class Standby {
     const standby = this.#state;
     if (standby === undefined) return undefined;
     const { from, past, delayMs, until, end } = standby;
-    const position = positionOf(standby, replica);
+    const position = positionOf(standby, this.#config);
     const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
     const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
     const isPaused = end === undefined && standby.isPaused === true;
@@ -394,6 +408,14 @@ export class Standby {
       if (error instanceof ArchiveError) return refused(error.code, error.message);
       throw error;
     }
+  }
+
+  /** Tells whether a shard has yet to build an index. @throws {ShardError} */
+  async isIndexing(options: { readonly deadlineMs: number }): Promise<boolean> {
+    await catchUp(this.#config, options);
+    return this.#config.shards.some(({ replica: { horizons: { catalog } } }) =>
+      catalog !== undefined && unbuiltIndexes(catalog).length > 0
+    );
   }
 
   /** Checks a promotion, and changes nothing. @throws {ShardError} */
@@ -513,17 +535,15 @@ export class Standby {
 
   /** A new cluster that was started to follow, and has not begun. */
   get #isToFollow(): boolean {
-    const { machine, follow, shards } = this.#config;
+    const { machine, follow } = this.#config;
     return follow !== undefined && machine.state.standby === undefined &&
       machine.state.shards === undefined &&
-      shards.every(({ replica: { following } }) => following !== undefined);
+      this.#config.shards.every(({ replica: { following } }) => following !== undefined);
   }
 
   /** True while this node is to work. */
   get #isWanted(): boolean {
-    const { shards } = this.#config;
-    return !this.#isStopped && shards.at(0)?.group.isLeader === true &&
-      this.role.replays;
+    return !this.#isStopped && this.leadsReplay && this.role.replays;
   }
 
   #look(): void {
@@ -576,7 +596,7 @@ export class Standby {
   }
 
   async #attempt(signal: AbortSignal): Promise<void> {
-    const { follow, machine, disk, directory, clock, shards: [{ group }] } = this.#config;
+    const { follow, machine, disk, directory, clock, firstGroup } = this.#config;
     const deadlineMs = clock.monotonicMs() + retryMsMax;
     if (this.#isToFollow && follow !== undefined) {
       const { url: from, delayMs } = follow;
@@ -587,7 +607,8 @@ export class Standby {
     await untilStopped(this.#config.control.refreshAccess({ deadlineMs }), signal);
     signal.throwIfAborted();
     const standby = replayOf(machine.state);
-    if (standby === undefined) return;
+    const group = firstGroup();
+    if (standby === undefined || group === undefined) return;
     const store = endingStore(this.#storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
     const worker = group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax;
@@ -762,9 +783,12 @@ export class Standby {
 }
 
 /** Returns the version up to which a node has replayed, or at which it was promoted. */
-function positionOf({ demotion }: StandbyState, replica: ReplicaView): number {
-  if (replica.isFollowing) return replica.closedVersion;
-  // Until its shards follow, a former primary closes versions that it has not replayed.
+function positionOf(
+  { demotion }: StandbyState,
+  { replica, isRejoining }: Pick<StandbyConfig, "replica" | "isRejoining">,
+): number {
+  if (replica.isFollowing && !isRejoining()) return replica.closedVersion;
+  // Until all its shards follow, a former primary closes versions that it has not replayed.
   if (demotion !== undefined) return Math.max(demotion.version, replica.abandoned?.after ?? 0);
   return replica.abandoned?.after ?? replica.closedVersion;
 }

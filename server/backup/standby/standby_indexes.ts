@@ -17,7 +17,6 @@ import {
   type DeclaredIndex,
   endOfPrefix,
   EntryKind,
-  readWithoutBlocking,
 } from "../../../storage/mod.ts";
 import type { ImportedWrite } from "../../../sharding/shard/commands/import.ts";
 import {
@@ -26,25 +25,22 @@ import {
   isOversized,
   ownerIn,
 } from "../../../sharding/shard/indexes/claims.ts";
-import { isCollapsed } from "../../../sharding/shard/indexes/collapse.ts";
+import { collapseMarkerOf, isCollapseMarker } from "../../../sharding/shard/indexes/collapse.ts";
 import { documentIn, entriesOf, entryValue } from "../../../sharding/shard/indexes/entries.ts";
 import { withIndex } from "../../../sharding/shard/indexes/maintenance.ts";
 import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { claimantOf } from "../../../sharding/shard/model/claim_plan.ts";
 import { indexOfVersion, joinedCatalog } from "../../../sharding/shard/model/declarations.ts";
 import { treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import { firstEntries } from "../../../sharding/shard/model/range_walk.ts";
-import type { ReadStore, StoreValue } from "../../../sharding/shard/model/replica_store.ts";
+import type { StoreValue } from "../../../sharding/shard/model/replica_store.ts";
 import { valueExpiry } from "../../../sharding/shard/model/value.ts";
+import type { BatchRequest, ReplayedData } from "./replayed_data.ts";
 
 /** Dependencies of {@linkcode StandbyIndexes}. */
 export interface StandbyIndexesConfig {
-  /** All shards as one. */
-  readonly store: ReadStore;
+  readonly data: ReplayedData;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** Returns the shard of a key or a claim. @throws {ShardError} if it lacks the version. */
-  storeOf(key: string, version: number): ReadStore;
   /** Returns the catalog of each shard. */
   catalogs(): readonly Catalog[];
   add(write: ImportedWrite): Promise<void>;
@@ -60,7 +56,6 @@ interface Backfill {
   readonly owners: Map<string, string>;
 }
 
-const batchKeyCount = 4_096;
 const batchClaimCount = 16_384;
 const sweepEveryMs = 3_600_000;
 const noBytes = new Uint8Array(0);
@@ -77,7 +72,7 @@ export function claimWrites(
   );
 }
 
-/** Each method needs all shards on this node to be current, and to have exactly the writes up to its version. */
+/** Each method needs all shards to be current, and to have exactly the writes up to its version. */
 export class StandbyIndexes {
   readonly #config: StandbyIndexesConfig;
   #sweepAtMs: number;
@@ -138,21 +133,15 @@ export class StandbyIndexes {
 
   /** Visits one batch of a range, until the visitor declines an entry. Returns the first key that remains. */
   async #visit(
-    { version, ...range }: {
-      readonly start: string;
-      readonly end: string;
-      readonly version: number;
-    },
+    range: BatchRequest,
     visitor: (treeKey: string, value: StoreValue) => Promise<boolean>,
   ): Promise<string | undefined> {
-    const { store, clock, signal } = this.#config;
-    const onPause = (): void => signal.throwIfAborted();
-    const found = await firstEntries({ store, clock, range, version, onPause }, batchKeyCount);
+    const { data, clock, signal } = this.#config;
+    const found = await data.batch(range);
     const slices = new Slices(clock);
     for (const entry of found.entries) {
       signal.throwIfAborted();
-      const bytes = entry.source.subarray(entry.valueStart, entry.valueEnd);
-      if (!await visitor(entry.key, { bytes, version: entry.version })) return entry.key;
+      if (!await visitor(entry.key, entry)) return entry.key;
       await slices.next();
     }
     return found.nextKey;
@@ -162,7 +151,7 @@ export class StandbyIndexes {
     batch: Backfill,
     { key, envelope }: { readonly key: string; readonly envelope: Uint8Array },
   ): Promise<void> {
-    const { storeOf, add } = this.#config;
+    const { data, add } = this.#config;
     const { index, version, owners } = batch;
     const document = documentIn(envelope);
     for (const name of claimsIn([index], key, document).keys()) {
@@ -177,8 +166,10 @@ export class StandbyIndexes {
       owners.set(name, key);
       await add(claimWrite(name, { key, version }));
     }
-    const state = { key, envelope, version };
-    if (await readWithoutBlocking(() => isCollapsed(storeOf(key, version), index, state))) return;
+    const treeKey = collapseMarkerOf(index, { key, envelope });
+    if (treeKey !== undefined && isCollapseMarker(await data.get({ key, treeKey, version }))) {
+      return;
+    }
     const entries = entriesOf(index, key, document);
     const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
     for (const entry of entries.keys) {
@@ -189,8 +180,7 @@ export class StandbyIndexes {
 
   /** Returns the owner of a claim, unless the claim is stale. */
   async #holderOf(name: string, version: number): Promise<string | undefined> {
-    const store = this.#config.storeOf(name, version);
-    const claim = await readWithoutBlocking(() => store.get(claimSpace + name, version));
+    const claim = await this.#config.data.get({ key: name, treeKey: claimSpace + name, version });
     const owner = claim && ownerIn(claim);
     return owner !== undefined && await this.#holds(owner, { name, version }) ? owner : undefined;
   }
@@ -199,10 +189,8 @@ export class StandbyIndexes {
     key: string,
     { name, version }: { readonly name: string; readonly version: number },
   ): Promise<boolean> {
-    const { storeOf, catalogs } = this.#config;
-    const value = await readWithoutBlocking(() =>
-      storeOf(key, version).get(treeKeyOf(key), version)
-    );
+    const { data, catalogs } = this.#config;
+    const value = await data.get({ key, treeKey: treeKeyOf(key), version });
     return claimsOf(catalogs()[0].indexes, key, value?.bytes).has(name);
   }
 }

@@ -20,7 +20,6 @@ import {
   isFull,
   type Piece,
   PieceMerge,
-  ReadTask,
   type RetentionRule,
 } from "../../../storage/mod.ts";
 import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
@@ -31,7 +30,6 @@ import { noKeys } from "../../../sharding/shard/commands/footprint.ts";
 import { catalogOf, shortened } from "../../../sharding/shard/model/catalog_journal.ts";
 import { treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import { type Links, linksOf, mayRenew } from "../../../sharding/shard/conflicts/settings.ts";
-import type { StoreCursor } from "../../../sharding/shard/model/replica_store.ts";
 import type { RetentionTerm } from "../../../sharding/shard/model/retention_rules.ts";
 import {
   encodeTombstone,
@@ -45,6 +43,7 @@ import { runScratchJob } from "../scratch_job.ts";
 import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { historyStartOf, stepsWithin } from "./kept_history.ts";
 import { ReplayedChanges } from "./replayed_changes.ts";
+import type { EntryBatch } from "./replayed_data.ts";
 import { claimWrites } from "./standby_indexes.ts";
 import type { FollowerConfig, FollowingShard } from "./follower_config.ts";
 import { askMsMax, type ShardImports } from "./shard_imports.ts";
@@ -207,7 +206,7 @@ export class StepImport {
     const merge = await runScratchJob(() =>
       PieceMerge.open(steps, { scratch, clock, keeps, drops })
     );
-    const own = first && new OwnKeys((reads) => this.#openOwn(reads));
+    const own = first && this.#ownKeys();
     const bury = (treeKey: string): Promise<void> => add(tombstoneOf(treeKey, first?.to ?? 0));
     try {
       for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
@@ -239,17 +238,20 @@ export class StepImport {
       }
       for await (const key of own?.before(carriedKeys.end) ?? []) await bury(key);
     } finally {
-      own?.close();
       merge.close();
     }
   }
 
-  /** Returns a cursor over all living keys and entries of links, also those of a step that was not ended. */
-  #openOwn(task: ReadTask): StoreCursor {
-    const { replica, shards } = this.#config;
-    const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
-    const version = Math.max(replica.watermark, this.#imports.historyFrom ?? Math.max(...targets));
-    return replica.store.cursor({ ...carriedKeys, version, task });
+  /** Returns all living keys and entries of links, also those of a step that was not ended. */
+  #ownKeys(): OwnKeys {
+    const { data, shards } = this.#config;
+    const { historyFrom } = this.#imports;
+    const version = Math.max(
+      ...shards.map(({ replica: { following, horizons } }) =>
+        Math.max(horizons.userVersion, historyFrom ?? following?.target ?? 0)
+      ),
+    );
+    return new OwnKeys((start) => data.batch({ start, end: carriedKeys.end, version }));
   }
 
   /** Gives all shards the retention rules of the archived cluster. */
@@ -298,31 +300,33 @@ export function termOf({ retentionMicros, versionCount }: RetentionRule): Retent
 
 /** The living keys that are here, in order. */
 class OwnKeys {
-  readonly #cursor: StoreCursor;
-  readonly #task = new ReadTask();
+  readonly #read: (start: string) => Promise<EntryBatch>;
+  #batch: EntryBatch = { entries: [], nextKey: carriedKeys.start };
+  #index = 0;
 
-  constructor(open: (task: ReadTask) => StoreCursor) {
-    this.#cursor = open(this.#task);
+  constructor(read: (start: string) => Promise<EntryBatch>) {
+    this.#read = read;
   }
 
   /** Yields the keys before another one. */
   async *before(treeKey: string): AsyncGenerator<string, void, undefined> {
-    for (const cursor = this.#cursor;; cursor.next()) {
-      for (; cursor.isPaused; cursor.resume()) await this.#task.pause();
-      if (!cursor.isValid || cursor.key >= treeKey) return;
-      yield cursor.key;
+    for (;; this.#index++) {
+      while (this.#index === this.#batch.entries.length) {
+        if (this.#batch.nextKey === undefined) return;
+        this.#batch = await this.#read(this.#batch.nextKey);
+        this.#index = 0;
+      }
+      const { key } = this.#batch.entries[this.#index];
+      if (key >= treeKey) return;
+      yield key;
     }
   }
 
   /** Passes a key after `before`. Returns whether it is here. */
   take(treeKey: string): boolean {
-    if (!this.#cursor.isValid || this.#cursor.key !== treeKey) return false;
-    this.#cursor.next();
+    if (this.#batch.entries.at(this.#index)?.key !== treeKey) return false;
+    this.#index++;
     return true;
-  }
-
-  close(): void {
-    this.#cursor.close();
   }
 }
 

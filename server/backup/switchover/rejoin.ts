@@ -18,10 +18,7 @@ import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machi
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import {
-  type NextTimeline,
-  rejoinObstacle,
-} from "../../../sharding/cluster/state/role_transitions.ts";
+import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
 import type { SwitchoverState } from "../../../sharding/cluster/state/switchover_state.ts";
 import { endingStore } from "../ending_store.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
@@ -80,11 +77,9 @@ export class Rejoin {
 
   /** Rejoins now, if the cluster is demoted. @throws {SwitchoverError} `behind` if it may succeed later. */
   async attempt(): Promise<void> {
-    const { machine, commit } = this.#config;
+    const { commit } = this.#config;
     const switchover = this.#switchover;
     if (switchover === undefined) return;
-    const obstacle = rejoinObstacle(machine.state);
-    if (obstacle !== undefined) throw new SwitchoverError(obstacle.code, obstacle.reason);
     const next = await this.#findSuccessor(switchover);
     // Only releases before 0.4.0 vacuum behind a fence.
     if (this.#config.watermark() > next.version) {

@@ -14,7 +14,6 @@ import { replayOf, roleOf } from "../../../sharding/cluster/state/cluster_role.t
 import type { MetaCommand, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import {
   lastSwitchoverId,
-  rejoinObstacle,
   switchoverObstacle,
 } from "../../../sharding/cluster/state/role_transitions.ts";
 import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
@@ -24,7 +23,6 @@ import type {
 } from "../../../sharding/cluster/state/switchover_state.ts";
 import { offerOf } from "../../../sharding/router/transaction_steps.ts";
 import type { WriteFence } from "../../../sharding/shard/model/write_fence.ts";
-import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { answerMsMax, resharding } from "../../../sharding/shard/model/failures.ts";
 import type { Leader } from "../../../sharding/shard/replica/leader.ts";
@@ -57,11 +55,11 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   readonly clock: Clock;
   readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
   readonly hasRootToken: boolean;
-  readonly standby: Pick<Standby, "here" | "reach">;
+  readonly standby: Pick<Standby, "here" | "reach" | "isIndexing" | "isRejoining">;
   /** Returns the leaders of all shards, wherever they are. */
   leaders(): readonly Pick<Leader, "runStep">[];
   catalog(): Catalog | undefined;
-  /** Tells whether a shard on this node still follows an archive. */
+  /** Tells whether a shard still follows an archive. */
   isFollowing(): boolean;
   /** Returns a version at or above all that the cluster has issued. */
   versionCeiling(options: Deadline): Promise<number>;
@@ -137,7 +135,7 @@ export class Switchover implements SwitchoverPeer {
         break;
       case "rejoin":
         await this.#rejoin.attempt();
-        await this.#settle(this.#config.isFollowing, options);
+        await this.#settle(() => !this.#config.standby.isRejoining, options);
         break;
       case "abort":
         await this.#abort(step, options);
@@ -185,7 +183,6 @@ export class Switchover implements SwitchoverPeer {
       archives: archiveUrls,
       lastId: lastSwitchoverId(this.#state),
       followsTimelines: featureRefusal(this.#config, "timelines") === undefined,
-      rejoinObstacle: rejoinObstacle(this.#state)?.reason ?? null,
       versionCeiling: null,
     };
   }
@@ -315,7 +312,7 @@ export class Switchover implements SwitchoverPeer {
       return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
     }
     const older = await enableTimelines(this.#config, (command) => this.#commit(command, options));
-    if (step.step === "prepare") return this.#checkIndexes();
+    if (step.step === "prepare") return await this.#checkIndexes(options);
     await this.#reach(step.version, options);
     const { id, timeline = standby.timeline, versionCeiling = 0 } = step;
     const primary = older === undefined ? { timeline, versionCeiling } : undefined;
@@ -331,10 +328,9 @@ export class Switchover implements SwitchoverPeer {
   }
 
   /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */
-  #checkIndexes(): void {
-    const catalog = this.#config.catalog();
-    if (catalog === undefined || unbuiltIndexes(catalog).length === 0) return;
+  async #checkIndexes(options: Deadline): Promise<void> {
     if (featureRefusal(this.#config, "standbyHistory") !== undefined) return;
+    if (!await this.#config.standby.isIndexing(options)) return;
     const message = "The standby is still building its indexes: see `ankylo index list` there";
     throw new SwitchoverError("behind", message);
   }

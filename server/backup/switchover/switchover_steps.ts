@@ -75,8 +75,6 @@ export interface SwitchoverStatus {
   readonly lastId?: number;
   /** All members support peer protocol 17. */
   readonly followsTimelines?: boolean;
-  /** Another reason why the cluster cannot become a standby of its successor. */
-  readonly rejoinObstacle?: string | null;
   /** The response to `commit`: the primary has issued no higher version. */
   readonly versionCeiling?: number | null;
 }

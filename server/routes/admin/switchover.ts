@@ -109,7 +109,6 @@ const statusFields = {
   archives: described(listSchema({ type: "string" }), "URLs of the node's archives"),
   lastId: described("integer", "Highest ID of a switchover in which it has taken part"),
   followsTimelines: described("boolean", "All members support peer protocol 17"),
-  rejoinObstacle: described("string|null", "Why it cannot become a standby of its successor"),
   versionCeiling: described("integer|null", "After `commit`, a bound on all versions issued"),
 } as const;
 

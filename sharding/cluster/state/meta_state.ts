@@ -343,7 +343,10 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
     }
     case "place": {
-      if (replays) refused("standby", "The cluster is a standby");
+      // A former primary keeps its placement, and must be able to replace lost replicas.
+      if (replays && state.shards?.replicaCount === undefined) {
+        refused("standby", "The cluster is a standby");
+      }
       const changed = withPlacementChange(state, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
       const { shards, groupId, reason } = changed;

@@ -121,14 +121,6 @@ export function switchoverObstacle(state: TransitionState): RoleRefusal | undefi
   return { code: "changing", reason: "Shards are being split, merged or reconciled: try again" };
 }
 
-/** Returns the reason why a primary cannot become a standby, if there is one. */
-export function rejoinObstacle({ shards }: TransitionState): RoleRefusal | undefined {
-  if (shards?.replicaCount === undefined) return undefined;
-  const reason = "A standby needs every shard on every data node, and the shards of the old " +
-    "primary are placed: create a new standby instead";
-  return { code: "placed", reason };
-}
-
 /** Returns the highest ID of a switchover in which the cluster has taken part, on either side. */
 export function lastSwitchoverId(
   { switchover, standby, fencing, cancelledTakeoverId = 0, demotionId = 0 }: RoleState,
@@ -234,8 +226,6 @@ function rejoin(
   const { switchover, settings, access: { quotas, tokens } = emptyAccess } = state;
   if (id <= (state.demotionId ?? 0)) return { set: {} };
   if (switchover?.id !== id || roleOf(state).role !== "demoted") return aborted;
-  const obstacle = rejoinObstacle(state);
-  if (obstacle !== undefined) return obstacle;
   const digests = Object.fromEntries(tokens.map((token) => [token.id, token.digest]));
   const standby: StandbyState = {
     ...{ from, past: timeline, delayMs: 0, isEnding: false },

@@ -30,10 +30,22 @@ const noBytes = new Uint8Array(0);
 export function isCollapsed(
   store: Pick<ReadStore, "get">,
   index: DeclaredIndex,
-  { key, envelope, version }: KeyState,
+  state: KeyState,
 ): boolean {
-  if (leaseOf(envelope) === undefined) return false;
-  const found = store.get(collapsedEntriesOf(index, key).keys[0], version);
+  const treeKey = collapseMarkerOf(index, state);
+  return treeKey !== undefined && isCollapseMarker(store.get(treeKey, state.version));
+}
+
+/** Returns the tree key that shows whether a key is collapsed; undefined if it cannot be. */
+export function collapseMarkerOf(
+  index: DeclaredIndex,
+  { key, envelope }: Omit<KeyState, "version">,
+): string | undefined {
+  return leaseOf(envelope) === undefined ? undefined : collapsedEntriesOf(index, key).keys[0];
+}
+
+/** Tells whether the value of that tree key marks the key as collapsed. */
+export function isCollapseMarker(found: { readonly bytes: Uint8Array } | undefined): boolean {
   return found !== undefined && (found.bytes[0] & collapsedFlag) !== 0;
 }
 

@@ -25,10 +25,12 @@ import type { StoreValue } from "../model/replica_store.ts";
 /** A key and the freshness of its read. */
 export interface KeyRequest extends Pick<ReadOptions, "freshness"> {
   readonly key: string;
+  /** A standby chooses the version beforehand. Before peer protocol 17, only a get has one. */
+  readonly at?: number;
 }
 
 /** The call of a get. A get has no descriptor, so that a local one allocates no request or context. */
-export const getCall: ShardCall<KeyRequest & Pick<ReadOptions, "at">, GetResult> = {
+export const getCall: ShardCall<KeyRequest, GetResult> = {
   name: "get",
   answer: ({ key, ...options }, { shard, deadlineMs }) =>
     shard.reads.get(key, { ...options, deadlineMs }),
@@ -48,6 +50,17 @@ export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, 
     const record = replica.store.get(requestTreeKey(request.key, request), version);
     return record !== undefined && versionNowOf(replica) - record.version <= requestMemoryMicros;
   },
+  { prefetched: (request) => requestTreeKey(request.key, request) },
+);
+
+/** Reads that record. Known since peer protocol 17. */
+export const recordRead: ShardRead<
+  KeyRequest & { readonly id: Uint8Array },
+  StoreValue | undefined
+> = keyRead(
+  "request_record",
+  (request, version, { replica }) =>
+    replica.store.get(requestTreeKey(request.key, request), version),
   { prefetched: (request) => requestTreeKey(request.key, request) },
 );
 
@@ -101,8 +114,13 @@ function keyRead<Request extends KeyRequest, Result>(
 ): ShardRead<Request, Result> {
   const call: ShardCall<Request, Result> = {
     name,
-    answer: (request, { shard, deadlineMs }) =>
-      shard.reads.mending({ deadlineMs }, (context) => descriptor.read(request, context)),
+    answer: (request, { shard: { reads }, deadlineMs }) =>
+      request.at === undefined
+        ? reads.mending({ deadlineMs }, (context) => descriptor.read(request, context))
+        : reads.atVersion(
+          { at: request.at, deadlineMs },
+          (at, context) => read(request, at, context),
+        ),
   };
   const descriptor: ShardRead<Request, Result> = {
     call,
@@ -117,8 +135,11 @@ function keyRead<Request extends KeyRequest, Result>(
       if (isPlaced(placed)) return await dispatch(descriptor, request, context);
       return await read(request, version, context);
     },
-    gather: (request, placed, { deadlineMs }) =>
-      placed.shardOf(request.key).ask(call, request, { deadlineMs, freshness: request.freshness }),
+    async gather(request, placed, { replica, gate, deadlineMs }) {
+      const options = { deadlineMs, freshness: request.freshness };
+      const replayed = replica.isFollowing && { at: await gate.version(options, request.key) };
+      return await placed.shardOf(request.key).ask(call, { ...request, ...replayed }, options);
+    },
   };
   return descriptor;
 }

@@ -7,7 +7,7 @@ import type { RangeReadName, RangeRequest, RangeResult } from "../api/database.t
 import { catalogRead } from "./catalog.ts";
 import { conflictsRead } from "./conflicts.ts";
 import type { ShardCall } from "./dispatcher.ts";
-import { getCall, historyRead, remembersRead } from "./key.ts";
+import { getCall, historyRead, recordRead, remembersRead } from "./key.ts";
 import { rangeChangesRead } from "./range_changes.ts";
 import type { RangeAt, RangeRead } from "./range_read.ts";
 import { countRead, scanRead } from "./scan.ts";
@@ -25,6 +25,7 @@ export const rangeReads: {
 /** The reads that have a method of their own. */
 const methodReads = [
   historyRead,
+  recordRead,
   remembersRead,
   scanRead,
   countRead,

@@ -27,7 +27,7 @@ export interface StandbyGateConfig {
   readonly clock: Clock;
   /** Returns true from the decision to follow an archive until the cluster is on its own. */
   isStandby(): boolean;
-  /** Tells whether the cluster is a former primary whose shards here are about to follow. */
+  /** Tells whether the cluster is a former primary with shards that have yet to follow. */
   isRejoining?(): boolean;
   /** Tells whether all shards here have replayed enough for an eventual read. */
   isReplayed?(scope: GateOptions): boolean;
@@ -73,16 +73,20 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
 
   /** True from the decision to follow until all shards are released here. */
   get #isStandby(): boolean {
-    const { replica, isStandby, isRejoining } = this.#config;
+    const { replica, isStandby } = this.#config;
     return replica.isFollowing ||
-      (isStandby() && (replica.abandoned === undefined || isRejoining?.() === true));
+      (isStandby() && (replica.abandoned === undefined || this.#isRejoining));
   }
 
-  /** Waits briefly until the shards here follow, or until all are released. */
-  async #awaitFollowing(isWanted: boolean, { deadlineMs }: GateOptions): Promise<void> {
-    const { replica, clock } = this.#config;
+  get #isRejoining(): boolean {
+    return this.#config.isRejoining?.() === true;
+  }
+
+  /** Waits briefly while the shards change their role. */
+  async #waitWhile(isChanging: () => boolean, { deadlineMs }: GateOptions): Promise<void> {
+    const { clock } = this.#config;
     const endMs = Math.min(deadlineMs, clock.monotonicMs() + releaseMsMax);
-    while (replica.isFollowing !== isWanted && clock.monotonicMs() + lookMs < endMs) {
+    while (isChanging() && clock.monotonicMs() + lookMs < endMs) {
       await clock.sleep(lookMs);
     }
   }
@@ -90,13 +94,16 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
   async #whole(options: GateOptions, key: string | undefined): Promise<number> {
     const { gate, first, replica } = this.#config;
     const { kind, sessionVersion = 0 } = options.freshness ?? {};
-    if (this.#config.isRejoining?.() === true) await this.#awaitFollowing(true, options);
+    if (this.#isRejoining) await this.#waitWhile(() => this.#isRejoining, options);
+    if (this.#isRejoining) {
+      throw new ShardError("standby", "Cannot read yet: the cluster is becoming a standby");
+    }
     if (!replica.isFollowing) throw nothingYet();
     if (kind !== "eventual") {
       // For one key, because it would wait until all that was imported is whole.
       await first.gate.version({ deadlineMs: options.deadlineMs }, key ?? "");
       if (replica.isFollowing && !first.replica.isFollowing) {
-        await this.#awaitFollowing(false, options);
+        await this.#waitWhile(() => replica.isFollowing, options);
       }
       if (!replica.isFollowing) return await gate.version(options, key);
       if (!first.replica.isFollowing) {

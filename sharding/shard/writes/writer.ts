@@ -36,6 +36,7 @@ import { involvesLease, withAttachments } from "../leases/attachment.ts";
 import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
+import type { StoreValue } from "../model/replica_store.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
@@ -92,6 +93,8 @@ interface Reader extends Pick<Database, "get" | "catalog" | "hold"> {
     key: string,
     options: { readonly id: Uint8Array; readonly deadlineMs: number },
   ): Promise<boolean>;
+  /** Returns that record. */
+  recordOf(...request: Parameters<Reader["remembers"]>): Promise<StoreValue | undefined>;
 }
 
 /** Runs the commands, batches and lease requests that one node receives. */
@@ -228,9 +231,9 @@ export class CommandWriter {
     const ageMicros = replica.versionNow - (demotedAt?.() ?? -Infinity);
     if (request === undefined || ageMicros > requestMemoryMicros) throw refusal;
     const key = firstKey(footprint(withAttachments(command)));
-    if (!await this.#reader.remembers(key, { id: request.id, deadlineMs })) throw refusal;
+    const stored = await this.#reader.recordOf(key, { id: request.id, deadlineMs });
     const record = { treeKey: requestTreeKey(key, request), request };
-    return recall(replica.store, record, replica.closedVersion) ?? Promise.reject(refusal);
+    return recall({ get: () => stored }, record, replica.closedVersion) ?? Promise.reject(refusal);
   }
 
   /** Routes an accepted command. One that needs no newer feature and no lease is submitted directly. */

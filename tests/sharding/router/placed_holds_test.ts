@@ -17,6 +17,7 @@ function holdsOfTwo(): PlacedHolds {
     abandoned: undefined,
   }));
   return new PlacedHolds({
+    following: new Set(),
     clock: new SimClock(new Scheduler()),
     retentionMicros: 0,
     archived: { archives: [] } as never,

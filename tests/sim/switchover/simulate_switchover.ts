@@ -69,8 +69,6 @@ class Run {
   #standby!: Site;
   readonly #clients: SwitchoverClients;
   readonly #hasFaults: boolean;
-  /** A primary with placed shards cannot become a standby. */
-  #isPlaced = false;
   #hasStandby = true;
   #isFaultActive = false;
 
@@ -118,10 +116,9 @@ class Run {
     equal(hasAccepted, isSwitched, "Exactly a promoted standby accepts writes");
     if (!isSwitched) return this.#note("aborted");
     [this.#primary, this.#standby] = [standby, primary];
-    this.#hasStandby = !this.#clients.hasFailedOver && !this.#isPlaced;
+    this.#hasStandby = !this.#clients.hasFailedOver;
     if (this.#clients.hasFailedOver) return this.#note("failed over");
     this.#note(standby.name === "west" ? "switched over" : "switched back");
-    if (!this.#hasStandby) return;
     await this.#sites.until(() =>
       [...primary.members.values()].every(({ node }) => node.clusterRole.role === "standby")
     );
@@ -198,7 +195,6 @@ class Run {
       { nodeCount: 3, shardCount: 3 },
       { nodeCount: 4, shardCount: 3, replicaCount: 3 },
     ]);
-    this.#isPlaced = shape.replicaCount !== undefined;
     this.#tell?.(JSON.stringify(shape));
     const primary = this.#primary = await sites.open("east", shape);
     await primary.insist(({ database }, options) =>

@@ -28,6 +28,9 @@ export const archiveUrl = "s3://backup";
 /** The shape of a cluster. */
 export interface SiteOptions {
   readonly nodeCount?: number;
+  /** Gives each node a second data thread. */
+  readonly hasThreads?: boolean;
+  readonly clockAheadMs?: number;
   readonly shardCount?: number;
   readonly replicaCount?: number;
   readonly segmentSizeBytes?: number;
@@ -119,7 +122,8 @@ export class Site {
 
   constructor(sites: Sites, name: string, options: SiteOptions) {
     this.name = name;
-    this.names = Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`);
+    this.names = Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`)
+      .flatMap((node) => options.hasThreads ? [node, `${node}.2`] : [node]);
     this.hub = new MemoryHub(sites.clock, { delayMs: options.peerDelayMs ?? 1 });
     this.#sites = sites;
     this.#options = options;
@@ -135,6 +139,7 @@ export class Site {
     const { world } = this.#sites;
     const {
       nodeCount: _,
+      hasThreads: _hasThreads,
       peerDelayMs: _peerDelayMs,
       delayMs,
       isArchiving = true,
@@ -152,9 +157,11 @@ export class Site {
     };
     // Nodes draw their random numbers from the count, so it is shared between the clusters.
     const own = { ...world, hub: this.hub, startCount: world.startCount++ };
+    const [machine] = name.split(".");
+    const founders = foundersOf(this.names.filter((one) => !one.includes(".")));
     const member = await SimMember.open(own, name, this.#images.get(name), {
       ...options,
-      founders: foundersOf(this.names),
+      ...machine === name ? { founders } : { machine, join: machine },
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive] : [],
       standby: {

@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, notEqual, rejects } from "node:assert/strict";
 import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
+import { localData } from "../../../../server/backup/standby/replayed_data.ts";
 import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
 import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_work.ts";
 import { ReplayPace } from "../../../../server/backup/standby/replay_pace.ts";
@@ -288,15 +289,13 @@ function bareFollower(
         get abandoned() {
           return shard.abandoned;
         },
-        store: shard.applied.store,
         versionNow: 2_000,
         horizons: noHorizons,
         drawAbove: () => {},
       },
-      group: { whenApplied: () => Promise.resolve() },
+      catchUp: () => Promise.resolve(),
       leader: {
         run: () => Promise.reject(new Error("It sets no rules")),
-        reads: { readIndex: () => Promise.resolve({ mark: 0, index: 0 }) },
         runStep: ({ encode }) => {
           const out = new ByteWriter();
           encode(out);
@@ -308,7 +307,10 @@ function bareFollower(
       },
     })),
     calls: { retry: (attempt) => attempt() },
-    replica: { store: shards[0].applied.store, watermark: 0 },
+    data: localData(shards[0].applied.store, {
+      clock: given.clock,
+      replicaOf: () => ({ store: shards[0].applied.store, following: shards[0].following }),
+    }),
     oracle: undefined,
     signal: new AbortController().signal,
     progress: { doneBytes: 0, totalBytes: 0 },

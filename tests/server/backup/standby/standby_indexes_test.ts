@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { localData } from "../../../../server/backup/standby/replayed_data.ts";
 import { claimWrites, StandbyIndexes } from "../../../../server/backup/standby/standby_indexes.ts";
 import type { ImportedWrite } from "../../../../sharding/shard/commands/import.ts";
 import { withRestartedBuilds } from "../../../../sharding/shard/indexes/replayed_catalog.ts";
@@ -24,11 +25,12 @@ function put(key: string, mail: number, version: number): ImportedWrite {
 class Shard {
   catalog: Catalog = catalogOf([created, completed]);
   readonly store = new AppliedStore().store;
-  readonly indexes = new StandbyIndexes({
-    store: this.store,
-    clock: new TestArchive().clock,
+  readonly following = { position: 9 };
+  readonly clock = new TestArchive().clock;
+  readonly indexes: StandbyIndexes = new StandbyIndexes({
+    data: localData(this.store, { clock: this.clock, replicaOf: () => this }),
+    clock: this.clock,
     signal: new AbortController().signal,
-    storeOf: () => this.store,
     catalogs: () => [this.catalog],
     add: (write) => Promise.resolve(this.write(write)),
     flush: (catalog = this.catalog) => Promise.resolve(void (this.catalog = catalog)),

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { deepEqual, match } from "node:assert/strict";
 import { SwitchoverProcedure } from "../../../../server/backup/switchover_procedure.ts";
 import type {
   SwitchoverPeer,
@@ -78,4 +79,19 @@ export function write(
 ) {
   return site.call(({ database }, options) => database.run(command, { ...options, request }))
     .then(({ outcome }) => outcome, ({ code }) => code);
+}
+
+/** Writes a new key, and waits until the standbys have exactly the primary's data. */
+export async function assertFollow(
+  sites: Sites,
+  [primary, ...standbys]: Site[],
+  limitMs = 8_000,
+): Promise<void> {
+  const key = `at/${sites.clock.monotonicMs()}`;
+  await primary.insist(({ database }, options) => database.run(putText(key, ""), options));
+  for (const standby of standbys) {
+    await sites.until(async () => (await standby.contents()).has(key), limitMs);
+    deepEqual(await standby.contents(), await primary.contents());
+    match(await write(standby), /^(standby|read_only)$/);
+  }
 }

@@ -5,14 +5,14 @@ import type {
 } from "../../../../server/backup/switchover/switchover_steps.ts";
 import type { PromotionOptions } from "../../../../server/node/mod.ts";
 import type { Node } from "../../../../server/node/node.ts";
-import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
+import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import {
   createIndex,
   identity,
   putJson,
   putText,
 } from "../../../support/sharding/entry_building.ts";
-import { scenario, write } from "./pair.ts";
+import { assertFollow, scenario, write } from "./pair.ts";
 
 function nodeOf(site: Site): Node {
   return ([...site.members.values()].at(0) ?? fail()).node;
@@ -25,21 +25,6 @@ function rolesOf(...sites: Site[]): string[] {
 async function waitingOf(site: Site): Promise<string> {
   return (await site.insist(({ standby }, options) => (standby ?? fail()).view(options)))
     ?.waiting ?? "";
-}
-
-/** Writes a new key, and waits until the standbys have exactly the primary's data. */
-async function assertFollow(
-  sites: Sites,
-  [primary, ...standbys]: Site[],
-  limitMs = 8_000,
-): Promise<void> {
-  const key = `at/${sites.clock.monotonicMs()}`;
-  await primary.insist(({ database }, options) => database.run(putText(key, ""), options));
-  for (const standby of standbys) {
-    await sites.until(async () => (await standby.contents()).has(key), limitMs);
-    deepEqual(await standby.contents(), await primary.contents());
-    equal(await write(standby), "standby");
-  }
 }
 
 async function failOver(site: Site, options: PromotionOptions = {}): Promise<void> {
@@ -143,16 +128,6 @@ scenario("a primary with a full disk follows once it has space", { isLong: true 
   await sites.until(async () => /bytes are needed/.test(await waitingOf(east)));
   disk.capacityBytes = 2 ** 40;
   await assertFollow(sites, [west, east], 60_000);
-});
-
-scenario("a primary with placed shards is told to be rebuilt", {
-  east: { nodeCount: 4, shardCount: 2, replicaCount: 3 },
-  isLong: true,
-}, async (pair) => {
-  await pair.sites.clock.sleep(20_000);
-  match((await pair.procedure().plan(pair.west.peer, "http://west")).warnings.join(), /placed/);
-  equal((await pair.switchOver()).hasRejoined, false);
-  equal(await write(pair.east), "read_only");
 });
 
 scenario("a primary whose shard was split rejoins", { isLong: true }, async (pair) => {

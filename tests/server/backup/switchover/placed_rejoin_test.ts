@@ -1,0 +1,104 @@
+import { deepEqual, equal, fail, ok } from "node:assert/strict";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
+import type { Site, SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
+import {
+  createIndex,
+  identity,
+  putJson,
+  putText,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { promote } from "../fencing/failover.ts";
+import { checkIndexes, commit, eventsOf } from "./continuity_fixture.ts";
+import { assertFollow, scenario, write } from "./pair.ts";
+
+/** No node has all shards. */
+const apart: SiteOptions = { nodeCount: 3, shardCount: 3, replicaCount: 1 };
+const threaded: SiteOptions = { hasThreads: true, shardCount: 2 };
+const keys: readonly string[] = [..."abcdef"];
+
+function whenPlaced(sites: Sites, { members }: Site, shardCount: number): Promise<void> {
+  return sites.until(() =>
+    members.values().every(({ node }) => node.shardProgress().length < shardCount)
+  );
+}
+
+function setAll(names: readonly string[], json: (index: number) => unknown): Command {
+  return transaction({
+    mutations: names.map((key, index) => {
+      const bytes = new TextEncoder().encode(JSON.stringify(json(index)));
+      return { op: "set", key, value: { bytes, contentType: "application/json" } };
+    }),
+  });
+}
+
+for (const [title, shape] of Object.entries({ "placed shards": apart, "data threads": threaded })) {
+  // Guarantee: BAK-8
+  scenario(`a primary with ${title} switches there and back`, {
+    east: shape,
+    isLong: true,
+  }, async (pair) => {
+    const { sites, east, west } = pair;
+    await whenPlaced(sites, east, shape.shardCount ?? fail());
+    const start = await commit(east, putText("start", ""));
+    for (let round = 1; round <= 2; round++) {
+      equal(await write(east, putText("once", ""), identity(round, 1)), "committed");
+      deepEqual((await pair.switchOver()).warnings, []);
+      equal(await write(east, putText("once", ""), identity(round, 1)), "committed");
+      const version = await commit(west, setAll(keys, () => round));
+      for (const { node: { database }, clock } of east.members.values()) {
+        const freshness = { kind: "eventual", sessionVersion: version } as const;
+        const options = { freshness, deadlineMs: clock.monotonicMs() + 5_000 };
+        for (const key of keys) {
+          const found = await database.get(key, options);
+          equal(found.value?.version, version);
+          ok(found.version <= database.versionNow, "A standby issues no versions of its own");
+          const { versions } = await database.history(key, { ...options, limit: 1 });
+          equal(versions[0].version, version);
+        }
+        deepEqual(database.role, { name: "standby", successor: "http://west" });
+      }
+      if (round === 2) await east.restart(100);
+      await assertFollow(sites, [west, east]);
+      const events = await eventsOf(west, start, version);
+      await pair.switchOver(west.peer, east.peer);
+      deepEqual(await eventsOf(east, start, version), events);
+      await assertFollow(sites, [east, west]);
+    }
+  });
+}
+
+scenario("placed shards cross a gap, build an index, move and fail over as a standby", {
+  east: apart,
+  west: { isArchiving: false },
+  isLong: true,
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  await whenPlaced(sites, east, 3);
+  // More than one batch of the worker's reads.
+  const users = Array.from({ length: 700 }, (_, index) => `u/${index}`);
+  await commit(east, setAll(users, (id) => ({ id })));
+  await pair.switchOver();
+  for (const key of ["k", "u/1", "u/99"]) await commit(west, { kind: "delete", key });
+  await commit(west, createIndex("u/", "id", true));
+  west.configure({ isArchiving: true });
+  await west.restart(100);
+  await assertFollow(sites, [west, east], 120_000);
+  await checkIndexes(sites, east, ["id"]);
+  const [from, { node: worker }] = east.members.entries()
+    .find(([, { node }]) => node.standby?.leadsReplay) ?? fail();
+  const to = east.names.find((name) => name !== from) ?? fail();
+  const move = { kind: "move", shard: 1, from, to } as const;
+  ok((await east.insist(({ cluster }, options) => cluster.run(move, options))).isDone);
+  await sites.until(() => worker.shardProgress().length === 0);
+  await assertFollow(sites, [west, east]);
+  await pair.switchOver(west.peer, east.peer);
+  await pair.switchOver();
+  const lost = await commit(west, putText("lost", ""));
+  west.kill("west0");
+  await promote(east, { force: true });
+  equal(await write(east, putJson("u/twin", { id: 699 })), "not_unique");
+  for (const { node: { database } } of east.members.values()) {
+    ok(lost < (database.abandoned?.before ?? 0), "Each node knows the latest promotion");
+  }
+});
