@@ -22,6 +22,7 @@ import { versionstampText } from "../wire/times.ts";
 type FormerPrimary = Extract<ServingRole, { name: "former-primary" }>;
 
 const prefersPrimary = /(?:^|,)\s*role\s*=\s*"?primary"?\s*(?:[,;]|$)/i;
+const namesVersion = /(?:^|&)(?:at|cursor)=/;
 /** These report that a write was not applied because of the data, which may be stale. */
 const dataDependentStatuses: readonly number[] = [404, 409, 410, 412];
 
@@ -79,9 +80,10 @@ export async function roleRefusalOf(
     }
     return undefined;
   }
-  const hasSkippedSession = exchange.givenSession !== 0 && status !== 410 &&
+  const hasSkippedReplay = (exchange.givenSession !== 0 || namesVersion.test(exchange.query)) &&
+    status !== 410 &&
     (before.name !== "standby" || before.isChanging === true || role.isChanging === true);
-  return hasSkippedSession || (route.hidesRole === true && !isEventual)
+  return hasSkippedReplay || (route.hidesRole === true && !isEventual)
     ? notPrimaryError(role)
     : undefined;
 }

@@ -148,6 +148,7 @@ test(
       });
       const headers = { "ankylo-session": session };
       equal(await caller.outcome("east0/v1/kv/k", undefined, headers), `503 ${later.name}`);
+      equal(await caller.outcome(`east0/v1/kv/k?at=${session}`), `503 ${later.name}`);
     }
   },
 );

@@ -1,4 +1,5 @@
 import { equal, rejects } from "node:assert/strict";
+import { type FenceStage, isRejoining } from "../../../../sharding/shard/model/fence_stage.ts";
 import { StandbyGate } from "../../../../sharding/shard/replica/standby_gate.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 
@@ -12,6 +13,7 @@ function gateOver(
     watermark?: number;
     isStandby?: boolean;
     isReplayed?: boolean;
+    stages?: readonly FenceStage[];
   },
 ) {
   const replica = {
@@ -36,6 +38,7 @@ function gateOver(
     },
     clock: new SystemClock(),
     isStandby: () => given.isStandby === true,
+    isRejoining: () => isRejoining(given.stages ?? [], undefined),
     isReplayed: () => given.isReplayed !== false,
   });
   return { gate, replica, first, reached };
@@ -109,4 +112,12 @@ Deno.test("StandbyGate.version() refuses eventual reads on a node that has not c
   const { gate } = gateOver({ isReplayed: false });
   const options = { ...soon, freshness: { kind: "eventual" } } as const;
   await rejects(async () => await gate.version(options, "a"), { code: "no_leader" });
+});
+
+Deno.test("StandbyGate.version() refuses reads while one shard follows and another is still fenced", async () => {
+  const stages: FenceStage[] = [{ id: 7, phase: "following" }, { id: 7, phase: "fenced" }];
+  const { gate } = gateOver({ stages });
+  await rejects(async () => await gate.version({ deadlineMs: 0 }), { code: "standby" });
+  stages[1] = stages[0];
+  equal(await gate.version(soon), 50);
 });
