@@ -192,7 +192,9 @@ export class StandbyMetadata {
     const standby = replayOf(state);
     if (standby === undefined) return;
     const { imported = nothingImported } = standby;
-    const { version, settings, quotas } = archived.version < imported.version ? imported : archived;
+    // A new timeline may have no snapshot yet.
+    const isOutdated = archived.version === 0 || archived.version < imported.version;
+    const { version, settings, quotas } = isOutdated ? imported : archived;
     const tokenVersion = archived.tokenVersion || imported.tokenVersion;
     // The listing was stale.
     if (tokenVersion < imported.tokenVersion) return;
