@@ -59,7 +59,9 @@ const otherPeriodMs = 9_500;
 /** The time that the archiver has for its decision. */
 const graceMs = 3_000;
 /** An idle cluster archives after this time anyway. */
-const skewMsMax = 60_000;
+const skewMsMax = 600_000;
+/** Well within the time for which other standbys wait: see `timeline_branches.ts`. */
+const segmentEveryMs = 5_000;
 const stepMsMax = 5_000;
 
 /** Fences a primary that has a successor, and reports other primaries. */
@@ -332,12 +334,16 @@ export class Fencing {
       if (outcome === "fenced") continue;
       // The successor and other standbys learn from the next segment that this cluster goes on.
       this.#spawn(`segment ${target}`, async () => {
-        const aheadMs = (finding.promotion.promotedAt - this.#config.replica.versionNow) / 1_000;
-        await pause(Math.min(Math.max(0, aheadMs) + 1, skewMsMax), {
-          clock,
-          signal: this.#stopping.signal,
-        });
-        await archives.archived(target, { version: this.#config.replica.versionNow, ...limit() });
+        const { replica } = this.#config;
+        const { signal } = this.#stopping;
+        // If this clock is behind, only the growth of the timeline shows it until then.
+        for (const endMs = clock.monotonicMs() + skewMsMax; !signal.aborted;) {
+          const version = replica.versionNow;
+          await archives.archived(target, { version, ...limit() });
+          const aheadMs = (finding.promotion.promotedAt - version) / 1_000;
+          if (aheadMs < 0 || clock.monotonicMs() >= endMs) return;
+          await pause(Math.min(aheadMs + 1, segmentEveryMs), { clock, signal });
+        }
       });
     }
     await this.#record.settle(limit());

@@ -93,7 +93,8 @@ export async function branchesOf(
 export class TimelineBranches {
   readonly #config: TimelineBranchesConfig;
   readonly #store: ObjectStore;
-  readonly #seenAtMs = new Map<string, number>();
+  /** By branch: the end of the old timeline, and the time since which it has not grown. */
+  readonly #silences = new Map<string, { readonly end: number; readonly sinceMs: number }>();
   /** The timelines that this standby will never follow. */
   readonly #rejected = new Set<string>();
   #polledAtMs = -Infinity;
@@ -153,9 +154,8 @@ export class TimelineBranches {
         "this standby has replayed later writes: create a new standby to follow it";
     }
     const nowMs = this.#config.clock.monotonicMs();
-    const seenAtMs = this.#seenAtMs.get(next.timeline) ?? nowMs;
-    this.#seenAtMs.set(next.timeline, seenAtMs);
-    return { next, isCertain: nowMs - seenAtMs >= waitMs };
+    const sinceMs = this.#silences.get(next.timeline)?.sinceMs ?? nowMs;
+    return { next, isCertain: nowMs - sinceMs >= waitMs };
   }
 
   async #list(): Promise<readonly Branch[]> {
@@ -171,9 +171,13 @@ export class TimelineBranches {
     }
   }
 
-  async #hasParentContinued({ parent }: Branch): Promise<boolean> {
+  async #hasParentContinued({ parent, next }: Branch): Promise<boolean> {
     const { timeline: past, version, cause, promotedAt } = parent;
     const end = await endBeyond(this.#store, { past, position: version });
+    // A primary whose clock or archiver is behind has not reached the time of the promotion yet.
+    if (end > (this.#silences.get(next.timeline)?.end ?? -1)) {
+      this.#silences.set(next.timeline, { end, sinceMs: this.#config.clock.monotonicMs() });
+    }
     if (cause !== "switchover") return end > promotedAt;
     return await this.#hasWrites({ from: version, to: end });
   }
