@@ -278,7 +278,11 @@ export function applyMeta(state: MetaState, command: MetaCommand, atMicros: numb
 
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
   const { role, runsJobs, replays, successor } = roleOf(state);
-  if (!runsJobs && !replays && isRefusedAfterSwitchover(command, state)) {
+  // As a standby, a former primary needs settings of its own. Tokens and quotas were meant for its successor.
+  const isReadOnly = replays
+    ? role === "standby" && successor !== undefined && command.kind === "access"
+    : !runsJobs;
+  if (isReadOnly && isRefusedAfterSwitchover(command, state)) {
     const cause = role === "fenced" ? "failover" : "switchover";
     refused("read_only", `The cluster is read-only after a ${cause} to ${successor}`);
   }

@@ -37,6 +37,7 @@ import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
 import type { StoreValue } from "../model/replica_store.ts";
+import { readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
@@ -76,6 +77,8 @@ export interface CommandWriterConfig {
   hasSeveralShards?(): boolean;
   /** Says why the cluster rejects writes while it follows an archive. Undefined if it follows none. */
   standbyReason?(): string | undefined;
+  /** Returns the URL of the successor, while a former primary is its standby. */
+  followedSuccessor?(): string | undefined;
   /** Returns the error for new writes and watches once a switchover has fenced all shards. */
   switchoverRefusal?(): ShardError | undefined;
   /** Returns the version at which this standby ceased to be the primary, if it was one. */
@@ -152,6 +155,9 @@ export class CommandWriter {
 
   /** Returns the error for an action that is not allowed while the cluster follows an archive. */
   standbyRefusal(action: string): ShardError | undefined {
+    const successor = this.#config.followedSuccessor?.();
+    // Programs redirect their writes on this code.
+    if (successor !== undefined) return readOnlyError({ successor });
     const reason = this.#config.standbyReason?.();
     return reason === undefined
       ? undefined

@@ -72,7 +72,7 @@ scenario(
     ok((await pair.switchOver()).hasRejoined);
     equal(await write(east, command, identity(1, 1)), "committed");
     equal(await write(east, command, identity(1, 2)), "request_mismatch");
-    equal(await write(east, command, identity(2, 2)), "standby");
+    equal(await write(east, command, identity(2, 2)), "read_only");
   },
 );
 

@@ -81,7 +81,7 @@ scenario(
     await sites.clock.sleep(3_000);
     await pair.switchOver(west.peer, back.peer);
     deepEqual([...await back.contents()], [["k", "1"], ["new", "1"]]);
-    deepEqual([await write(west), await write(back)], ["standby", "committed"]);
+    deepEqual([await write(west), await write(back)], ["read_only", "committed"]);
   },
 );
 

@@ -91,6 +91,7 @@ Deno.test(
     try {
       await withNode(async (run, east) => {
         const old = await issue(east, "old");
+        const spare = await issue(east, "spare");
         await on(east, "quota", "set", "q/", "1MiB");
         await on(east, "backup", "full");
         await withNode(async (_, west) => {
@@ -98,6 +99,14 @@ Deno.test(
             await new SystemClock().sleep(20);
           }
           match(await on(east, "switchover", "--to", west.url, "--yes"), /is now a standby/);
+          for (const change of [["put", "k", "x"], ["quota", "set", "q/", "3MiB"]]) {
+            match(
+              (await run(change, { environment })).stderr,
+              new RegExp(`read_only: .*${west.url}`),
+            );
+          }
+          const revoked = await run(["token", "revoke", spare.id], { environment });
+          match(revoked.stderr, /stays valid on its successor/);
           await on(west, "token", "revoke", old.id);
           await on(west, "quota", "set", "q/", "2MiB");
           const fresh = await issue(west, "new");
