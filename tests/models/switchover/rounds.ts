@@ -31,7 +31,7 @@ export const roundMistakes = {
 
 export type RoundMistake = keyof typeof roundMistakes;
 
-interface Cluster {
+export interface Cluster {
   role: "primary" | "paused" | "demoted" | "standby" | "lost";
   shard: "open" | "fenced" | "following";
   /** The round that began the timeline which it writes or follows. */
@@ -104,7 +104,8 @@ function violationOf({ clusters, timelines, acknowledged }: State): string | und
   return undefined;
 }
 
-function partiesOf({ clusters }: State, round: string): [Cluster, Cluster] {
+/** Returns the old and the new primary of a round. */
+export function partiesOf({ clusters }: State, round: string): [Cluster, Cluster] {
   return [clusters[Number(round[0])], clusters[Number(round.at(-1))]];
 }
 
