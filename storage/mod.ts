@@ -10,7 +10,7 @@ export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applie
 export { type FollowedRoute, followRoute, listPast, planRoute } from "./archive/archive_route.ts";
 export { type CatalogChanges, changesWithin, joinedChanges } from "./archive/catalog_changes.ts";
 export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
-export { unrelatedTimelines } from "./archive/lineage.ts";
+export { unrelatedTimelines, whyNotLatest } from "./archive/lineage.ts";
 export { probeRestore } from "./archive/restore_probe.ts";
 export { Gatherer } from "./archive/gatherer.ts";
 export { backUpNewer } from "./archive/newer_backup.ts";

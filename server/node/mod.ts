@@ -300,6 +300,7 @@ export {
   valueSizeBytesDefault,
   verifyArchive,
   versionMax,
+  whyNotLatest,
   withoutForeignObjects,
   withPendingLog,
   withSelectedLogs,

@@ -23,7 +23,6 @@ type FormerPrimary = Extract<ServingRole, { name: "former-primary" }>;
 
 const prefersPrimary = /(?:^|,)\s*role\s*=\s*"?primary"?\s*(?:[,;]|$)/i;
 const namesVersion = /(?:^|&)(?:at|cursor)=/;
-const inheritedConfiguration = /\/(?:tokens|settings)\b/;
 /** These report that a write was not applied because of the data, which may be stale. */
 const dataDependentStatuses: readonly number[] = [404, 409, 410, 412];
 
@@ -35,7 +34,7 @@ export function admitOnSecondary(
 ): Promise<void> | undefined {
   if (route.access === "open") return undefined;
   const isLocalChange = role.successor !== undefined && route.method !== "GET" &&
-    inheritedConfiguration.test(route.path);
+    route.path.startsWith("/v1/admin/tokens");
   if (role.name === "former-primary" || isLocalChange) {
     const text = "This cluster is no longer the primary. Its data may be stale, and a " +
       `token revoked here stays valid on its successor ${role.successor}`;

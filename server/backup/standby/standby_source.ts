@@ -12,6 +12,7 @@ import {
   unrelatedTimelines,
   versionMax,
   versionName,
+  whyNotLatest,
   withPendingLog,
 } from "../../../storage/mod.ts";
 import type { FollowRequest } from "../../../sharding/cluster/state/standby_state.ts";
@@ -81,6 +82,9 @@ async function findPast(
     if (reached !== until && (until !== versionMax || reached === 0)) continue;
     const rivals = past === undefined ? await rivalTimelines(store, { name, names, until }) : [];
     if (rivals.length > 0) return severalTimelines([...rivals, name]);
+    const omission = past === undefined && until === versionMax &&
+      await whyNotLatest(store, { folder: `${name}/`, end: reached });
+    if (omission) return notCovered(omission);
     // The pieces and the data lie side by side for a while.
     if (freeBytes >= 2 * totalBytes) return { past: name, until: reached };
     const reason = `The disk has ${freeBytes} bytes free, and ${2 * totalBytes} are needed`;

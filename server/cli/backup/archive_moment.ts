@@ -11,6 +11,7 @@ import {
   surveyArchive,
   type SurveyedPast,
   unrelatedTimelines,
+  whyNotLatest,
 } from "../../node/mod.ts";
 import { timelineUrl } from "../../archive/open_store.ts";
 import { versionstampText } from "../../wire/times.ts";
@@ -103,6 +104,9 @@ export async function findMoment(
         `${choicesText(archive, [...unrelated, past])}`;
       throw new CliError("not_covered", message);
     }
+    const omission = archive.past === undefined && past.folder !== `${archive.own}/` &&
+      await whyNotLatest(store, { folder: past.folder, end });
+    if (omission) throw new CliError("not_covered", omission);
     return { past, version: end };
   }
   const { version, among } = asked.kind === "version"

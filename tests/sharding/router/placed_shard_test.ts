@@ -1,6 +1,10 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import type { ShardReport } from "../../../sharding/router/neighbours.ts";
-import { PlacedShard, type PlacedShardConfig } from "../../../sharding/router/placed_shard.ts";
+import {
+  PlacedShard,
+  type PlacedShardConfig,
+  reachKind,
+} from "../../../sharding/router/placed_shard.ts";
 import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
 import {
   all,
@@ -24,8 +28,16 @@ import {
 } from "./placed_cluster.ts";
 
 /** A shard on the nodes 2, 3 and 4, as node 1 knows it. */
-function distant(isThere: (nodeId: number) => boolean = () => true): PlacedShard {
-  const config = { nodeId: 1, neighbours: { isThere } } as PlacedShardConfig;
+function distant(
+  isThere: (nodeId: number) => boolean = () => true,
+  response?: unknown,
+): PlacedShard {
+  const config = {
+    nodeId: 1,
+    neighbours: { isThere, whileThere: (_, answer) => answer },
+    holders: { ask: (_node, _call, _options) => Promise.resolve(response) },
+    following: new Set(),
+  } as PlacedShardConfig;
   const placement = { nodes: [2, 3, 4], holders: [2, 3, 4], revision: 1 };
   return new PlacedShard(config, { groupId: 2, start: 0, end: 9, placement }, 10);
 }
@@ -46,6 +58,21 @@ Deno.test("PlacedShard.hear() believes the leader of the newest term, and never 
   deepEqual(heard(2, undefined), [3, 20]);
   deepEqual(heard(3, undefined), [undefined, 20]);
   equal(changeCount, 2);
+});
+
+Deno.test("PlacedShard discards what was closed behind a fence once the shard follows", async () => {
+  const fenced = { ...report(1, 90), stage: { id: 7, phase: "fenced" } } as const;
+  const following = { ...report(1, 20), stage: { id: 7, phase: "following" } } as const;
+  const shard = distant(undefined, fenced);
+  const heard = (told: ShardReport): unknown => {
+    shard.hear(2, told);
+    return [shard.closedVersion, shard.isFollowing];
+  };
+  await shard.ask(reachKind, 50, { deadlineMs: 0 });
+  deepEqual([fenced, following, fenced].map(heard), [[90, false], [20, true], [20, true]]);
+  await rejects(shard.ask(reachKind, 50, { deadlineMs: 0 }), { code: "not_leader" });
+  const open = { ...report(1, 99), stage: { id: 7, phase: "open" } } as const;
+  deepEqual([open, following].map(heard), [[99, false], [99, false]]);
 });
 
 Deno.test("PlacedShard.holderFor() names the leader, or for stale reads each holder that is there", () => {

@@ -1,5 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { unrelatedTimelines } from "../../../storage/archive/lineage.ts";
+import { putPast } from "../../../storage/archive/past.ts";
 import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
 
 Deno.test("unrelatedTimelines() tells a cluster that started empty from a restored or recovered one", async () => {
@@ -10,12 +11,28 @@ Deno.test("unrelatedTimelines() tells a cluster that started empty from a restor
     { writes: [], clusterId: "other", unrelated: [folder] },
     { writes: [recent], clusterId: "other", unrelated: [folder] },
     { writes: [old, recent], clusterId: "other", unrelated: [] },
+    { writes: [recent], clusterId: "other", unrelated: [], isPromoted: true },
     { writes: [], clusterId: undefined, unrelated: [] },
   ];
-  for (const { writes, clusterId, unrelated } of cases) {
+  for (const { writes, clusterId, unrelated, isPromoted } of cases) {
     const archive = new HandArchive();
     await archive.full([old], before);
     await archive.full(writes, after, { past, clusterId });
+    if (isPromoted) {
+      const parent = {
+        timeline: folder.slice(0, -1),
+        version: before,
+        cause: "failover",
+        promotedAt: before,
+      } as const;
+      await putPast(archive.store, {
+        name: past.slice(0, -1),
+        clusterId: "other",
+        beganAt: before,
+        reason: "new",
+        parent,
+      });
+    }
     deepEqual((await unrelatedTimelines(archive.store, past)).map((one) => one.folder), unrelated);
     deepEqual(await unrelatedTimelines(archive.store, folder), []);
   }

@@ -102,7 +102,7 @@ Deno.test(
           for (const change of [["put", "k", "x"], ["quota", "set", "q/", "3MiB"]]) {
             match(
               (await run(change, { environment })).stderr,
-              new RegExp(`read_only: .*${west.url}`),
+              new RegExp(`read-only .*${west.url}`),
             );
           }
           const revoked = await run(["token", "revoke", spare.id], { environment });
