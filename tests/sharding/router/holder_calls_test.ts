@@ -37,7 +37,7 @@ function pair({ abandoned, protocol = 15 }: { abandoned?: AbandonedSpan; protoco
         return kind.answer.decode(bytes);
       },
     };
-    const shard = { replica: { closedVersion: 7, abandoned } } as RoutedShard;
+    const shard = { replica: { tenure: {}, closedVersion: 7, abandoned } } as RoutedShard;
     const holders = new HolderCalls({
       ...{ nodeId, calls, clock, metaGroup: new SetView(1) },
       channel: { protocolOf: () => protocol },

@@ -30,7 +30,6 @@ export interface SiteOptions {
   readonly nodeCount?: number;
   /** Gives each node a second data thread. */
   readonly hasThreads?: boolean;
-  readonly clockAheadMs?: number;
   readonly shardCount?: number;
   readonly replicaCount?: number;
   readonly segmentSizeBytes?: number;
