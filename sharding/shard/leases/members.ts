@@ -40,6 +40,12 @@ export interface RemovalContext extends Omit<MemberContext, "deadlineMs"> {
 const collapseCountMax = 16;
 /** Values that are read at once, to see which lease they name. */
 const readCountMax = 64;
+/** Larger reads take turns, because the size of their values is unknown. */
+const smallReadCountMax = 2;
+/** A turn also ends after this time: its read may be waiting for a shard without a leader. */
+const turnMsMax = 1_000;
+/** The end of the last turn of each database. */
+const lastTurns = new WeakMap<object, Promise<void>>();
 
 /** Returns the options for a walk over the applied state of the shard. */
 export function walkOfApplied(
@@ -144,16 +150,36 @@ async function* readMembers(
   lease: string,
   context: MemberContext,
 ): AsyncGenerator<{ key: string; version: number | null; isAttached: boolean }[]> {
-  const { database, deadlineMs } = context;
   const all = await membersOf(lease, context);
   for (let start = 0; start < all.length; start += readCountMax) {
     const keys = all.slice(start, start + readCountMax);
-    const { values } = await database.getMany(keys, { deadlineMs });
-    yield values.map((value, at) => ({
-      key: keys[at],
-      version: value?.version ?? null,
-      isAttached: value?.lease === lease,
-    }));
+    // No variable of the generator keeps the values while it is suspended.
+    yield await readInTurn(keys, context).then(({ values }) =>
+      values.map((value, at) => ({
+        key: keys[at],
+        version: value?.version ?? null,
+        isAttached: value?.lease === lease,
+      }))
+    );
+  }
+}
+
+/** Reads the values of members, so that concurrent requests do not have many in memory together. */
+export async function readInTurn(
+  keys: readonly string[],
+  { database, clock, deadlineMs }: Omit<MemberContext, "replica">,
+): ReturnType<Database["getMany"]> {
+  if (keys.length <= smallReadCountMax) return await database.getMany(keys, { deadlineMs });
+  const previous = lastTurns.get(database);
+  const turn = Promise.withResolvers<void>();
+  lastTurns.set(database, turn.promise);
+  await previous;
+  const timer = clock.setTimer(turnMsMax, turn.resolve);
+  try {
+    return await database.getMany(keys, { deadlineMs });
+  } finally {
+    timer.cancel();
+    turn.resolve();
   }
 }
 
