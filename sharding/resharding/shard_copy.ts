@@ -58,6 +58,7 @@ import type { Replica } from "../shard/replica/replica.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import { stalledRatio } from "./copy_throttle.ts";
+import { divided } from "./large_records.ts";
 import { PieceFeed } from "./piece_feed.ts";
 
 /** A shard replica on this node, as splits and merges use it. */
@@ -345,7 +346,12 @@ class ShardCopy implements Disposable {
     const space = treeKey[0];
     // None is held at the end, and targets begin without any.
     if (space === lockSpace) return [];
-    if (space === changeSpace) return targets.length === 1 ? [[0, entry]] : cut(entry, targetOf);
+    if (space === changeSpace) {
+      const records = targets.length === 1 ? [[0, entry] as const] : cut(entry, targetOf);
+      return records.flatMap(([target, one]) =>
+        divided(one).map((part) => [target, part] as const)
+      );
+    }
     if (space === indexSpace) return [[targetOf(indexedKeyOf(treeKey)), entry]];
     if (space === linkSpace) return [[targetOf(linkedKeyOf(treeKey)), entry]];
     const key = space === expirySpace

@@ -101,7 +101,7 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...copy,
     name: "a split gives all change records to its first target",
-    find: "targets.length === 1 ? [[0, entry]] : cut(entry, targetOf)",
-    replace: "[[0, entry]]",
+    find: "targets.length === 1 ? [[0, entry] as const] : cut(entry, targetOf)",
+    replace: "[[0, entry] as const]",
   },
 ];

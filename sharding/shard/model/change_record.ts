@@ -4,10 +4,10 @@
  * Each applied entry writes one record to the tree, under the version of its last commit. So a seek
  * to version v + 1 finds the record with the first commit above v. A record has no values: those are
  * the versions of the keys themselves. A large entry is cut between two commits, so that a record
- * stays near `recordSizeBytesTarget`. A standby also divides a large commit into numbered parts.
+ * stays near `recordSizeBytesTarget`. A standby, a split or a merge may divide a large commit into parts.
  *
  * ```
- * tree key: "c" | version of the last commit, 8 bytes big-endian | [number of a later part, likewise]
+ * tree key: "c" | version of the last commit, 8 bytes big-endian | [number of a later part, likewise] | [its first key]
  * value:    u8 format (1) | u64 version of the first commit | commits, to the end
  * commit:   varint versions since the commit before (0 for the first)
  *           varint count of changes × 2 + 1 if the writer differs from the commit before
