@@ -8,10 +8,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import type { PreviousValues } from "../http/previous_values.ts";
 import type { WatchEvent } from "../node/mod.ts";
 import { framed } from "./call.ts";
+import type { DeletedKeys, KeyChunk } from "./deleted_keys.ts";
 import { chunkSizes } from "./http1.ts";
 import { encodeMessage } from "./messages.ts";
 import type { LargeMessage } from "./stream.ts";
@@ -33,6 +34,7 @@ export interface LargeResponseOptions {
   readonly fragment: boolean;
   /** The response takes them over. */
   readonly previousValues: PreviousValues | undefined;
+  readonly deletedKeys: DeletedKeys;
   /** Waits until a piece of about this size may be encoded. */
   pace(sizeBytes: number): Promise<void>;
 }
@@ -40,7 +42,7 @@ export interface LargeResponseOptions {
 /** Consecutive deletions of one commit. Each key omits the prefix that it shares with the one before. */
 interface Deletions {
   readonly version: number;
-  readonly keys: ByteWriter;
+  readonly keys: KeyChunk;
 }
 
 const pieceSizeBytes = 65_536;
@@ -50,6 +52,9 @@ const firstPieceSizeBytes = 1_048_576;
 const messageSizeBytesMax = 2 ** 31 - 1;
 /** The memory of an event besides its size in a response. */
 const eventOverheadBytes = 256;
+const chunkOverheadBytes = 64;
+/** V8 hashes a string of 16 KiB or more by its length alone. */
+const chunkSizeBytes = 12_288;
 
 /** The events of one response. */
 export class LargeWatchResponse implements LargeMessage {
@@ -62,33 +67,39 @@ export class LargeWatchResponse implements LargeMessage {
   constructor(events: readonly WatchEvent[], options: LargeResponseOptions) {
     this.#options = options;
     this.#count = events.length;
-    let run: Deletions | undefined;
+    const isCompressed = ({ value, previous }: WatchEvent): boolean =>
+      value === undefined && (previous === undefined || options.previousValues !== undefined);
+    const out = new ByteWriter();
     let lastKey = "";
-    for (const event of events) {
-      const { kind, key, version, previous } = event;
-      if (kind !== "delete" || (previous !== undefined && options.previousValues === undefined)) {
+    this.length = pieceSizeBytes;
+    for (const [at, event] of events.entries()) {
+      const { key, version } = event;
+      if (!isCompressed(event)) {
         this.#items.push(event);
-        run = undefined;
+        this.length += eventOverheadBytes + sizeOf(event);
         continue;
       }
-      if (run?.version !== version) this.#items.push(run = { version, keys: new ByteWriter() });
       let shared = 0;
       while (shared < key.length && key[shared] === lastKey[shared]) shared++;
-      run.keys.varint(shared);
-      run.keys.latin1Prefixed(key.slice(shared));
+      out.varint(shared);
+      out.latin1Prefixed(key.slice(shared));
       lastKey = key;
+      const next = events.at(at + 1);
+      if (next?.version === version && isCompressed(next) && out.length < chunkSizeBytes) continue;
+      const keys = options.deletedKeys.keep(latin1Decode(out.buffer, 0, out.length));
+      this.#items.push({ version, keys });
+      this.length += chunkOverheadBytes + (keys.userCount === 0 ? out.length : 0);
+      out.clear();
+      lastKey = "";
     }
-    this.length = this.#items.reduce(
-      (sum, item) =>
-        sum + eventOverheadBytes + ("keys" in item ? item.keys.buffer.length : sizeOf(item)),
-      pieceSizeBytes,
-    );
     if (options.fragment) this.pieces = this.#fragments();
     else this.pieces = options.isJson ? this.#json() : this.#protobuf();
   }
 
   release(): void {
-    this.#items.length = 0;
+    for (const item of this.#items.splice(0)) {
+      if ("keys" in item) this.#options.deletedKeys.release(item.keys);
+    }
     this.#options.previousValues?.release();
   }
 
@@ -153,7 +164,7 @@ export class LargeWatchResponse implements LargeMessage {
         yield item;
         continue;
       }
-      for (const reader = new ByteReader(item.keys.view()); reader.remaining > 0;) {
+      for (const reader = new ByteReader(latin1Bytes(item.keys.text)); reader.remaining > 0;) {
         key = key.slice(0, reader.varint()) + reader.latin1Prefixed();
         yield { ...deleted, key, version: item.version, isPreviousDeferred: true };
       }

@@ -12,6 +12,7 @@ import { pause } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Call } from "./call.ts";
+import { DeletedKeys } from "./deleted_keys.ts";
 import {
   type CountedStream,
   EncodingPermits,
@@ -22,12 +23,13 @@ import {
 
 type Pool = "watches" | "keep-alives" | "probes";
 
-/** The parts of the memory limit for the open streams of each pool, and for their backlog. */
+/** The parts of the memory limit for the open streams of each pool, for their backlog, and for deleted keys. */
 const memoryRatios = {
   watches: 1 / 8,
   "keep-alives": 1 / 12,
   probes: 1 / 64,
   backlog: 1 / 64,
+  deletedKeys: 1 / 20,
 } as const;
 const backlogBytesMax = 268_435_456;
 /** The resident memory of a quiet stream, which is twice its objects. */
@@ -38,6 +40,7 @@ const rateWaitMsMin = 10;
 
 /** The limits of one node. */
 export class StreamLimits {
+  readonly deletedKeys: DeletedKeys;
   readonly #server: RequestServer;
   readonly #memory: StreamMemory;
   readonly #pools: Readonly<
@@ -53,6 +56,7 @@ export class StreamLimits {
       { counts, budget: new StreamBudget(memoryRatios[name] * memoryLimitBytes, isShared) }
     );
     const backlogBytes = Math.min(backlogBytesMax, memoryRatios.backlog * memoryLimitBytes);
+    this.deletedKeys = new DeletedKeys(memoryRatios.deletedKeys * memoryLimitBytes);
     this.#server = server;
     this.#memory = {
       backlog: new StreamBudget(backlogBytes, isShared),

@@ -297,6 +297,9 @@ class WatchStream {
         if (watcher.position >= limit) this.#reached(watch);
         if (events.length === 0) break;
         if (isSent) continue;
+        if (release === undefined && events.some(({ isPreviousDeferred }) => isPreviousDeferred)) {
+          watcher.keepHistory();
+        }
         release ??= this.#account.hold(totalSizeOf(all));
         if (release === undefined) return this.#suspend(watch, { events, sizeBytes });
         await (next.length === 0 ? report?.over.promise : this.#account.sendable(sizeBytes));
@@ -318,8 +321,10 @@ class WatchStream {
   ): void {
     if (!discardedEvents.has(events[0])) this.#account.discarded(totalSizeOf(events));
     discardedEvents.add(events[0]);
+    const watcher = this.#watcherOf(watch, watch.watcher.position);
+    watcher.keepHistory();
     watch.watcher.close();
-    const watcher = watch.watcher = this.#watcherOf(watch, watch.watcher.position);
+    watch.watcher = watcher;
     this.#resuming = this.#resuming.then(async () => {
       await this.#account.sendable(sizeBytes);
       if (this.#report?.lagging.has(watch) === true) watcher.requestProgress(this.#report.revision);
@@ -343,9 +348,9 @@ class WatchStream {
     if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
     const pace = (sizeBytes: number): Promise<void> =>
       this.#account.pace(sizeBytes).then(() => context.clock.yield());
-    this.#stream.sendEncoded(
-      new LargeWatchResponse(events, { fields, isJson, fragment, previousValues, pace }),
-    );
+    const { deletedKeys } = this.#limits;
+    const options = { fields, isJson, fragment, previousValues, deletedKeys, pace };
+    this.#stream.sendEncoded(new LargeWatchResponse(events, options));
   }
 
   #noteSent(watch: OpenWatch, revision: number): void {

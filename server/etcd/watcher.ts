@@ -19,6 +19,8 @@ export interface WatchSink {
 }
 
 const retryMs = 200;
+/** A client that reads slowly must not hold back VACUUM for long. */
+const keptMsMax = 60_000;
 const transientCodes: ReadonlySet<string> = new Set([
   "no_leader",
   "deadline_exceeded",
@@ -41,6 +43,7 @@ export class Watcher {
   #watch: Watch | undefined;
   #wantedVersion = 0;
   #isClosed = false;
+  #releaseHistory: (() => void) | undefined;
 
   /** @param request.from A version that is not in the future. */
   constructor(
@@ -62,8 +65,26 @@ export class Watcher {
     this.#watch?.requestProgress?.(version);
   }
 
+  /** Keeps the changes after its position readable until a delivery ends, however short the retention is. */
+  keepHistory(): void {
+    if (this.#releaseHistory !== undefined) return;
+    const { database, clock } = this.#context;
+    const { range, owner } = this.#request;
+    const options = { version: this.position, range, readsChanges: true };
+    // If the history is gone, the read that needs it reports that.
+    const hold = Promise.try(() => database.hold({ kind: "watch", owner }, options));
+    hold.catch(() => {});
+    const timer = clock.setTimer(keptMsMax, () => this.#releaseHistory?.());
+    this.#releaseHistory = () => {
+      this.#releaseHistory = undefined;
+      timer.cancel();
+      hold.then((held) => held.release(), () => {});
+    };
+  }
+
   close(): void {
     this.#isClosed = true;
+    this.#releaseHistory?.();
     this.#watch?.close();
   }
 
@@ -169,6 +190,7 @@ export class Watcher {
       dropped ? events.filter(({ version }) => version <= through) : events,
       through,
     );
+    this.#releaseHistory?.();
     return dropped === undefined ? undefined : { oldest: dropped };
   }
 }

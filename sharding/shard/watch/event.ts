@@ -148,7 +148,7 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
   const cluster = writer.includes("\n") ? writerNames(writer).cluster : undefined;
   let previous: StoredValue | undefined;
   const isDeferred = withPrevious && (budget?.previousBytes ?? 0) >= previousSizeBytesMax &&
-    (kind === ChangeKind.set || kind === ChangeKind.delete);
+    isPreviousReadable(change, source);
   if (withPrevious && !isDeferred && kind !== ChangeKind.drop && kind !== ChangeKind.link) {
     previous = previousValue(treeKey, kind, source);
     sizeBytes += previous?.bytes.length ?? 0;
@@ -166,6 +166,13 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     ...cluster !== undefined && { cluster },
   };
   return isDeferred ? { ...event, isPreviousDeferred: true } : event;
+}
+
+/** Tells whether a read just before a change returns the previous value of its event. */
+function isPreviousReadable({ key, kind }: Change, { store, version }: EventSource): boolean {
+  if (kind !== ChangeKind.expire) return kind === ChangeKind.set || kind === ChangeKind.delete;
+  // Older programs reported an expiry later, with a tombstone.
+  return store.entry(userTreeKey(key), version)?.kind === EntryKind.value;
 }
 
 function hasNewConflict(key: string, { store, version }: EventSource): boolean {
