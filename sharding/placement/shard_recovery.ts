@@ -27,6 +27,7 @@ import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/state/
 import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, groupsOf, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { floorOf, keeps } from "../cluster/state/placement_state.ts";
+import { roleOf } from "../cluster/state/cluster_role.ts";
 import type { StaleShard } from "../cluster/state/reconciliation_state.ts";
 import {
   shardIdOf,
@@ -108,7 +109,9 @@ export async function giveUp(
     !isExpected && !nodeIds.includes(nodeId)
   );
   const older = remaining.find(({ nodeId }) => !isConfirmed(parts, nodeId, "reconciliation"));
-  const mayDiffer = stale.length > 0 && state.shards.current.length > 1;
+  // A standby replays again what it has lost, including the definitions.
+  const { replays } = roleOf(state);
+  const mayDiffer = !replays && stale.length > 0 && state.shards.current.length > 1;
   const reconciles = mayDiffer && older === undefined;
   const done = (): AdminOutcome => {
     if (mayDiffer && older !== undefined) {
@@ -125,7 +128,7 @@ export async function giveUp(
     ...reports.flatMap(({ replicas }) => replicas.map(({ term }) => term)),
     ...stopped.map(({ placement }) => placement?.recovery?.term ?? 0),
   ];
-  const hasVersion = stopped.length > 0 &&
+  const hasVersion = !replays && stopped.length > 0 &&
     remaining.every(({ nodeId }) => isConfirmed(parts, nodeId, "rangeChecks"));
   const above = Math.max(0, ...stale.map(({ lastVersion }) => lastVersion));
   const version = hasVersion ? await parts.drawVersion?.({ ...options, above }) : undefined;

@@ -55,8 +55,8 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
     ...follower,
     name: "a standby keeps records that went in a gap",
     file: "server/backup/standby/step_import.ts",
-    find: "{ ...carriedKeys, version, task }",
-    replace: '{ start: "k", end: "l", version, task }',
+    find: "{ start, end: carriedKeys.end, version }",
+    replace: '{ start, end: "l", version }',
   },
   {
     ...follower,

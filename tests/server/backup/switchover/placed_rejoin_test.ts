@@ -9,7 +9,7 @@ import {
   transaction,
 } from "../../../support/sharding/entry_building.ts";
 import { promote } from "../fencing/failover.ts";
-import { checkIndexes, commit, eventsOf } from "./continuity_fixture.ts";
+import { checkIndexes, commit, eventsOf, run } from "./continuity_fixture.ts";
 import { assertFollow, scenario, write } from "./pair.ts";
 
 /** No node has all shards. */
@@ -101,4 +101,35 @@ scenario("placed shards cross a gap, build an index, move and fail over as a sta
   for (const { node: { database } } of east.members.values()) {
     ok(lost < (database.abandoned?.before ?? 0), "Each node knows the latest promotion");
   }
+});
+
+scenario("a placed standby replays again what a forced recovery has lost", {
+  east: { nodeCount: 5, shardCount: 3, replicaCount: 3 },
+  isLong: true,
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  const declared = await commit(east, createIndex("u/", "id", true));
+  await whenPlaced(sites, east, 3);
+  await pair.switchOver();
+  await assertFollow(sites, [west, east]);
+  const [survivor, ...names] = east.names.filter((name) =>
+    east.members.get(name)?.node.shardProgress().some(({ groupId }) => groupId === 3)
+  );
+  east.kill(survivor);
+  await commit(west, setAll(keys.map((key) => `u/${key}`), (id) => ({ id })));
+  await sites.clock.sleep(10_000);
+  for (const name of names) east.kill(name);
+  await east.start(survivor);
+  await sites.until(async () =>
+    (await east.insist(({ cluster }, options) => cluster.run({ kind: "give_up", names }, options)))
+      .isDone
+  );
+  await assertFollow(sites, [west, east], 120_000);
+  await pair.switchOver(west.peer, east.peer);
+  const twin = await run(east, putJson("u/twin", { id: 0 }));
+  equal(twin.outcome, "not_unique");
+  const { indexes } = await east.insist(({ database }, options) => database.catalog(options));
+  deepEqual(indexes.map(({ version }) => version), [declared], "The index needs no rebuild");
+  await checkIndexes(sites, east, ["id"]);
+  await assertFollow(sites, [east, west]);
 });
