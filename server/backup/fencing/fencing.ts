@@ -123,7 +123,8 @@ export class Fencing {
 
   /** True while writes and linearizable reads must wait, because the cluster may have a successor. */
   get isChecking(): boolean {
-    if (!this.#startup.isDone && this.#hasArchives) return this.role.ownsTimeline;
+    // A restarted node passes through its earlier roles, which must not release the waiting requests.
+    if (!this.#startup.isDone && this.#hasArchives) return this.role.role !== "fenced";
     return this.#hasFindings && this.#watches.values().some((watch) => watch.isFencePending);
   }
 
@@ -245,7 +246,10 @@ export class Fencing {
   }
 
   get #hasArchives(): boolean {
-    return this.#watches.size > 0 || this.#config.machine.state.archives.length > 0;
+    const { archives, switchover, demotionId } = this.#config.machine.state;
+    // The state lists none between a switchover and the switch back.
+    return this.#watches.size > 0 || archives.length > 0 || switchover?.phase === "done" ||
+      demotionId !== undefined;
   }
 
   async #currentFailover(options: Deadline): Promise<Failover | undefined> {

@@ -254,3 +254,27 @@ scenario(
     deepEqual([...nodeOf(east).jobs.troubles, ...nodeOf(west).jobs.troubles], []);
   },
 );
+
+scenario("a returning primary holds requests while it passes through its earlier roles", {
+  east: { nodeCount: 3 },
+  isLong: true,
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  await pair.switchOver();
+  await sites.clock.sleep(5_000);
+  east.kill("east2");
+  await pair.switchOver(west.peer, east.peer);
+  await assertFollow(sites, [east, west]);
+  for (const name of east.names) east.kill(name);
+  await failOver(west, { force: true });
+  const unchecked = new Set<string>();
+  await Promise.all(east.names.map(async (name) => {
+    await east.start(name);
+    const { node } = east.members.get(name) ?? fail();
+    while (node.clusterRole.role !== "fenced") {
+      if (!node.fencing.isChecking) unchecked.add(node.clusterRole.role);
+      await sites.clock.sleep(1);
+    }
+  }));
+  deepEqual([...unchecked], []);
+});
