@@ -51,7 +51,7 @@ export async function runSwitchoverPart(settings: RunSettings, samples: Samples)
     await until("a backup", backUp, patience);
     settings.onStep(`${run}: the primary has ${documentCount} documents and a backup`);
     const west = await start("standby", "--follow", archive);
-    await until("the standby's indexes", () => hasIndexes(west), patience);
+    await until("the standby's indexes", () => hasIndexes(west).catch(() => false), patience);
     settings.onStep(`${run}: the standby has built its indexes`);
 
     const load = stack.use(new SwitchoverLoad([...east, ...west]));
@@ -111,7 +111,7 @@ async function fill(urls: readonly string[], documentCount: number): Promise<voi
 
 async function hasIndexes([url]: readonly string[]): Promise<boolean> {
   await using db = connect(url);
-  const indexes = await db.indexes().catch(() => []);
+  const indexes = await db.indexes({ timeout: "1m" });
   return indexes.filter(({ state }) => state === "ready").length === fields.length;
 }
 
