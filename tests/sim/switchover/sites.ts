@@ -21,6 +21,7 @@ import {
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import type { DiskImage } from "../disk_image.ts";
+import { PowerLossError } from "../scheduler.ts";
 import { SimClock } from "../sim_clock.ts";
 
 export const archiveUrl = "s3://backup";
@@ -217,7 +218,11 @@ export class Site {
     await clock.sleep(1);
     const member = this.members.get(this.names[random.below(this.names.length)]);
     if (member === undefined) throw new ShardError("no_leader", "The node is down");
-    const response = request(member.node, { deadlineMs: member.clock.monotonicMs() + limitMs });
+    const response = request(member.node, { deadlineMs: member.clock.monotonicMs() + limitMs })
+      // A response of the archive may resume the work of a dead node.
+      .catch((error) =>
+        error instanceof PowerLossError ? new Promise<never>(() => {}) : Promise.reject(error)
+      );
     const failure = () => new ShardError("outcome_unknown", "The node has not responded");
     return await withTimeLimit(response, { clock, limitMs: limitMs + 500, failure });
   }
