@@ -9,7 +9,7 @@ import { loadTests, testFiles } from "../support/together.ts";
 import { durationOf } from "./durations.ts";
 
 /** A slower file belongs to the long suite. */
-const defaultSecondsMax = 1.5;
+const defaultSecondsMax = 1;
 
 /** Long enough to pay for starting and warming up a process, and short enough to keep all cores busy. */
 const batchSecondsMax = 60;
