@@ -12,6 +12,8 @@
  *  3. While an entry is in flight, proposals gather for the next one. That follows before the first is
  *     committed only if a commit takes long, and never on a leader without followers.
  *  4. The same holds while a header is being prepared (`header_queue.ts`).
+ *  5. A refused batch takes the ordinary batches behind it with it. Its commands may be proposed again, and
+ *     must not find later ones applied.
  *
  * @module
  */
@@ -82,6 +84,7 @@ export class GroupProposals<Result> {
   entryCount = 0;
   entryBytes = 0;
   refusedCount = 0;
+  rejectedBatchCount = 0;
   droppedCount = 0;
   throttledMs = 0;
 
@@ -216,7 +219,7 @@ export class GroupProposals<Result> {
       const batch = this.#inFlight.pop();
       if (batch === undefined) return;
       this.#group.machine.abandon?.();
-      this.#reject(batch, error);
+      this.#rejectWithLater(batch, error);
     }
   }
 
@@ -478,7 +481,14 @@ export class GroupProposals<Result> {
     const batch = this.#queue.shift();
     if (batch === undefined) return;
     this.refusedCount += batch.count;
+    this.#rejectWithLater(batch, error);
+  }
+
+  /** Keeps invariant 5. Upkeep has no place in the order of proposals. */
+  #rejectWithLater(batch: ProposalBatch<Result>, error: unknown): void {
+    const { isUpkeep } = batch;
     this.#reject(batch, error);
+    if (!isUpkeep) this.#rejectQueued(error);
   }
 
   /** Has the readers behind a batch that is given up wait for those before it. */
@@ -557,6 +567,10 @@ export class GroupProposals<Result> {
     if (this.#stop !== undefined) return;
     const refusal = error instanceof ConsensusError ? error : machineRefusal(error);
     if (refusal === undefined) return this.#group.crash(error);
+    this.#rejectQueued(refusal);
+  }
+
+  #rejectQueued(refusal: unknown): void {
     // Readers behind a refused batch do not wait for upkeep before it, so that needs a newer header.
     if (this.#queue.slice(0, this.#headers.count).some(({ isUpkeep }) => !isUpkeep)) {
       this.#headers.clear();
@@ -574,6 +588,7 @@ export class GroupProposals<Result> {
   }
 
   #reject(batch: ProposalBatch<Result>, error: unknown): void {
+    this.rejectedBatchCount++;
     this.#passReaders(batch);
     batch.reject(error);
     this.#release(batch);

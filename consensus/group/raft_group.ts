@@ -238,6 +238,11 @@ export class RaftGroup<Result> implements Ticked {
     return this.#group.node.isQuiet;
   }
 
+  /** Rises when pending proposals are rejected, before their promises show it. */
+  get rejectedBatchCount(): number {
+    return this.#proposals.rejectedBatchCount;
+  }
+
   /** True if `whenCaughtUp` would not wait. */
   get isCaughtUp(): boolean {
     return this.#proposals.isCaughtUp;

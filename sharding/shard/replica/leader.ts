@@ -165,8 +165,8 @@ export class Leader {
   #counts = { forwardedCount: 0, servedCount: 0, retriedCount: 0 };
   readonly #queue = new LockQueue();
   readonly #pendingLocks = new PendingLocks();
-  /** Stands for this node's log in one term (`command_order.ts`). */
-  #lane = { term: 0 };
+  /** Stands for this node's log in one term, until it rejects a proposal (`command_order.ts`). */
+  #lane: Pick<DataGroup, "term" | "rejectedBatchCount"> = { term: 0 };
   #foresight: Foresight | undefined;
 
   constructor(config: LeaderConfig) {
@@ -258,7 +258,7 @@ export class Leader {
   /** Returns whether a command would enter this node's log directly behind one that is in `lane`. */
   #canFollow({ touched }: Pick<Offer, "touched">, lane: object): boolean {
     const { group, replica, across, fence } = this.#config;
-    if (lane !== this.#lane || !group.isLeader || group.term !== this.#lane.term) return false;
+    if (lane !== this.#currentLane() || !group.isLeader) return false;
     return fence?.() === undefined && touched.past === undefined &&
       (across === undefined ||
         isSingleKeyWrite(touched) && this.#queue.isFree(touched) && !isLocked(replica, touched));
@@ -273,9 +273,15 @@ export class Leader {
       before !== undefined && isSingleKeyWrite(touched) &&
         !mayClaim(replica.catalog, touched.writes) &&
         !this.#pendingLocks.mayLock(touched.writes[0], term);
-    if (!isFinal) return;
-    if (this.#lane.term !== term) this.#lane = { term };
-    markQueued(own, this.#lane, outcome);
+    if (isFinal) markQueued(own, this.#currentLane(), outcome);
+  }
+
+  #currentLane(): object {
+    const { term, rejectedBatchCount } = this.#config.group;
+    if (this.#lane.term !== term || this.#lane.rejectedBatchCount !== rejectedBatchCount) {
+      this.#lane = { term, rejectedBatchCount };
+    }
+    return this.#lane;
   }
 
   async #runAtLeader(
@@ -308,12 +314,14 @@ export class Leader {
       return this.#propose(offer, deadlineMs);
     }
     const { term } = this.#config.group;
+    const lane = this.#currentLane();
     return throttle.run(offer, deadlineMs, () => {
       // It will be retried. Its successor may be released in this same call, and must see that.
       if (offer.own !== undefined && this.#config.group.term !== term) offer.own.isElsewhere = true;
       checkTerm(this.#config.group, term);
       // The previous command on its key may have been delayed or retried during the wait.
-      return offer.before?.isElsewhere === true
+      return offer.before !== undefined &&
+          (offer.before.isElsewhere || lane !== this.#currentLane())
         ? this.#afterReading(Promise.resolve(), offer).then(() => this.#propose(offer, deadlineMs))
         : this.#propose(offer, deadlineMs);
     });

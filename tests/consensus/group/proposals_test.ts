@@ -168,6 +168,18 @@ Deno.test("entries that the log refuses are abandoned, newest first, and their p
   end(opened);
 });
 
+Deno.test("a proposal does not overtake an entry that the log has refused", async () => {
+  const opened = open();
+  opened.node.membership = votersOf(1);
+  const proposed = await proposeEach(opened, ["a", "b"]);
+  const outcomes = Promise.all(proposed.map((promise) => promise.catch(({ code }) => code)));
+  opened.proposals.refused(1, new ConsensusError("disk_full", "full"));
+  opened.proposals.startNext();
+  deepEqual([lastTexts(opened), opened.proposals.rejectedBatchCount], [["a"], 2]);
+  deepEqual(await outcomes, ["disk_full", "disk_full"]);
+  end(opened);
+});
+
 Deno.test("a leader that was removed abandons its sealed entry, and refuses the proposal", async () => {
   const opened = open();
   opened.node.isVoter = false;
@@ -354,7 +366,8 @@ Deno.test("a bounded number of headers is prepared at once, and entries keep the
   equal(opened.offered.length, 0);
   asked[0].resolve();
   await rejects(proposed[1], { code: "unreachable" });
-  deepEqual([lastTexts(opened), asked.map(({ count }) => count)], [["a", "c"], [1, 1, 1, 2]]);
+  for (const behind of proposed.slice(2)) await rejects(behind, { code: "unreachable" });
+  deepEqual([lastTexts(opened), asked.map(({ count }) => count)], [["a"], [1, 1, 1]]);
   end(opened);
   for (const promise of proposed) await rejects(promise);
 });
@@ -474,18 +487,19 @@ Deno.test("a batch takes no more commands once its header is being prepared, and
   for (const promise of [...first, late, upkeep]) await rejects(promise);
 });
 
-Deno.test("a batch whose header cannot be prepared is refused, and the next one goes on", async () => {
+Deno.test("a batch whose header cannot be prepared is refused with those behind it, and a later one goes on", async () => {
   const opened = open();
   const asked = preparing(opened);
   const refused = opened.propose("a");
   await settle();
-  const next = opened.propose("b");
+  const behind = opened.propose("b");
   asked[0].reject(new ConsensusError("unreachable", "nobody answers"));
-  await rejects(refused, { code: "unreachable" });
+  for (const promise of [refused, behind]) await rejects(promise, { code: "unreachable" });
+  const next = opened.propose("c");
   await settle();
-  asked[1].resolve();
+  asked.at(-1)?.resolve();
   await settle();
-  equal(opened.offered.length, 1);
+  deepEqual(lastTexts(opened), ["c"]);
   end(opened);
   await rejects(next);
 });

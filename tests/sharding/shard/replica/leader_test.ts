@@ -23,7 +23,10 @@ import { ByteReader, ByteWriter, type Clock } from "../../../../storage/env/mod.
 import { StorageError } from "../../../../storage/mod.ts";
 import { DrivenReplica, oracleOver, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { identity, putText, transaction } from "../../../support/sharding/entry_building.ts";
-import type { OrderedCommand } from "../../../../sharding/shard/replica/command_order.ts";
+import {
+  appendCommand,
+  type OrderedCommand,
+} from "../../../../sharding/shard/replica/command_order.ts";
 import { CallFixture, type CallingNode } from "../rpc/call_fixture.ts";
 
 const mendable = new StorageError("corruption", "a block is not what was written");
@@ -33,6 +36,7 @@ class Member {
   readonly node: CallingNode;
   readonly driven: DrivenReplica;
   readonly leader: Leader;
+  readonly log: { rejectedBatchCount: number };
   term = 1;
   /** Readers wait for it, if something is on its way. */
   caughtUp: Promise<void> | undefined;
@@ -53,7 +57,8 @@ class Member {
       retentionMs: 60_000,
       oracle: across && oracleOver(clock),
     });
-    const group = Object.assign(node.group(2), {
+    const group = this.log = Object.assign(node.group(2), {
+      rejectedBatchCount: 0,
       propose: (encode: (out: ByteWriter) => void) => this.#propose(encode),
       holdsLease: () => this.hasLease,
       confirmRead: () => Promise.resolve(void this.confirmCount++),
@@ -157,6 +162,47 @@ Deno.test("Leader.run() sends the commands of a turn as one run_many, and repeat
   deepEqual(kinds, [itemKinds.runMany, itemKinds.call]);
   equal(second.leader.counts.retriedCount, 1);
 });
+
+for (const isThrottled of [false, true]) {
+  Deno.test(`a forwarded write never follows one that the log has rejected (throttled: ${isThrottled})`, async () => {
+    for (let tickCount = 0; tickCount < 8; tickCount++) {
+      await using given = await open();
+      const { members: [first], put, fixture: { clock } } = given;
+      if (isThrottled) {
+        first.leader.throttle = {
+          run: (_write, _deadlineMs, propose) => clock.sleep(1).then(propose),
+        };
+      }
+      let [proposedCount, version] = [0, 0];
+      let entry: PromiseWithResolvers<AppliedResult>[] = [];
+      const rejectSoon = async () => {
+        for (let count = 0; count < tickCount; count++) await Promise.resolve();
+        first.log.rejectedBatchCount++;
+        for (const { reject } of entry) reject(new ConsensusError("unreachable", "Cut"));
+        entry = [];
+      };
+      Object.assign(first.log, {
+        propose: () => {
+          const outcome = Promise.withResolvers<AppliedResult>();
+          entry.push(outcome);
+          clock.setTimer(
+            3,
+            () => entry.splice(0).forEach(({ resolve }) => resolve(committed(++version))),
+          );
+          if (++proposedCount === 2) void rejectSoon();
+          return outcome.promise;
+        },
+      });
+      let last: OrderedCommand | undefined;
+      const results = [1, 2, 3].map(() => {
+        const { own, result } = appendCommand(last, (order) => put(2, "a", order), () => undefined);
+        last = own;
+        return result;
+      });
+      deepEqual(await Promise.all(results), [1, 2, 3].map(committed), `${tickCount} ticks`);
+    }
+  });
+}
 
 Deno.test("Leader.run() carries every result, a request that came with another command too", async () => {
   await using given = await open();
