@@ -189,7 +189,7 @@ for (const isThrottled of [false, true]) {
             3,
             () => entry.splice(0).forEach(({ resolve }) => resolve(committed(++version))),
           );
-          if (++proposedCount === 2) void rejectSoon();
+          if (++proposedCount === 2) rejectSoon().catch(outcome.reject);
           return outcome.promise;
         },
       });
