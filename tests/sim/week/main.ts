@@ -1,5 +1,5 @@
 /**
- * Runs the simulated week: `deno task week [--seed N] [--day-hours N] [--economical]`.
+ * Runs the simulated week: `deno task week [--seed N] [--day-hours N] [--pause-hours N]`.
  *
  * @module
  */
@@ -10,14 +10,17 @@ import { simulateWeek } from "./simulate_week.ts";
 const { values } = parseArgs({
   args: Deno.args,
   options: {
-    economical: { type: "boolean" },
+    "pause-hours": { type: "string" },
     seed: { type: "string", default: "1" },
     "day-hours": { type: "string", default: "24" },
   },
 });
 const [seed, hours] = [Number(values.seed), Number(values["day-hours"])];
-ok(Number.isInteger(seed) && hours >= 0, "--seed and --day-hours take numbers");
-await simulateWeek({ seed, dayMs: hours * 3_600_000, isEconomical: values.economical, log });
+const pauseMs = values["pause-hours"] === undefined
+  ? undefined
+  : Number(values["pause-hours"]) * 3_600_000;
+ok(Number.isInteger(seed) && hours >= 0 && (pauseMs ?? 0) >= 0, "The options take numbers");
+await simulateWeek({ seed, dayMs: hours * 3_600_000, pauseMs, log });
 log(`seed ${seed} passed`);
 
 function log(line: string): void {

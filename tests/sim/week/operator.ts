@@ -6,14 +6,14 @@
 import { ok } from "node:assert/strict";
 import { SwitchoverProcedure } from "../../../server/backup/switchover_procedure.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
-import type { Site, Sites } from "../switchover/sites.ts";
+import type { Site, SiteOptions, Sites } from "../switchover/sites.ts";
 
 /** Each method returns once its change is complete. */
 export class Operator {
   readonly #sites: Sites;
   readonly #fetch: typeof fetch;
   #primary: Site;
-  #standby: Site;
+  #standby: Site | undefined;
 
   constructor(sites: Sites) {
     this.#sites = sites;
@@ -48,11 +48,29 @@ export class Operator {
 
   /** Switches the standby off for a while, and gives it time to catch up. */
   async restStandby(durationMs: number): Promise<void> {
-    await this.#standby.restart(durationMs);
+    await (this.#standby?.restart(durationMs) ?? this.#sites.clock.sleep(durationMs));
     await this.#sites.clock.sleep(10_000);
   }
 
+  removeStandby(): void {
+    for (const name of this.#standby?.names ?? []) this.#standby?.kill(name);
+    this.#standby = undefined;
+  }
+
+  /** Starts another standby from the archive, and waits until it has caught up. */
+  async replaceStandby(name: string, options: SiteOptions): Promise<void> {
+    this.removeStandby();
+    const mark = `standby/${name}`;
+    await this.#send("PUT", `/v1/kv/${mark}`, {});
+    const standby = this.#standby = await this.#sites.open(name, { ...options, delayMs: 0 });
+    await this.#sites.until(async () => {
+      await this.#sites.clock.sleep(10_000);
+      return (await standby.contents()).has(mark);
+    }, 3_600_000);
+  }
+
   async switchOver(): Promise<void> {
+    ok(this.#standby !== undefined);
     const { clock } = this.#sites;
     const procedure = new SwitchoverProcedure({
       primary: this.#primary.peer,

@@ -48,7 +48,7 @@ export class Shop {
   readonly #indexed = new Map<string, string | undefined>();
   #cancelledCount = 0;
   readonly #terms: HeldLock[] = [];
-  #closing = new AbortController();
+  readonly #closing = new AbortController();
   #workers: QueueWorker[] = [];
   #campaign: Promise<void> | undefined;
   #customerCount = 0;
@@ -92,12 +92,6 @@ export class Shop {
       Array.from({ length: catalogCount }, (_, at) => this.#web.set(`catalog/${at}`, at)),
     );
     this.ledger.start();
-    await this.startWorkers();
-  }
-
-  /** Starts the workers and the scheduler. */
-  async startWorkers(): Promise<void> {
-    this.#closing = new AbortController();
     this.#campaign = this.#runForLeader(this.#backend, this.#closing.signal);
     this.#workers = [
       this.#programs.indexArticles(this.#backend, async (id, text) => {
@@ -119,15 +113,14 @@ export class Shop {
     await this.#clock.sleep(2_000);
   }
 
-  async stopWorkers(): Promise<void> {
+  async #stopWorkers(): Promise<void> {
     this.#checkLeader();
-    this.#terms.length = 0;
     this.#closing.abort();
     await Promise.all([this.#campaign, ...this.#workers.map((worker) => worker.stop())]);
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.stopWorkers(), this.ledger.stop(), this.search.stop()]);
+    await Promise.all([this.#stopWorkers(), this.ledger.stop(), this.search.stop()]);
     await Promise.all([this.#web.close(), this.#backend.close()]);
   }
 

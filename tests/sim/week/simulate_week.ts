@@ -1,14 +1,15 @@
 /**
- * A week in the life of an application (`shop.ts`), on a primary and a standby with three nodes each.
+ * A week in the life of an application (`shop.ts`), with default settings.
  *
- * Each day has one event under load, then the checks, and then idle time. The short form omits that time.
+ * It starts with a series of events under load, on a primary and a standby with three nodes each. That is the short
+ * form. Idle clusters are expensive to simulate, so the database then moves to one node for the remaining days.
  *
  * @module
  */
 import { equal, ok } from "node:assert/strict";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
-import { type SiteOptions, Sites } from "../switchover/sites.ts";
+import { Site, type SiteOptions, Sites } from "../switchover/sites.ts";
 import { Operator } from "./operator.ts";
 import { loadPrograms } from "./programs.ts";
 import { Shop } from "./shop.ts";
@@ -17,10 +18,10 @@ import { SortedStore } from "./sorted_store.ts";
 /** Options of {@linkcode simulateWeek}. */
 export interface WeekOptions {
   readonly seed: number;
-  /** The least length of a day. 0 selects the short form. */
+  /** 0 selects the short form. */
   readonly dayMs: number;
-  /** Makes idle time cheap: heartbeats are slow, and after an idle hour, only the primary and one watch stay on. */
-  readonly isEconomical?: boolean;
+  /** The idle time after each event on the clusters. By default, half an hour of a whole day. */
+  readonly pauseMs?: number;
   readonly log?: (line: string) => void;
 }
 
@@ -35,7 +36,7 @@ const longPauseMs = 720_000;
 
 const hourMs = 3_600_000;
 
-const days: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
+const events = {
   "ordinary load": (stage) => underLoad(stage, () => stage.clock.sleep(500)),
   "rolling restart": (stage) =>
     underLoad(stage, () => stage.operator.restartNodes({ isClean: true }), 1_300),
@@ -49,10 +50,23 @@ const days: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
         .then(() => idle(stage, () => stage.operator.restStandby(longPauseMs))),
     ]),
   "switch back": (stage) => underLoad(stage, () => stage.operator.switchOver()),
-};
+} satisfies Record<string, (stage: Stage) => Promise<unknown>>;
+
+/** The event of each day on the single node. */
+const days: readonly (keyof typeof events)[] = [
+  "ordinary load",
+  "ordinary load",
+  "full quota",
+  "ordinary load",
+  "slow consumers and crashes",
+  "ordinary load",
+  "rolling restart",
+];
 
 /** Runs the week. @throws if a check fails. */
-export async function simulateWeek({ seed, dayMs, isEconomical, log }: WeekOptions): Promise<void> {
+export async function simulateWeek(
+  { seed, dayMs, pauseMs = dayMs / 48, log }: WeekOptions,
+): Promise<void> {
   const programs = await loadPrograms();
   const sites = new Sites(seed, new SortedStore());
   const { clock } = sites;
@@ -60,42 +74,51 @@ export async function simulateWeek({ seed, dayMs, isEconomical, log }: WeekOptio
   const { error, warn } = console;
   using _ = { [Symbol.dispose]: () => void Object.assign(console, { error, warn }) };
   // Empty groups of options restore the defaults that other simulations reduce.
-  const raft = isEconomical ? { heartbeatMs: 1_000, electionTimeoutMs: 2_000 } : {};
   const siteOptions: SiteOptions = {
     nodeCount: 3,
     segmentSizeBytes: 1_048_576,
-    options: { raft, tree: {} },
+    options: { raft: {}, tree: {} },
   };
   await sites.run(() =>
     clients.enter(async () => {
       await (await sites.open("east", siteOptions)).backedUp();
       await sites.open("west", { ...siteOptions, delayMs: 0 });
+      const successors = dayMs > 0 ? [new Site(sites, "south", {})] : [];
+      const urls = urlsOf(...sites.all, ...successors);
       const shop = new Shop(programs, {
         clock,
-        connect: () => clients.connect(urlsOf(...sites.all)),
+        connect: () => clients.connect(urls),
       });
       // The manual's workers report their failures there.
       Object.assign(console, { error: shop.report, warn: shop.report });
       const stage = { shop, clock, operator: new Operator(sites) };
       await shop.open();
       shop.search.start();
-      for (const [day, [name, run]] of Object.entries(days).entries()) {
-        const endMs = clock.monotonicMs() + dayMs;
-        await run(stage);
+      const finish = async (name: string, idleMs: number): Promise<void> => {
         await shop.check();
-        const nightMs = Math.max(longPauseMs, endMs - clock.monotonicMs());
-        if (dayMs > 0) {
-          await idle(stage, () => isEconomical ? economize(stage, nightMs) : clock.sleep(nightMs));
-        }
+        if (idleMs > 0) await idle(stage, () => clock.sleep(Math.max(longPauseMs, idleMs)));
         const hours = (clock.monotonicMs() / hourMs).toFixed(2);
-        log?.(
-          `day ${
-            day + 1
-          }, ${name}: ${hours} hours, ${shop.customerCount} customers, ${sites.scheduler.firedCount} events`,
-        );
+        const { firedCount } = sites.scheduler;
+        log?.(`${name}: ${hours} hours, ${shop.customerCount} customers, ${firedCount} events`);
+      };
+      for (const [name, run] of Object.entries(events)) {
+        await run(stage);
+        await finish(name, pauseMs);
+      }
+      if (dayMs > 0) {
+        await stage.operator.replaceStandby("south", { ...siteOptions, nodeCount: 1 });
+        await events.switchover(stage);
+        stage.operator.removeStandby();
+        await finish("switchover to one node", 0);
+      }
+      for (const [day, name] of days.entries()) {
+        const endMs = (day + 1) * dayMs;
+        if (endMs <= clock.monotonicMs()) continue;
+        await events[name](stage);
+        await finish(`day ${day + 1}, ${name}`, endMs - clock.monotonicMs());
       }
       await shop.close();
-    }), 7 * (dayMs + hourMs));
+    }), 7 * (dayMs + pauseMs + hourMs));
 }
 
 function underLoad(
@@ -134,12 +157,4 @@ async function idle({ shop }: Stage, wait: () => Promise<void>): Promise<void> {
   search.start();
   await shop.check();
   equal(search.buildCount, buildCount + 1, "the night was shorter than the retention period");
-}
-
-async function economize({ shop, operator, clock }: Stage, durationMs: number): Promise<void> {
-  const awakeMs = Math.min(hourMs, durationMs / 20);
-  await clock.sleep(awakeMs);
-  await shop.stopWorkers();
-  await operator.restStandby(durationMs - awakeMs);
-  await shop.startWorkers();
 }

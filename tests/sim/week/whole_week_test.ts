@@ -4,5 +4,5 @@ import { simulateWeek } from "./simulate_week.ts";
 Deno.test(
   "the manual's programs run for seven days",
   { ignore: !isSweep },
-  () => simulateWeek({ seed: testSeed, dayMs: 86_400_000, isEconomical: true }),
+  () => simulateWeek({ seed: testSeed, dayMs: 86_400_000 }),
 );
