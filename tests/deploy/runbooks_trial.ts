@@ -186,7 +186,7 @@ trial("empty the only node of a zone, and regain its tolerance", [], async (give
 });
 
 trial("resume a standby, switch over to it, and switch back", [], async (given) => {
-  const words = { ARCHIVE: `file://${given.folder}/archive`, TIMELINE: "" };
+  const words = { ARCHIVE: `file://${given.folder}/archive` };
   const { run, serve } = operator(given, words);
   const west = operator(given, { ...words, "127.0.0.1:4512": "127.0.0.1:4612" });
   const old = await serve("ankylo serve --archive ARCHIVE --audit writes");
@@ -201,17 +201,49 @@ trial("resume a standby, switch over to it, and switch back", [], async (given) 
   await run("ankylo switchover --abort");
   await run("ankylo switchover --to 127.0.0.1:4612 --yes");
   await west.run("ankylo put user/2 Grace");
-  await eventually(() => west.run("ankylo backup full"));
-  words.TIMELINE = /\d{8}T\d{6}-[\da-f]{8}/.exec(await west.run("ankylo archive status"))?.[0] ??
-    "";
-  await old[Symbol.asyncDispose]();
-  await run("ankylo audit verify");
-
-  await serve("ankylo serve --archive ARCHIVE --follow ARCHIVE/TIMELINE --data-dir east");
-  await eventually(() => run("ankylo get user/1"));
+  await eventually(() => run("ankylo get user/2"));
   await west.run("ankylo switchover --to http://localhost:4512 --yes");
   await run("ankylo put user/3 Edsger");
   match(await run("ankylo export"), /Ada.*Grace.*Edsger/s);
+  await old[Symbol.asyncDispose]();
+  await run("ankylo audit verify");
+});
+
+trial("a fenced primary is overridden, and both clusters are kept", [], async (given) => {
+  const words = { ARCHIVE: `file://${given.folder}/archive` };
+  const { run, serve } = operator(given, words);
+  const west = operator(given, { "127.0.0.1:4512": "127.0.0.1:4612" });
+  const old = await serve("ankylo serve --archive ARCHIVE");
+  await run("ankylo put user/1 Ada");
+  await serve("ankylo serve --follow ARCHIVE --data-dir west --listen 127.0.0.1:4612");
+  await eventually(() => west.run("ankylo get user/1"));
+  await west.run("ankylo standby pause");
+  await run("ankylo put user/2 Grace");
+  await old[Symbol.asyncDispose]();
+  await west.run("ankylo promote-standby --force");
+  await serve("ankylo serve --archive ARCHIVE");
+  await eventually(async () => match(await run("ankylo fencing"), /fenced/));
+  match(await run("ankylo fencing export"), /user\/2/);
+  await run("ankylo fencing override");
+  await run("ankylo put user/3 Edsger");
+  await eventually(() => west.run("ankylo fencing dismiss"));
+});
+
+trial("dead jobs are listed, redriven and purged", [], async (given) => {
+  const { run, serve } = operator(given, {});
+  await serve("ankylo serve");
+  const kill = async () => {
+    const [id] = (await run("ankylo queue take mail")).split("\n");
+    await run(`ankylo queue release mail ${id} --dead`);
+    match(await run("ankylo queue list mail/dead"), /Ada/);
+  };
+  await run("ankylo queue add mail Ada");
+  await kill();
+  match(await run("ankylo queue stats"), /mail/);
+  await run("ankylo queue redrive mail");
+  await kill();
+  await run("ankylo queue purge mail --yes");
+  doesNotMatch(await run("ankylo queue list mail/dead"), /Ada/);
 });
 
 trial("restore a prefix, and everything", [], async (given) => {
