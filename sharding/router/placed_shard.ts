@@ -194,9 +194,9 @@ export class PlacedShard implements KnownGroup {
     if (replica !== undefined) this.#noteClosed(replica.closedVersion, fenceStageOf(replica));
   }
 
-  /** Takes the closed version of a replica. Returns false if that is still behind a fence which the shard has left. */
+  /** Takes the closed version of a replica. Returns false if it has missed the end of a fence or of a replay. */
   #noteClosed(closedVersion: number, stage: FenceStage | undefined): boolean {
-    if (stage?.phase === "fenced" && precedes(stage, this.#stage)) return false;
+    if (stage !== undefined && stage.phase !== "open" && precedes(stage, this.#stage)) return false;
     if (precedes(this.#stage, stage) && !this.#isGone) {
       this.#stage = stage;
       if (this.isFollowing) {

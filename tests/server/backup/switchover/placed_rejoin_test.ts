@@ -133,3 +133,46 @@ scenario("a placed standby replays again what a forced recovery has lost", {
   await checkIndexes(sites, east, ["id"]);
   await assertFollow(sites, [east, west]);
 });
+
+// Guarantee: CON-5
+scenario("a replica that has missed the switch back serves no session older data", {
+  east: { nodeCount: 5, shardCount: 3, replicaCount: 3 },
+  isLong: true,
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  await whenPlaced(sites, east, 3);
+  await pair.switchOver();
+  await assertFollow(sites, [west, east]);
+  // One follower stops right after an entry that is newer than the write, but does not import it.
+  let lagging: number | undefined;
+  let isCut = false;
+  for (const { node: { peers } } of east.members.values()) {
+    const send = peers.sendRaft.bind(peers);
+    peers.sendRaft = (groupId, message) => {
+      const isAppend = groupId === 3 && "entries" in message;
+      if (isCut && isAppend) lagging ??= message.to;
+      if (!isCut || groupId !== 3 || message.to !== lagging) send(groupId, message);
+    };
+  }
+  const first = await commit(west, setAll(keys, () => 0));
+  let sessionVersion = 0;
+  const versions: number[] = [];
+  while (sessionVersion === 0) {
+    versions.push(await commit(west, setAll(keys, () => 1)));
+    await sites.clock.sleep(10);
+    const [{ node: { database: { versionNow } } }] = east.members.values();
+    if (versionNow >= first) sessionVersion = versions.find((version) => version > versionNow) ?? 0;
+  }
+  await sites.clock.sleep(150);
+  isCut = true;
+  await pair.switchOver(west.peer, east.peer);
+  await sites.clock.sleep(1_000);
+  const freshness = { kind: "eventual", sessionVersion } as const;
+  const reads = [...east.members.values()].flatMap(({ node: { database }, clock }) =>
+    keys.map((key) => database.get(key, { freshness, deadlineMs: clock.monotonicMs() + 8_000 }))
+  );
+  await sites.clock.sleep(500);
+  isCut = false;
+  ok(lagging !== undefined);
+  for (const { value } of await Promise.all(reads)) ok((value?.version ?? 0) >= sessionVersion);
+});
