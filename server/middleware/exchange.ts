@@ -104,6 +104,8 @@ export class Exchange implements RequestView {
   hasOnlyRead = false;
   /** The age of the data that the client accepts: 0 for a linearizable read, `Infinity` for an eventual one. */
   stalenessMsMax = 0;
+  /** The snapshot that a later page of a list continues. */
+  cursor: { readonly version: number; readonly isOffTimeline?: boolean } | undefined;
   /** The role of the cluster when this node began to serve the request. */
   role: ServingRole = primaryRole;
   /** Set if the response is that of another node. */

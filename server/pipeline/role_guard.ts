@@ -113,10 +113,10 @@ async function awaitSession({ context, givenSession, deadlineMs }: Exchange): Pr
 }
 
 function isValidOn(role: FormerPrimary, exchange: Exchange): boolean {
-  const { context, givenSession, stalenessMsMax, query, response } = exchange;
+  const { context, cursor, givenSession, stalenessMsMax, query, response } = exchange;
   if (givenSession > sessionMaxOn(role)) return false;
-  // A cursor continues a snapshot whose first page has passed this check.
-  if (/(?:^|&)cursor=/.test(query)) return true;
+  // A later snapshot may be the successor's, unless its first page has passed this check.
+  if (cursor !== undefined) return cursor.isOffTimeline ?? cursor.version <= role.lastVersion;
   if (/(?:^|&)at=/.test(query)) return response.sessionVersion <= role.lastVersion;
   return stalenessMsMax > 0 &&
     context.database.versionNow - role.lastVersion <= stalenessMsMax * 1_000;

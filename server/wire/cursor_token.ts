@@ -41,6 +41,8 @@ export interface CursorToken {
   readonly isKeysOnly: boolean;
   /** Version that every page sees. */
   readonly version: number;
+  /** Set if a former primary has issued the version, at which its successor has other data. */
+  readonly isOffTimeline?: boolean;
   /** End of its time, in milliseconds since 1970. */
   readonly expiresAtMs: number;
   /** Names the lease on the node that made the cursor. */
@@ -61,6 +63,7 @@ const flagEnd = 8;
 const flagLimit = 16;
 const flagQuery = 32;
 const flagIndex = 64;
+const flagOffTimeline = 128;
 const tokenLengthMax = 21_504;
 
 /** Returns a cursor as a token. @param restoredAt The first version of a cluster that was restored, else 0. */
@@ -72,7 +75,7 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
     (cursor.isReverse ? flagReverse : 0) | (cursor.isKeysOnly ? flagKeysOnly : 0) |
       (start === undefined ? 0 : flagStart) | (end === undefined ? 0 : flagEnd) |
       (limit === undefined ? 0 : flagLimit) | (query === undefined ? 0 : flagQuery) |
-      (query?.index === undefined ? 0 : flagIndex),
+      (query?.index === undefined ? 0 : flagIndex) | (cursor.isOffTimeline ? flagOffTimeline : 0),
   );
   out.u64(cursor.version);
   out.u64(cursor.expiresAtMs);
@@ -136,6 +139,7 @@ export function decodeCursor(text: string, restoredAt = 0, inheritedThrough = -1
       expiresAtMs,
       leaseId,
       lastKey,
+      ...((flags & flagOffTimeline) === 0 ? {} : { isOffTimeline: true }),
       ...(limit === undefined ? {} : { limit }),
       ...(query === undefined ? {} : { query }),
     };

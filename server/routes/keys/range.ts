@@ -487,6 +487,11 @@ async function answerPage(
   const holder = { owner, callerId, tenant };
   const { request, token } = asked;
   const range = token === undefined ? request.range : cutCursor(exchange, token, request);
+  exchange.cursor = token;
+  if (token?.isOffTimeline && !isOffTimeline(exchange, token.version)) {
+    const message = "Cannot use the cursor: a former primary has issued it; restart the listing";
+    throw new RequestError("version_abandoned", message, { parameter: "cursor" });
+  }
   let lease = token && await leases.resume({ ...token, range }, { ...holder, deadlineMs });
   let page = await scan(exchange, request, lease?.snapshot);
   if (page.hasMore && lease === undefined) {
@@ -511,6 +516,7 @@ async function answerPage(
     isReverse: request.isReverse,
     isKeysOnly: request.isKeysOnly,
     version: lease.snapshot.version,
+    isOffTimeline: isOffTimeline(exchange, lease.snapshot.version),
     expiresAtMs: leases.tokenExpiryMs(),
     leaseId: lease.leaseId,
     lastKey: last.key,
@@ -519,6 +525,11 @@ async function answerPage(
       { ...request.text, resultCount: (token?.query?.resultCount ?? 0) + page.entries.length },
   }, restoredAt(exchange));
   return answerEntries(exchange, request, { page, cursor });
+}
+
+/** Tells whether this cluster is a former primary whose timeline has ended before a version. */
+function isOffTimeline({ role }: Exchange, version: number): boolean {
+  return role.name === "former-primary" && version > role.lastVersion;
 }
 
 /** Checks a later page like a new request, and returns the range of the list as it is cut. */

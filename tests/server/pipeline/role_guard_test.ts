@@ -80,6 +80,34 @@ test(
   },
 );
 
+// Guarantee: CON-10
+test("no listing mixes a former primary with its successor", demoting, async (pair, caller) => {
+  const cursorOf = async (name: string, query = ""): Promise<string> =>
+    (await (await caller.send(`${name}/v1/kv?limit=1${query}`)).json()).cursor;
+  for (const key of "lm") await caller.connect(["http://east0"]).set(key, 1);
+  const shared = await cursorOf("east0");
+  await pair.switchOver();
+  const version = await caller.connect(["http://west0"]).set("m", 2);
+  const newer = await cursorOf("west0");
+  await pair.sites.clock.sleep(3_000);
+  const stale = await cursorOf("east0", "&consistency=eventual");
+  const expected = {
+    [`east0/v1/kv?cursor=${shared}`]: "200 former-primary",
+    [`west0/v1/kv?cursor=${await cursorOf("east0", `&cursor=${shared}`)}`]: "200",
+    [`east0/v1/kv?cursor=${newer}`]: "503 former-primary",
+    [`east0/v1/kv?cursor=${newer}&consistency=eventual`]: "503 former-primary",
+    [`east0/v1/kv?cursor=${await cursorOf("east0", `&cursor=${stale}`)}`]: "200 former-primary",
+    [`west0/v1/kv?cursor=${stale}`]: "410",
+    [`east0/v1/history/m?cursor=${version}`]: "503 former-primary",
+    [`east0/v1/history/m?cursor=${version}&consistency=eventual`]: "200 former-primary",
+    [`east0/v1/kv?at=${version}`]: "503 former-primary",
+    [`east0/v1/kv/absent?at=${version}`]: "503 former-primary",
+  };
+  const outcomes: Record<string, string> = {};
+  for (const target of Object.keys(expected)) outcomes[target] = await caller.outcome(target);
+  deepEqual(outcomes, expected);
+});
+
 test("a paused primary serves reads, and fails /primary", demoting, async (pair, caller) => {
   const checks = () =>
     Promise.all(["east0", "west0"].map((name) => caller.outcome(`${name}/primary`)));
