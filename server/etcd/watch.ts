@@ -31,7 +31,13 @@ import { MessageStream } from "./stream.ts";
 import type { StreamLimits } from "./stream_limits.ts";
 import type { StreamAccount } from "./stream_memory.ts";
 import { checkedSpan } from "./validation.ts";
-import { encodeResponse, sizeOf, totalSizeOf, typeDelete } from "./watch_events.ts";
+import {
+  encodeGrpcResponse,
+  encodeResponse,
+  sizeOf,
+  totalSizeOf,
+  typeDelete,
+} from "./watch_events.ts";
 import { isTransient, Watcher } from "./watcher.ts";
 
 interface OpenWatch {
@@ -344,6 +350,11 @@ class WatchStream {
       totalSizeOf(events) <= (fragment ? responseSizeBytes : wholeSizeBytesMax);
     this.#noteSent(watch, version);
     watch.eventRevision = version;
+    if (isSmall && !isJson && watchId <= Number.MAX_SAFE_INTEGER) {
+      return this.#stream.sendEncoded(
+        encodeGrpcResponse(headers.encodedFor(version), Number(watchId), events),
+      );
+    }
     const fields = { header: headers.of(version), watchId };
     if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
     const pace = (sizeBytes: number): Promise<void> =>

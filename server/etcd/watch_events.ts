@@ -13,6 +13,9 @@ export const typeDelete = 1;
 
 /** Protobuf's tags: the number of a field, and its wire type. */
 const tags = {
+  header: 1 << 3 | 2,
+  revision: 3 << 3,
+  watchId: 2 << 3,
   events: 11 << 3 | 2,
   type: 1 << 3,
   kv: 2 << 3 | 2,
@@ -70,6 +73,26 @@ export function encodeResponse(
   return isJson
     ? encoder.encode(jsonStart(fields) + events.map(eventJson).join() + jsonEnd)
     : framed([encodeMessage("WatchResponse", fields), ...events.map(encodedEventOf)]);
+}
+
+/**
+ * Returns the usual response of gRPC, several times faster than {@linkcode encodeResponse}.
+ *
+ * @param header Its protobuf without the revision, which is that of the last event.
+ */
+export function encodeGrpcResponse(
+  header: Uint8Array,
+  watchId: number,
+  events: readonly WatchEvent[],
+): Uint8Array {
+  const encoded = events.map(encodedEventOf);
+  entryScratch.clear();
+  entryScratch.bytes(header);
+  writeInteger(entryScratch, tags.revision, events[events.length - 1].version);
+  eventScratch.clear();
+  writeBytes(eventScratch, tags.header, entryScratch.view());
+  if (watchId !== 0) writeInteger(eventScratch, tags.watchId, watchId);
+  return framed([eventScratch.view(), ...encoded]);
 }
 
 /** Returns an event as a field of a `WatchResponse`. Watches share the bytes. */

@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { framed } from "../../../server/etcd/call.ts";
 import { encodeMessage, messageJson } from "../../../server/etcd/messages.ts";
 import { keyValueOf } from "../../../server/etcd/snapshot.ts";
-import { encodeResponse } from "../../../server/etcd/watch_events.ts";
+import { encodeGrpcResponse, encodeResponse } from "../../../server/etcd/watch_events.ts";
 import { leaseIdOfEtcd } from "../../../server/node/mod.ts";
 import { bytesOf } from "./grpc_calls.ts";
 
@@ -20,7 +20,7 @@ Deno.test("etcd: events are encoded as the protobuf library encodes them", () =>
       previous,
     ) => ({ kind: value ? "set" : "delete", key, version, value, previous } as const))
   );
-  const fields = { header: { revision: 5n }, watchId: 3n };
+  const fields = { header: { memberId: 2n, revision: BigInt(version) }, watchId: 3n };
   const expected = {
     ...fields,
     events: events.map(({ value, previous }) => ({
@@ -32,6 +32,10 @@ Deno.test("etcd: events are encoded as the protobuf library encodes them", () =>
   deepEqual(
     encodeResponse(fields, events, false),
     framed([encodeMessage("WatchResponse", expected)]),
+  );
+  deepEqual(
+    encodeGrpcResponse(encodeMessage("ResponseHeader", { memberId: 2n }), 3, events),
+    encodeResponse(fields, events, false),
   );
   equal(
     new TextDecoder().decode(encodeResponse(fields, events, true)),
