@@ -116,9 +116,11 @@ export function* identityInSteps(
   };
 }
 
+const noBytes = new Uint8Array(0);
+
 function* digest(
   texts: readonly string[],
-  body: Uint8Array = new Uint8Array(0),
+  body: Uint8Array = noBytes,
 ): Steps<Uint8Array> {
   // Each update is a call into the runtime, which costs more than hashing a short text.
   let joined = "";
@@ -129,7 +131,12 @@ function* digest(
     yield;
   }
   if (body.length > 0) hash.update(body);
-  return new Uint8Array(hash.digest()).subarray(0, identitySizeBytes);
+  // A binary digest, and a view of it, would each allocate a buffer outside the heap.
+  const hex = hash.digest("hex");
+  const digitAt = (at: number): number => hex.charCodeAt(at) - (hex[at] <= "9" ? 48 : 87);
+  const bytes = new Uint8Array(identitySizeBytes);
+  for (let at = 0; at < bytes.length; at++) bytes[at] = 16 * digitAt(2 * at) + digitAt(2 * at + 1);
+  return bytes;
 }
 
 /** Returns the error for a command that was not applied. */

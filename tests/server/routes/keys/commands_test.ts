@@ -21,6 +21,15 @@ function identity(change: Partial<RememberedParts>, { key = "k", id = "t" } = {}
   return { id: found?.id.toHex(), fingerprint: found?.fingerprint.toHex() };
 }
 
+Deno.test("identityOf() is the start of a SHA-256 digest, as in the records of every release", () => {
+  const header = (name: string) => name === "idempotency-key" ? "k" : null;
+  const found = identityOf(
+    { caller: everybody, header },
+    () => ({ scope: [], content: ["é", "bc"] }),
+  );
+  equal(found?.fingerprint.toHex(), "3de14a344bc3df8f88d69b1d6a9a1e49");
+});
+
 Deno.test("identityOf() is nothing without the header, and 16 bytes each with it", () => {
   equal(identityOf({ caller: everybody, header: () => null }, () => parts), undefined);
   // Remembered over restarts: a change here breaks retries over an upgrade.
