@@ -11,8 +11,16 @@ import { buggify } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { slowSyncMs } from "../log/sync_latency.ts";
-import { initialMembership, isSameMembership, quorumValue } from "../raft/membership.ts";
+import {
+  initialMembership,
+  isSameList,
+  isSameMembership,
+  nextMembership,
+  quorumValue,
+  refusalOf,
+} from "../raft/membership.ts";
 import type { Membership, MembershipTarget, NodeId } from "../raft/types.ts";
+import { MemberProbes } from "./member_probes.ts";
 import type { GroupState } from "./state.ts";
 
 /** A successor's disk must be this many times faster than that of a slow leader. */
@@ -44,8 +52,10 @@ export interface LeaderHealth {
 }
 
 export class GroupChanges {
+  readonly probes: MemberProbes;
   readonly #group: GroupState<unknown>;
   #membership: MembershipWaiter | undefined;
+  #isConfirmingVoters = false;
   #transfer: TransferWaiter | undefined;
   #handedOverAtMs = -Infinity;
   #slowAlone: { readonly term: number; readonly sinceMs: number } | undefined;
@@ -53,16 +63,50 @@ export class GroupChanges {
 
   constructor(group: GroupState<unknown>) {
     this.#group = group;
+    this.probes = new MemberProbes(group);
   }
 
   /** See `RaftGroup.changeMembership`. */
   changeMembership(target: MembershipTarget, deadlineMs: number): Promise<void> {
-    const { node, clock } = this.#group;
+    const { membership, isChanging } = this.#group.node;
     const refusal = this.#refusal();
     if (refusal !== undefined) return Promise.reject(refusal);
-    if (this.#membership !== undefined) {
+    if (this.#membership !== undefined || this.#isConfirmingVoters || isChanging) {
       return Promise.reject(refused("another change is in progress"));
     }
+    const invalid = refusalOf(membership, target);
+    if (invalid !== undefined) return Promise.reject(refused(invalid));
+    // No quorum depends on learners.
+    return isSameList(initialMembership(target).voters, membership.voters)
+      ? this.#propose(target, deadlineMs)
+      : this.#changeVoters(target, deadlineMs);
+  }
+
+  /** A membership takes effect when it is appended, and cannot be withdrawn, so its quorum must respond first. */
+  async #changeVoters(target: MembershipTarget, deadlineMs: number): Promise<void> {
+    const { node } = this.#group;
+    const { term } = node;
+    const joint = nextMembership(node.membership, target);
+    const isEnough = (ids: readonly NodeId[]): boolean =>
+      quorumValue(joint, (id) => Number(ids.includes(id))) === 1 &&
+      joint.voters.some((id) => ids.includes(id) && !joint.witnesses.includes(id));
+    this.#isConfirmingVoters = true;
+    let responders: readonly NodeId[];
+    try {
+      responders = await this.probes.run({ deadlineMs, isEnough });
+    } finally {
+      this.#isConfirmingVoters = false;
+    }
+    const refusal = node.term === term ? this.#refusal() : notLeader();
+    if (refusal !== undefined) throw refusal;
+    if (isEnough(responders)) return await this.#propose(target, deadlineMs);
+    const silent = [...new Set([...joint.voters, ...joint.votersOutgoing])]
+      .filter((id) => !responders.includes(id));
+    throw refused(`it would have no quorum, because node ${silent.join(", ")} did not respond`);
+  }
+
+  #propose(target: MembershipTarget, deadlineMs: number): Promise<void> {
+    const { node, clock } = this.#group;
     const answer = node.changeMembership(target, clock.monotonicMs());
     if ("refused" in answer) return Promise.reject(refused(answer.refused));
     const { promise, resolve, reject } = Promise.withResolvers<void>();
@@ -137,12 +181,14 @@ export class GroupChanges {
       );
       this.#transfer = undefined;
     }
-    return this.#membership !== undefined || this.#transfer !== undefined;
+    return this.probes.review(nowMs) || this.#membership !== undefined ||
+      this.#transfer !== undefined;
   }
 
   /** Rejects all callers, those to come too. */
   stop(error: ConsensusError): void {
     this.#stop = error;
+    this.probes.stop(error);
     this.#membership?.reject(outcomeUnknown(error.message));
     this.#transfer?.reject(error);
     this.#membership = undefined;

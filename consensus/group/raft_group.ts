@@ -37,6 +37,7 @@ import type { Endorsement, Membership, MembershipTarget, NodeId, Role } from "..
 import { GroupApply } from "./apply.ts";
 import { GroupCatchUp } from "./catch_up.ts";
 import { GroupChanges } from "./changes.ts";
+import type { ProbeOptions } from "./member_probes.ts";
 import type { DeadlineTimer } from "./deadline_timer.ts";
 import type { NodeLiveness } from "./liveness.ts";
 import type { LogRelief } from "./log_relief.ts";
@@ -405,7 +406,17 @@ export class RaftGroup<Result> implements Ticked {
   }
 
   /**
+   * Returns this leader and the members that respond in time to a heartbeat sent after this call.
+   *
+   * @throws {ConsensusError} `not_leader`; `stopped`.
+   */
+  probeMembers(options: ProbeOptions): Promise<readonly NodeId[]> {
+    return this.#changes.probes.run(options);
+  }
+
+  /**
    * Changes the members; resolves once the new membership is committed.
+   * Other voters are proposed only once majorities of the old and the new ones have responded to a probe.
    *
    * @throws {ConsensusError} `not_leader`; `refused` with the reason; `outcome_unknown`.
    */
@@ -542,6 +553,7 @@ export class RaftGroup<Result> implements Ticked {
       if (message.kind === "timeoutNow" && this.#group.log.findsLostFiles()) return;
       this.#group.node.step(message, nowMs);
       takeNote(this.#group, message);
+      if (message.kind === "heartbeatResponse") this.#changes.probes.review(nowMs);
       this.#role.succession.takeNote(message);
       // It may raise the safe index, and be the last input before the group sleeps.
       if (message.kind === "heartbeat" && message.isQuiet) this.#truncation.review();

@@ -73,6 +73,7 @@ import {
   lacksRoom,
   reviewSafeIndex,
   sendLoaded,
+  startRound,
 } from "./replication.ts";
 import { stepDown } from "./roles.ts";
 import { fence, type LogStand, standOf, takeOver } from "./takeover.ts";
@@ -275,6 +276,24 @@ export class RaftNode {
   /** False while the log lacks the floor: its membership is one of the past then. */
   get hasFloor(): boolean {
     return this.#core.hasFloor(this.#core.log);
+  }
+
+  /** Sends heartbeats now, and returns their round; undefined if this member does not lead. */
+  startRound(nowMs: number): number | undefined {
+    const core = this.#enter(nowMs);
+    const { leader, isQuiet } = core;
+    if (leader === undefined) return undefined;
+    wakeLeader(core, leader);
+    // A quiet leader starts a round as it wakes.
+    if (!isQuiet) startRound(core, leader);
+    check(core);
+    return core.round;
+  }
+
+  /** Returns this member, and the followers that have responded to a round or a later one. */
+  respondersSince(round: number): readonly NodeId[] {
+    const followers = this.#core.leader?.followers ?? [];
+    return [this.id, ...followers.filter((one) => one.round >= round).map(({ nodeId }) => nodeId)];
   }
 
   /** Begins to change the membership, or returns why it cannot. */

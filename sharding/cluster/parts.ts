@@ -70,7 +70,9 @@ export interface ClusterParts {
   readonly time: Pick<ClusterTime, "isOff" | "isSound" | "view" | "wallMicros">;
   readonly logger: Logger;
   readonly machine: MetaMachine;
-  readonly metaGroup: AdminGroup & Pick<RaftGroup<AdminOutcome>, "propose" | "whenApplied">;
+  readonly metaGroup:
+    & AdminGroup
+    & Pick<RaftGroup<AdminOutcome>, "propose" | "whenApplied" | "probeMembers">;
   /** The groups of the shards on this node, in order. None on a router. */
   readonly dataGroups: readonly AdminGroup[];
   /** The groups of all shards, in order, once a node with data need not hold all of them. */

@@ -477,8 +477,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "the last voter with data is removed by force",
     file: "server/node/admin/admin_commands.ts",
-    find: "command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id)",
-    replace: "command.isForced ? undefined : whyUnsafeToRemove(parts, id)",
+    find: "command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id, responders)",
+    replace: "command.isForced ? undefined : whyUnsafeToRemove(parts, id, responders)",
     tests: ["tests/server/node/admin/admin_commands_test.ts"],
   },
   {

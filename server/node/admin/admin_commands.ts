@@ -156,7 +156,8 @@ async function onMember(
     case "remove": {
       // Looked up before the first wait: the command counts only for this state.
       const behindId = lastRemovedId(parts.machine.state);
-      const why = whyNotRemovable(parts, command);
+      const why = whyNotRemovable(parts, command) ??
+        (command.isForced ? undefined : await whyNotConfirmed(parts, command, options));
       if (why !== undefined) return why;
       const reason = command.isForced ? "forced by an operator" : "requested by an operator";
       return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
@@ -324,14 +325,32 @@ export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): voi
   });
 }
 
-/** Returns the refusal of a removal, or `undefined`. */
+/**
+ * Checks a removal against the members that respond now. The groups would wait for their quorums anyway, but the
+ * operator stops the node once the command succeeds. Every member follows the meta group.
+ */
+async function whyNotConfirmed(
+  parts: ClusterParts,
+  command: Extract<AdminCommand, { kind: "remove" }>,
+  { deadlineMs }: { readonly deadlineMs: number },
+): Promise<AdminOutcome | undefined> {
+  const isEnough = (ids: readonly NodeId[]): boolean => {
+    const why = whyNotRemovable(parts, command, ids);
+    return why === undefined || why.isDone || why.code !== "unsafe";
+  };
+  const responders = await parts.metaGroup.probeMembers({ deadlineMs, isEnough });
+  return whyNotRemovable(parts, command, responders);
+}
+
+/** Returns the refusal of a removal, or `undefined`. @param responders If given, no other member counts as alive. */
 export function whyNotRemovable(
   parts: ClusterParts,
   command: Extract<AdminCommand, { kind: "remove" }>,
+  responders?: readonly NodeId[],
 ): AdminOutcome | undefined {
   // In each group that goes on without it, a machine has one vote.
   return idsCalled(parts.machine.state.members, command.name)
-    .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
+    .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id, responders))
     .find(Boolean);
 }
 
@@ -356,9 +375,15 @@ function inShard(parts: ClusterParts, { groupId }: { readonly groupId: number })
 }
 
 /** Returns the refusal if the cluster needs a member, or `undefined`. */
-export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
+export function whyUnsafeToRemove(
+  parts: ClusterParts,
+  nodeId: NodeId,
+  responders?: readonly NodeId[],
+): AdminOutcome | undefined {
   const { identity, channel, machine } = parts;
-  const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
+  const isAlive = (voter: NodeId) =>
+    voter === identity.nodeId ||
+    (channel.isConnected(voter) && responders?.includes(voter) !== false);
   if (onlyHeldBy(machine.state, nodeId) !== undefined) return whyLast(parts, nodeId);
   for (const group of knownGroupsOf(parts)) {
     const { membership, isChanging } = group;

@@ -101,6 +101,24 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
   return isSame ? undefined : target;
 }
 
+/**
+ * Returns the target if a majority of its voters is reachable. Otherwise the voters stay, and only new learners are
+ * added, which may later provide that majority.
+ */
+export function withReachableQuorum(
+  target: MembershipTarget,
+  { membership, isReachable }: Pick<PlanInput, "membership"> & {
+    isReachable(nodeId: NodeId): boolean;
+  },
+): MembershipTarget | undefined {
+  const { voters, learners, witnesses } = membership;
+  if (isSameList(target.voters, voters)) return target;
+  if (target.voters.filter(isReachable).length * 2 > target.voters.length) return target;
+  const added = target.learners.filter((id) => !voters.includes(id) && !learners.includes(id));
+  if (added.length === 0) return undefined;
+  return { voters, learners: sorted(new Set([...learners, ...added])), witnesses };
+}
+
 /** Has each new voter take the place of the other threads of its machine, or wait as a learner. */
 function swapSiblings(
   { voters, learners }: Record<"voters" | "learners", Set<NodeId>>,

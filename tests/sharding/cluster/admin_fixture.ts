@@ -75,6 +75,10 @@ export class FakeGroup {
     });
   }
 
+  probeMembers(): Promise<readonly NodeId[]> {
+    return Promise.resolve([1, ...this.matches.keys()]);
+  }
+
   confirmRead(): Promise<void> {
     return this.#do("confirm a read", () => {});
   }
