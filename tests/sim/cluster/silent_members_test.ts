@@ -55,11 +55,13 @@ class Scene extends PlainCluster {
   }
 }
 
-const data = (count: number): MemberRole[] => Array(count).fill("data");
-const zoned: PlainLayout = { roles: data(5), zones: [..."aaabc"] };
-const placed: PlainLayout = { roles: data(4), shardCount: 3, replicaCount: 3 };
+type Layout = Partial<PlainLayout> & Pick<PlainLayout, "roles">;
 
-const changes: Record<string, [PlainLayout, (scene: Scene) => Promise<void>]> = {
+const data = (count: number): MemberRole[] => Array(count).fill("data");
+const zoned: Layout = { roles: data(5), zones: [..."aaabc"] };
+const placed: Layout = { roles: data(4), shardCount: 3, replicaCount: 3 };
+
+const changes: Record<string, [Layout, (scene: Scene) => Promise<void>]> = {
   "removing another voter": [{ roles: data(3) }, async (scene) => {
     await scene.silence(scene.others[0]);
     equal(await scene.remove(scene.others[1]), "unsafe");
