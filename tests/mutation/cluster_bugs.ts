@@ -482,6 +482,13 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/server/node/admin/admin_commands_test.ts"],
   },
   {
+    name: "voters change although the new ones have not responded",
+    file: "consensus/group/changes.ts",
+    find: "if (isEnough(responders)) return",
+    replace: "if (responders.length > 0) return",
+    tests: ["tests/sim/cluster/silent_members_test.ts"],
+  },
+  {
     name: "a removed thread loses its folder while a shard needs its vote",
     file: "sharding/cluster/bootstrap/thread_folders.ts",
     find: "if (hasShards && readRemoval(disk, directory, identity) === undefined) return false;",

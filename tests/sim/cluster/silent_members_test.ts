@@ -15,7 +15,8 @@ class Scene extends PlainCluster {
   }
 
   get reserves(): SimMember[] {
-    const names = this.leader.node!.cluster.nonVoters().meta;
+    ok(this.leader.node);
+    const names = this.leader.node.cluster.nonVoters().meta;
     return this.members.filter(({ name }) => names.includes(name));
   }
 
@@ -35,8 +36,9 @@ class Scene extends PlainCluster {
   /** Returns "done", or the code of the refusal. */
   async run(command: AdminCommand): Promise<string> {
     const { leader, scheduler } = this;
+    ok(leader.node);
     const outcome = await scheduler.until(
-      leader.node!.cluster.run(command, leader.deadline(9_000)),
+      leader.node.cluster.run(command, leader.deadline(9_000)),
     );
     return outcome.isDone ? "done" : outcome.code;
   }
@@ -89,7 +91,7 @@ const changes: Record<string, [Layout, (scene: Scene) => Promise<void>]> = {
   }],
   "giving reserves the vote of a removed node": [zoned, async (scene) => {
     await scene.silence(...scene.reserves);
-    const removed = scene.voters.at(-1)!;
+    const removed = scene.voters[1];
     equal(await scene.remove(removed), "done");
     removed.kill();
   }],
@@ -103,7 +105,7 @@ const changes: Record<string, [Layout, (scene: Scene) => Promise<void>]> = {
     `a ${kind} to a reserve`,
     [zoned, async (scene: Scene) => {
       const [reserve] = scene.reserves;
-      await scene.silence(reserve, scene.voters.at(-1)!);
+      await scene.silence(reserve, scene.voters[1]);
       ok(await scene.run({ kind, to: reserve.name }) !== "done");
     }],
   ])),
