@@ -47,6 +47,12 @@ class Scene extends PlainCluster {
     return this.run({ kind: "remove", name, isForced });
   }
 
+  /** A single shard accepts writes even without the meta group, so both are checked. */
+  async expectQuorums(): Promise<void> {
+    await this.write(this.leader, 10_000);
+    equal(await this.run({ kind: "set", settings: { autoReplaceAfterMs: 0 } }), "done");
+  }
+
   join(): SimMember {
     const name = `n${this.members.length + 1}`;
     const join = (): string => this.leader.address;
@@ -113,7 +119,7 @@ const changes: Record<string, [Layout, (scene: Scene) => Promise<void>]> = {
     await scene.silence(scene.others[0]);
     equal(await scene.run({ kind: "promote", name: "n2" }), "done");
     await scene.scheduler.run(3_000);
-    await scene.write(scene.leader, 3_000);
+    await scene.expectQuorums();
     scene.network.cuts.clear();
     await scene.scheduler.run(5_000);
     deepEqual(scene.reserves.map(({ name }) => name), []);
@@ -149,7 +155,7 @@ for (const [name, [layout, change]] of Object.entries(changes)) {
       scene.silentMs = silentMs;
       await change(scene);
       await scene.scheduler.run(5_000);
-      await scene.write(scene.leader, 10_000);
+      await scene.expectQuorums();
     }
   });
 }
