@@ -224,7 +224,10 @@ testBoth("an enqueue replaces a waiting job, or has a running one run once more"
     deepEqual([item.value, item.tries], [at, 1]);
   }
   await rejects(
-    db.atomic().check("absent", { where: [["a", "=", 1]] }).enqueue(queue, 0, { jobId: "a", replace: true })
+    db.atomic().check("absent", { where: [["a", "=", 1]] }).enqueue(queue, 0, {
+      jobId: "a",
+      replace: true,
+    })
       .commit(),
     { code: "conflict" },
   );
