@@ -12,6 +12,7 @@ import type { NewTimeline, StandbyState } from "../../../sharding/cluster/state/
 import { offerOf } from "../../../sharding/router/transaction_steps.ts";
 import { isFollowing } from "../../../sharding/shard/commands/following.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { whyUnconfirmed } from "../../../sharding/cluster/features.ts";
 import { newPastName } from "../archiving/log_shipping.ts";
 import type { FollowerConfig } from "./follower_config.ts";
 import { catchUp } from "./shard_imports.ts";
@@ -27,6 +28,16 @@ export async function enableTimelines(
   const refusal = featureRefusal(sources, "timelines");
   if (refusal === undefined) await commit({ kind: "feature", feature: "timelines" });
   return refusal;
+}
+
+/** As {@linkcode enableTimelines}, but never at the cost of a member that is down and may run an older release. */
+export async function enableTimelinesForAll(
+  sources: GateSources,
+  commit: (command: MetaCommand) => Promise<void>,
+): Promise<string | undefined> {
+  const reason = isInUse(sources, "timelines") ? undefined : whyUnconfirmed(sources, "timelines");
+  if (reason === undefined) return await enableTimelines(sources, commit);
+  return `Following a new timeline needs peer protocol 17, and ${reason}`;
 }
 
 /** Makes the shards of a former primary follow, unless they have done so already. @throws {ShardError} */

@@ -74,7 +74,7 @@ import {
 } from "./standby_commands.ts";
 import { findSource, type OpenedArchive } from "./standby_source.ts";
 import { StartupDelay } from "./startup_delay.ts";
-import { enableTimelines, rejoinShards, timelineAfter } from "./role_changes.ts";
+import { enableTimelinesForAll, rejoinShards, timelineAfter } from "./role_changes.ts";
 import { TimelineBranches } from "./timeline_branches.ts";
 import { impatientStore } from "./timeline_end.ts";
 import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
@@ -648,7 +648,7 @@ export class Standby {
       branches: {
         find: (replayed) => branches.find(replayed),
         follow: async (next, position) => {
-          const older = await enableTimelines(this.#config, commit);
+          const older = await enableTimelinesForAll(this.#config, commit);
           if (older !== undefined) throw new ShardError("upgrading", older);
           // An import of the parent's configuration must not follow the move.
           polling.abort();
@@ -697,7 +697,8 @@ export class Standby {
         const timeline = this.#newTimeline(position);
         const doubts = timeline && await this.#config.announce?.(timeline.parent);
         // Otherwise the archiver begins a timeline that has no parent.
-        const isSupported = timeline && await enableTimelines(this.#config, commit) === undefined;
+        const isSupported = timeline &&
+          await enableTimelinesForAll(this.#config, commit) === undefined;
         const change: StandbyChange = {
           step: "end",
           timeline: isSupported ? timeline : undefined,
