@@ -89,6 +89,14 @@ export async function readEtcdAndJobs(server: Ports, set: EtcdAndJobs): Promise<
   equal((await call(`GET queues/~unnamed/jobs/${set.generatedJobId}`)).value, "unnamed");
 }
 
+/** Checks that a former primary has the keys of a set, and shows them only to reads that accept stale data. */
+export async function readFormerPrimary(server: Ports, set: EtcdAndJobs): Promise<void> {
+  const etcd = gatewayOf(server);
+  const span = spanOf(`${set.prefix}etcd/`);
+  equal((await etcd.call("kv/range", span)).code, 14);
+  deepEqual((await etcd.call("kv/range", { ...span, serializable: true })).kvs, set.kvs);
+}
+
 /** Reads a set, and then changes everything in it. */
 export async function checkEtcdAndJobs(server: Ports, set: EtcdAndJobs): Promise<void> {
   await readEtcdAndJobs(server, set);

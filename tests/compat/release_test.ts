@@ -16,7 +16,7 @@ import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 import { ShiftedClock } from "../support/sharding/test_node.ts";
-import { checkEtcdAndJobs, readEtcdAndJobs } from "./etcd_and_jobs.ts";
+import { checkEtcdAndJobs, readEtcdAndJobs, readFormerPrimary } from "./etcd_and_jobs.ts";
 import { callerOf, checkFeatures } from "./features.ts";
 import type { KeptRelease } from "./write_release.ts";
 
@@ -129,6 +129,16 @@ for (const { name } of Deno.readDirSync(releases)) {
             ok(String(detail).includes(release.former.successorUrl), String(detail));
             const { stdout } = await cli(["status", "--url", server.url, "-o", "json"]);
             match(stdout, /"switched_over"/);
+            await readFormerPrimary(server, release.former.set);
+            const abort = await cli([
+              "switchover",
+              "--abort",
+              "--force",
+              "--yes",
+              "--url",
+              server.url,
+            ]);
+            equal(abort.exitCode, 0, abort.stderr);
             await readEtcdAndJobs(server, release.former.set);
           }),
       ),
