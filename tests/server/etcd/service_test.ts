@@ -330,7 +330,9 @@ Deno.test("etcd: a promotion raises revisions, and cancels a watch that saw lost
   const created = await etcd.put("a");
   await root.cli(["restore-point", "create", "kept"]);
   const standby = await start(nodes, { follow: archive });
-  await until(async () => (await standby.etcd.call("kv/range", { key: "a" })).count === "1");
+  await until(async () =>
+    (await standby.etcd.call("kv/range", { key: "a", serializable: true })).count === "1"
+  );
   await standby.root.cli(["standby", "pause"]);
   const lost = await etcd.put("a");
   ok((await standby.etcd.call("kv/put", { key: "a" })).code > 0);

@@ -19,7 +19,7 @@ import {
 const awkward = "a b/ü?#%+&=,";
 const realFetch = fetch;
 const needsAnotherCluster =
-  /Link$|Standby(To)?$|^(startRestore|checkPromotion|runSwitchoverStep|decideConflict|forgetArchive|adoptItems)$/;
+  /Link$|(override|dismiss)Fencing$|Standby(To)?$|^(startRestore|checkPromotion|rehearsePromotion|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems)$/;
 
 Deno.test("generated clients", async (t) => {
   await using cleanup = new AsyncDisposableStack();
