@@ -3,7 +3,7 @@ import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts"
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
 import { SiteClients, urlsOf } from "../../sim/switchover/site_clients.ts";
 import { archiveUrl } from "../../sim/switchover/sites.ts";
-import { type Pair, scenario } from "../backup/switchover/pair.ts";
+import { type Pair, scenario, withPair } from "../backup/switchover/pair.ts";
 
 /** A successor without an archive leaves the old primary nothing to follow. */
 const demoting = { west: { isArchiving: false } };
@@ -43,42 +43,46 @@ function test(
   options: Parameters<typeof scenario>[1],
   run: (pair: Pair, caller: Caller) => Promise<void>,
 ): void {
-  scenario(name, options, (pair) => {
+  scenario(name, options, withCaller(run));
+}
+
+function withCaller(run: (pair: Pair, caller: Caller) => Promise<void>) {
+  return (pair: Pair) => {
     const caller = new Caller(pair.sites);
     return caller.enter(() => run(pair, caller));
-  });
+  };
 }
 
 // Guarantee: CON-10
-test(
-  "a former primary serves only reads that accept its stale data",
-  demoting,
-  async (pair, caller) => {
-    const past = await caller.connect(["http://east0"]).set("k", 2);
-    equal(await caller.outcome("east0/v1/kv/k"), "200");
-    equal(await caller.outcome("west0/v1/kv/k"), "200 standby");
-    await pair.switchOver();
-    const session = await caller.connect(["http://west0"]).set("k", 3);
-    await pair.sites.clock.sleep(3_000);
-    const refused = [["/v1/kv/k?consistency=bounded&max_staleness=1s"], [
-      `/v1/kv/k?at=${session}`,
-    ]] as const;
-    for (const [path, body] of [...linearizableReads, ...refused]) {
-      equal(await caller.outcome(`east0${path}`, body), "503 former-primary", path);
-    }
-    for (const query of ["consistency=bounded&max_staleness=1m", `at=${past}`]) {
-      equal(await caller.outcome(`east0/v1/kv/k?${query}`), "200 former-primary", query);
-    }
-    equal(await caller.outcome("east0/v1/admin/indexes"), "200 former-primary");
-    const stale = { maxStaleness: "any" } as const;
-    const reader = caller.connect(["http://east0"]);
-    deepEqual([await reader.get("k", stale), await reader.get("k", stale)], [2, 2]);
-    await rejects(
-      caller.connect(["http://east0"], { session }).get("k", stale),
-      /successor is http/,
-    );
-  },
-);
+Deno.test("a former primary serves only reads that accept its stale data", () =>
+  withPair(
+    demoting,
+    withCaller(async (pair, caller) => {
+      const past = await caller.connect(["http://east0"]).set("k", 2);
+      equal(await caller.outcome("east0/v1/kv/k"), "200");
+      equal(await caller.outcome("west0/v1/kv/k"), "200 standby");
+      await pair.switchOver();
+      const session = await caller.connect(["http://west0"]).set("k", 3);
+      await pair.sites.clock.sleep(3_000);
+      const refused = [["/v1/kv/k?consistency=bounded&max_staleness=1s"], [
+        `/v1/kv/k?at=${session}`,
+      ]] as const;
+      for (const [path, body] of [...linearizableReads, ...refused]) {
+        equal(await caller.outcome(`east0${path}`, body), "503 former-primary", path);
+      }
+      for (const query of ["consistency=bounded&max_staleness=1m", `at=${past}`]) {
+        equal(await caller.outcome(`east0/v1/kv/k?${query}`), "200 former-primary", query);
+      }
+      equal(await caller.outcome("east0/v1/admin/indexes"), "200 former-primary");
+      const stale = { maxStaleness: "any" } as const;
+      const reader = caller.connect(["http://east0"]);
+      deepEqual([await reader.get("k", stale), await reader.get("k", stale)], [2, 2]);
+      await rejects(
+        caller.connect(["http://east0"], { session }).get("k", stale),
+        /successor is http/,
+      );
+    }),
+  ));
 
 // Guarantee: CON-10
 test("no listing mixes a former primary with its successor", demoting, async (pair, caller) => {

@@ -58,16 +58,22 @@ export function scenario(
   options: { east?: SiteOptions; west?: SiteOptions; isLong?: boolean },
   test: (pair: Pair) => Promise<void>,
 ) {
-  Deno.test(name, { ignore: options.isLong === true && !isLongRun }, async () => {
-    const sites = new Sites(1);
-    await sites.run(async () => {
-      const east = await sites.open("east", options.east);
-      await east.insist(({ database }, given) => database.run(putText("k", "1"), given));
-      await east.backedUp();
-      const west = await sites.open("west", { delayMs: 0, ...options.west });
-      await sites.clock.sleep(3_000);
-      await test(new Pair(sites, east, west));
-    });
+  Deno.test(name, { ignore: options.isLong === true && !isLongRun }, () => withPair(options, test));
+}
+
+/** Runs a test on a primary that has the key `k`, and its standby. */
+export async function withPair(
+  options: { east?: SiteOptions; west?: SiteOptions },
+  test: (pair: Pair) => Promise<void>,
+): Promise<void> {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const east = await sites.open("east", options.east);
+    await east.insist(({ database }, given) => database.run(putText("k", "1"), given));
+    await east.backedUp();
+    const west = await sites.open("west", { delayMs: 0, ...options.west });
+    await sites.clock.sleep(3_000);
+    await test(new Pair(sites, east, west));
   });
 }
 
