@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, notEqual, rejects } from "node:assert/strict";
+import { isBeingBuilt } from "../../../../sharding/shard/model/declarations.ts";
 import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
 import { localData } from "../../../../server/backup/standby/replayed_data.ts";
 import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
@@ -432,6 +433,7 @@ function openBeside(
     readonly isStandby?: boolean;
     readonly shardCount?: number;
     readonly protocolVersion?: number;
+    readonly segmentSizeBytes?: number;
     readonly archives?: readonly ArchiveTarget[];
   } = {},
 ): Promise<SimMember[]> {
@@ -596,6 +598,35 @@ Deno.test("ArchiveFollower ends a restore once the builds of unique indexes have
   const { indexes } = await scheduler.until(database.catalog(member.soon));
   deepEqual(indexes.map(({ clash }) => clash?.toSorted()), [undefined, ["u/a/x", "u/b/x"]]);
   equal(told(await scheduler.until(database.run(putUser("c", 2), member.soon))), "u/b/x");
+  member.kill();
+});
+
+Deno.test("ArchiveFollower ends a restore only after its index builds", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  for (let batch = 0; batch < 30; batch++) {
+    const ids = Array.from({ length: 100 }, (_, at) => 100 * batch + at);
+    await commit(cluster, setUsers(Object.fromEntries(ids.map((id) => [id, id]))));
+  }
+  const until = await commit(cluster, createIndex("u/", "/2", true));
+  await cluster.run(3_000);
+  const [member] = await openBeside(cluster, {
+    shardCount: 2,
+    isStandby: false,
+    segmentSizeBytes: 1_048_576,
+  });
+  const { node: { database }, scheduler } = member;
+  done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
+  // A simulated build is shorter than the polling interval of `ended`.
+  const hasEnded = () =>
+    member.node.cluster.events({ limit: 100 }).some(({ reason }) =>
+      reason.includes("no longer follows")
+    );
+  for (let step = 0; step < 50_000 && !hasEnded(); step++) {
+    await scheduler.until(member.clock.sleep(0.1));
+  }
+  equal(hasEnded(), true);
+  const { indexes } = await scheduler.until(database.catalog(member.soon));
+  deepEqual(indexes.map(isBeingBuilt), [false]);
   member.kill();
 });
 
