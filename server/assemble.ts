@@ -198,18 +198,120 @@ export interface Assembly {
  * the message says why.
  */
 export async function assemble(options: AssembleOptions): Promise<Assembly> {
-  const { config, setup, credentials, parts = {}, closing, onFatal, frontCount = 0 } = options;
+  const { config, setup, credentials, parts = {} } = options;
+  const host = openHost(options);
+  const { clock, logger, disk, dataDirectory } = host;
+  const peers = openPeers(options, host);
+  const { transport, isLone, clusterSecret } = peers;
+  const archives = openArchives(options, host);
+  const data = await openData(options, { ...host, ...peers, archives });
+  const { node, threads } = data;
+  const keyFile = config.text("encryptionKeyFile");
+  if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
+  if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
+  if (transport !== undefined && !isLone) warnOfJoiners(options, logger);
+  const built: BuiltParts = { ...host, ...peers, ...data, archives };
+  const namingKey = tokenNamingKey(credentials, built);
+  const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;
+  const protection = archives.length === 0
+    ? undefined
+    : new ProtectionLog({ archives: node.archives, clock, logger, isEncrypted });
+  const tokens = withNames(credentials.tokens, namingKey);
+  const api = buildApi(appContext(options, { ...built, tokens }), { config, node });
+  const { requests, frontHost } = api;
+  const forThreads = (given: Credentials) => (
+    { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
+  );
+  const stopGarbageChecks = startGarbageChecks(config, {
+    clock,
+    hasFronts: frontHost !== undefined,
+  });
+  const assembly: Assembly = {
+    ...api,
+    logger,
+    clock,
+    threads,
+    renew: (renewed) => {
+      const tokens = withNames(renewed.tokens, namingKey);
+      requests.authenticator.renew(tokens);
+      frontHost?.renew(tokens);
+      if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
+      threads.renew(forThreads(renewed));
+    },
+    hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
+    close: async (archiveMs) => {
+      stopGarbageChecks();
+      protection?.close();
+      data.meter.close();
+      await requests.audit.close();
+      await Promise.all([threads.close(archiveMs), node.close({ archiveMs })]);
+      data.caller.close();
+      data.executor.close();
+    },
+  };
+  if (transport === undefined) return assembly;
+  try {
+    const address = setup.peerAdvertise ?? transport.address;
+    const apiUrl = options.advertisedUrl();
+    await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
+  } catch (error) {
+    await assembly.close(0);
+    throw error;
+  }
+  return assembly;
+}
+
+interface Host {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly disk: MeteredDisk;
+  readonly dataDirectory: string;
+}
+
+interface Peers {
+  /** Absent if no other node can reach this one. */
+  readonly transport: TcpTransport | undefined;
+  /** A single node that accepts no new members. */
+  readonly isLone: boolean;
+  /** The secret was generated for this process's data threads. */
+  readonly hasOwnSecret: boolean;
+  readonly clusterSecret: string;
+}
+
+interface Archives {
+  readonly archives: readonly (ArchiveTarget & ArchiveSetup)[];
+}
+
+/** The open node, and the resources to close with it. */
+interface Data {
+  readonly node: Node;
+  readonly threads: DataThreads;
+  readonly executor: WorkerCompactionExecutor | InlineCompactionExecutor;
+  readonly caller: HttpLinkCaller;
+  readonly meter: ThreadMeter;
+}
+
+type BuiltParts = Host & Peers & Archives & Data;
+
+/** Builds the clock, the log and the disk. */
+function openHost(options: AssembleOptions): Host {
+  const { config, setup, parts = {} } = options;
   const clock = parts.clock ?? new SystemClock();
   const logger = parts.logger ?? consoleLogger(config);
   if (setup.machine === undefined) warnOfSettings(config, logger);
-  const keyFile = config.text("encryptionKeyFile");
-  const keys = readKeyRing(keyFile);
+  const keys = readKeyRing(config.text("encryptionKeyFile"));
   filePool.shareWith(config.number("dataThreads"), tableFileCountMax(config));
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
   if (setup.machine === undefined && !disk.exists(`${dataDirectory}/NODE`)) {
     checkSchedules(config, clock.wallMicros() / 1_000);
   }
+  return { clock, logger, disk, dataDirectory };
+}
+
+/** Builds the transport to other nodes. */
+function openPeers(options: AssembleOptions, { disk, dataDirectory, logger }: Host): Peers {
+  const { config, setup, credentials } = options;
   const isLone = whyStaysAlone(options) !== undefined && isLoneMachine({ disk, dataDirectory });
   // Its threads are members, and no stranger may pass for one.
   const hasOwnSecret = isLone && config.number("dataThreads") > 1;
@@ -222,12 +324,24 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     protocolVersionMax: config.number("peerProtocol"),
     logger,
   });
+  return { transport, isLone, hasOwnSecret, clusterSecret };
+}
+
+function openArchives(options: AssembleOptions, { clock, logger }: Host): Archives["archives"] {
+  const { config, setup } = options;
   const archives = options.archives.map((archive) => openArchive(archive, config));
   if (setup.machine === undefined) {
     for (const reason of archiveWarnings(archives, clock.wallMicros() / 1_000)) {
       logger.log("warn", "setting_ignored", { setting: "archive", reason });
     }
   }
+  return archives;
+}
+
+/** Opens the data directory, and waits until a new single node has created its cluster. */
+async function openData(options: AssembleOptions, built: Host & Peers & Archives): Promise<Data> {
+  const { config, setup, credentials, onFatal } = options;
+  const { clock, logger, disk, dataDirectory, transport, hasOwnSecret, archives } = built;
   const threads = new DataThreads({ ...options, disk, dataDirectory, logger });
   const executor = WorkerCompactionExecutor.isPermitted
     ? new WorkerCompactionExecutor()
@@ -276,9 +390,11 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     executor.close();
     throw new Error(`Cannot open ${dataDirectory} as a single node: ${leaderless}`);
   }
-  if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
-  if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
-  if (transport !== undefined && !isLone) warnOfJoiners(options, logger);
+  return { node, threads, executor, caller, meter };
+}
+
+/** Returns the key from which the IDs of unnamed tokens are derived. */
+function tokenNamingKey(credentials: Credentials, { isLone, node, logger }: BuiltParts): string {
   // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
   const namingKey = isLone
     ? node.nonce
@@ -289,58 +405,23 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       "file, they need peer protocol 14 and a name for each token in --access-token-file";
     logger.log("warn", "cluster_secret_encoding", { advice });
   }
-  let scratch: Scratch | undefined;
-  const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;
-  const protection = archives.length === 0
-    ? undefined
-    : new ProtectionLog({ archives: node.archives, clock, logger, isEncrypted });
-  const context: AppContext = {
+  return namingKey;
+}
+
+/** Builds what routes use to reach the node. */
+function appContext(
+  options: AssembleOptions,
+  built: BuiltParts & Pick<Credentials, "tokens">,
+): AppContext {
+  const { config, setup, closing, onFatal, frontCount = 0 } = options;
+  const { clock, logger, disk, dataDirectory, node, threads, meter } = built;
+  return {
     database: node.database,
     cluster: node.cluster,
     peers: node.peers,
     meter,
     threads: threads.all.length === 0 ? undefined : threads.all,
-    node: {
-      standby: node.standby,
-      switchover: node.switchover,
-      fencing: node.fencing,
-      jobs: node.jobs,
-      archives: node.archives,
-      links: node.links,
-      // Emptied by the first job that needs it, and shared by all later ones.
-      scratch: () => scratch ??= openScratch({ disk, directory: `${dataDirectory}/archives/jobs` }),
-      agreedMicros: () => node.agreedMicros(),
-      timeScale: () => node.timeScale(),
-      get shortage() {
-        return node.shortage;
-      },
-      statistics: () => ({
-        ...node.statistics(),
-        disk: {
-          ...disk.statistics(),
-          tableDescriptorCount: filePool.descriptorCount,
-          freeBytes: disk.freeSpaceBytes(dataDirectory),
-          totalBytes: diskSizeBytes(dataDirectory),
-        },
-        transport: transport?.statistics(),
-        certificateEndTime: options.certificates?.endTimes(),
-      }),
-      certificates: options.certificates,
-      whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
-      check: (onProgress) => node.check(onProgress),
-      checkIndexes: () => node.checkIndexes(),
-      lockWaits: () => node.lockWaits(),
-      indexFigures: (versions) => node.indexFigures(versions),
-      prefixBytes: (prefixes) => node.prefixBytes(prefixes),
-      releaseHistory: () => node.releaseHistory(),
-      checkVacuum: () => node.checkVacuum(),
-      vacuum: (request) => node.vacuum(request),
-      encryption: () => node.encryption(),
-      reencrypt: (request) => node.reencrypt(request),
-      vacuumReport: (request) => node.vacuumReport(request),
-      analyze: (prefix) => node.analyze(prefix),
-      prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
-    },
+    node: nodeServices(options, built),
     clock,
     logger,
     closing,
@@ -353,46 +434,106 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       nodeName: config.word("name"),
       nodeId: readIdentity(disk, dataDirectory)?.nodeId ?? 0,
     },
-    config: appConfig({
-      nodeName: config.word("name"),
-      tokens: withNames(credentials.tokens, namingKey),
-      advertisedHost: hostOf(config.word("advertise")),
-      etcdUrl: options.etcdUrl ?? "",
-      etcdHost: hostOf(config.word("etcdAdvertise")),
-      pageOrigin: config.word("corsOrigin"),
-      queryPlus: config.word("queryPlus"),
-      isMetricsOpen: !config.isOn("metricsAuth"),
-      valueSizeBytesMax: config.number("valueSizeMax"),
-      requestCountMax: config.number("requestsMax"),
-      memoryLimitBytes: memoryLimitOf(config),
-      bodySizeBytesInFlightMax: config.number("bodyMemoryMax"),
-      streamCountMax: config.number("streamsMax"),
-      watchCountMax: config.number("watchesMax"),
-      queryEntryCountMax: config.number("queryEntriesMax"),
-      streamIdleMs: config.number("streamIdle"),
-      cursorCountMax: config.number("cursorsMax"),
-      slowRequestMs: config.number("slowRequest"),
-      isAccessLogged: config.isOn("accessLog"),
-      hasDiagnosticHeaders: config.isOn("diagnosticHeaders"),
-      auditLevel: config.word("audit"),
-      auditSizeBytesMax: config.number("auditSizeMax"),
-      readPolicy: config.word("readPolicy"),
-      zone: setup.zone,
-      archiveUrls: Object.fromEntries(archives.map(({ target, url }) => [target, url])),
-      // Fronts get a copy, so it is plain data: a schedule has functions.
-      archiveTerms: Object.fromEntries(
-        archives.map((
-          { target, schedule: { keepMs, keepFullCount } },
-        ) => [target, { keepMs, keepFullCount }]),
-      ),
-    }),
+    config: apiSettings(options, built),
   };
+}
+
+/** Builds the node's maintenance and status operations, for the admin routes. */
+function nodeServices(options: AssembleOptions, built: BuiltParts): AppContext["node"] {
+  const { node, disk, dataDirectory, transport } = built;
+  let scratch: Scratch | undefined;
+  return {
+    standby: node.standby,
+    switchover: node.switchover,
+    fencing: node.fencing,
+    jobs: node.jobs,
+    archives: node.archives,
+    links: node.links,
+    // Emptied by the first job that needs it, and shared by all later ones.
+    scratch: () => scratch ??= openScratch({ disk, directory: `${dataDirectory}/archives/jobs` }),
+    agreedMicros: () => node.agreedMicros(),
+    timeScale: () => node.timeScale(),
+    get shortage() {
+      return node.shortage;
+    },
+    statistics: () => ({
+      ...node.statistics(),
+      disk: {
+        ...disk.statistics(),
+        tableDescriptorCount: filePool.descriptorCount,
+        freeBytes: disk.freeSpaceBytes(dataDirectory),
+        totalBytes: diskSizeBytes(dataDirectory),
+      },
+      transport: transport?.statistics(),
+      certificateEndTime: options.certificates?.endTimes(),
+    }),
+    certificates: options.certificates,
+    whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
+    check: (onProgress) => node.check(onProgress),
+    checkIndexes: () => node.checkIndexes(),
+    lockWaits: () => node.lockWaits(),
+    indexFigures: (versions) => node.indexFigures(versions),
+    prefixBytes: (prefixes) => node.prefixBytes(prefixes),
+    releaseHistory: () => node.releaseHistory(),
+    checkVacuum: () => node.checkVacuum(),
+    vacuum: (request) => node.vacuum(request),
+    encryption: () => node.encryption(),
+    reencrypt: (request) => node.reencrypt(request),
+    vacuumReport: (request) => node.vacuumReport(request),
+    analyze: (prefix) => node.analyze(prefix),
+    prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
+  };
+}
+
+/** Returns the settings of the API layer. */
+function apiSettings(
+  options: AssembleOptions,
+  { archives, tokens }: Archives & Pick<Credentials, "tokens">,
+): AppContext["config"] {
+  const { config, setup } = options;
+  return appConfig({
+    nodeName: config.word("name"),
+    tokens,
+    advertisedHost: hostOf(config.word("advertise")),
+    etcdUrl: options.etcdUrl ?? "",
+    etcdHost: hostOf(config.word("etcdAdvertise")),
+    pageOrigin: config.word("corsOrigin"),
+    queryPlus: config.word("queryPlus"),
+    isMetricsOpen: !config.isOn("metricsAuth"),
+    valueSizeBytesMax: config.number("valueSizeMax"),
+    requestCountMax: config.number("requestsMax"),
+    memoryLimitBytes: memoryLimitOf(config),
+    bodySizeBytesInFlightMax: config.number("bodyMemoryMax"),
+    streamCountMax: config.number("streamsMax"),
+    watchCountMax: config.number("watchesMax"),
+    queryEntryCountMax: config.number("queryEntriesMax"),
+    streamIdleMs: config.number("streamIdle"),
+    cursorCountMax: config.number("cursorsMax"),
+    slowRequestMs: config.number("slowRequest"),
+    isAccessLogged: config.isOn("accessLog"),
+    hasDiagnosticHeaders: config.isOn("diagnosticHeaders"),
+    auditLevel: config.word("audit"),
+    auditSizeBytesMax: config.number("auditSizeMax"),
+    readPolicy: config.word("readPolicy"),
+    zone: setup.zone,
+    archiveUrls: Object.fromEntries(archives.map(({ target, url }) => [target, url])),
+    // Fronts get a copy, so it is plain data: a schedule has functions.
+    archiveTerms: Object.fromEntries(
+      archives.map((
+        { target, schedule: { keepMs, keepFullCount } },
+      ) => [target, { keepMs, keepFullCount }]),
+    ),
+  });
+}
+
+/** Builds the HTTP application, and the channels through which HTTP workers reach it. */
+function buildApi(
+  context: AppContext,
+  { config, node }: { config: ServerConfig; node: Node },
+): Pick<Assembly, "requests" | "handle" | "serve" | "frontHost"> {
   const requests = new RequestServer(context);
   node.jobs.add(() => requests.audit.jobs());
   const app = buildApp(context, requests);
-  const forThreads = (given: Credentials) => (
-    { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
-  );
   const handle = allowPages(config.text("corsOrigin"), app.fetch);
   const serve = (port: Port) =>
     serveDatabase(port, {
@@ -402,9 +543,17 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     });
   const { commons } = context;
   const frontHost = commons && new FrontHost({ server: requests, commons, handle, serve });
+  return { requests, handle, serve, frontHost };
+}
+
+/** Bounds this thread's garbage until the returned function is called. */
+function startGarbageChecks(
+  config: ServerConfig,
+  { clock, hasFronts }: { clock: Clock; hasFronts: boolean },
+): () => void {
   const memoryLimitBytes = memoryLimitOf(config);
   const boundGarbage = garbageBound(clock, {
-    ...commons ? garbageLimits.data : garbageLimits.alone,
+    ...hasFronts ? garbageLimits.data : garbageLimits.alone,
     memoryLimitBytes,
   });
   const garbageCheck = new PeriodicTask({
@@ -414,43 +563,10 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   });
   garbageChecks.add(boundGarbage);
   garbageCheck.start();
-  const assembly: Assembly = {
-    logger,
-    clock,
-    requests,
-    threads,
-    frontHost,
-    serve,
-    handle,
-    renew: (renewed) => {
-      const tokens = withNames(renewed.tokens, namingKey);
-      requests.authenticator.renew(tokens);
-      frontHost?.renew(tokens);
-      if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
-      threads.renew(forThreads(renewed));
-    },
-    hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
-    close: async (archiveMs) => {
-      garbageCheck.stop();
-      garbageChecks.delete(boundGarbage);
-      protection?.close();
-      context.meter?.close();
-      await requests.audit.close();
-      await Promise.all([threads.close(archiveMs), node.close({ archiveMs })]);
-      caller.close();
-      executor.close();
-    },
+  return () => {
+    garbageCheck.stop();
+    garbageChecks.delete(boundGarbage);
   };
-  if (transport === undefined) return assembly;
-  try {
-    const address = setup.peerAdvertise ?? transport.address;
-    const apiUrl = options.advertisedUrl();
-    await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
-  } catch (error) {
-    await assembly.close(0);
-    throw error;
-  }
-  return assembly;
 }
 
 /** Returns the size of the disk that a folder is on; undefined without the permission to ask. */
