@@ -1,5 +1,5 @@
 /**
- * The table of all background jobs. Problems, metrics and the tests of the alert rules and of docs/monitoring.md
+ * The table of all background jobs. Problems, metrics and the tests of the alert rules and of the manual
  * derive from it.
  *
  * To add a job, add a row here and a sample in `job_sources.ts`, or pass a source to `JobMonitor.add`.

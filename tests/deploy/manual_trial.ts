@@ -43,6 +43,22 @@ trial(
 );
 
 trial("point-in-time recovery, in place and into a new directory", ["bash"], async ({ folder }) => {
-  const output = await paste(folder, blocksOf("backup.md", "Restore to a point in time"));
+  const serve = (flags: string, event: string): string =>
+    `ankylo serve ${flags} > ${event}.log 2>&1 & NODE=$!
+    until grep -qsE '^${event}|"${event}"' ${event}.log || ! kill -0 $NODE; do sleep 1; done\n`;
+  const readAndStop = "ankylo get user/1; echo; kill $NODE; wait $NODE\n";
+  const [find, inPlace, intoDirectory] = blocksOf("backup.md", "Restore to a point in time");
+  const output = await paste(folder, [
+    "ARCHIVE=file://$PWD/archive\n",
+    serve('--archive "$ARCHIVE"', "protected"),
+    "ankylo put user/1 Ada; sleep 2; TARGET=$(date -u +%FT%TZ); sleep 1\n",
+    "ankylo del --prefix user/ --yes; sleep 2\n",
+    find,
+    inPlace,
+    readAndStop,
+    intoDirectory,
+    serve("--data-dir restored", "ready"),
+    readAndStop,
+  ]);
   equal(output.match(/^Ada/gm)?.length, 2, output);
 });

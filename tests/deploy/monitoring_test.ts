@@ -1,5 +1,5 @@
 /**
- * The alert rules, the Grafana dashboard and docs/monitoring.md agree with the routes, jobs and problems.
+ * The alert rules, the Grafana dashboard and the manual agree with the routes, jobs and problems.
  *
  * @module
  */
@@ -14,15 +14,30 @@ import { isLongRun } from "../support/share.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 const rulesPath = `${root}deploy/prometheus/alerts.yaml`;
+const jobsPage = "reference/background-jobs.md";
 
 /** Returns the rows of the manual's table under a heading, as the words in code spans and the last cell. */
-function rowsUnder(heading: string) {
-  const section = Deno.readTextFileSync(`${root}docs/monitoring.md`).split("\n## ")
+function rowsUnder(heading: string, page = "monitoring.md") {
+  const section = Deno.readTextFileSync(`${root}docs/${page}`).split("\n## ")
     .find((text) => text.startsWith(heading)) ?? "";
   return section.split("\n").filter((line) => line.startsWith("| `")).map((line) => {
     const cells = line.split("|").slice(1, -1).map((cell) => cell.trim());
     const names = cells.map((cell) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
     return { name: names[0][0], names, last: cells.at(-1) };
+  });
+}
+
+/** Returns the documented jobs. Only the exceptions have a problem of their own. */
+function documentedJobs() {
+  const exceptions = rowsUnder("Exceptions", jobsPage);
+  return rowsUnder("Jobs", jobsPage).map(({ name, last }) => {
+    const cells = exceptions.find((row) => row.name === name)?.names;
+    return {
+      name,
+      last,
+      problem: cells?.[1][0],
+      alerts: cells?.[2] ?? ["JobFailing", "JobStalled"],
+    };
   });
 }
 
@@ -58,10 +73,10 @@ Deno.test("The manual lists every problem in order, with alerts that exist", () 
 
 Deno.test("The manual lists every background job, with its problems and its time", () => {
   deepEqual(
-    rowsUnder("Background jobs").map(({ name, names, last }) => [name, names[2], last]),
+    documentedJobs().map(({ name, problem, last }) => [name, problem, last]),
     Object.entries(backgroundJobs).map(([name, { problem, stallMs }]) => [
       name,
-      problem ? [problem] : ["job_failing", ...stallMs ? ["job_stalled"] : []],
+      problem,
       stallMs ? `${stallMs / 60_000} min` : "",
     ]),
   );
@@ -71,7 +86,7 @@ Deno.test({
   name: "Every background job fires the alert that the manual names, a minute after it is reported",
   ignore: !isLongRun || !canUse("promtool"),
   async fn() {
-    const cases = rowsUnder("Background jobs").flatMap(({ name, names: [, , , alerts], last }) =>
+    const cases = documentedJobs().flatMap(({ name, alerts, last }) =>
       ["failing", ...last === "" ? [] : ["stalled"]].map((state, place) => (
         { name, state, alert: alerts[place] ?? alerts[0], instance: `${name} ${state}` }
       ))

@@ -23,7 +23,7 @@ export const metricSections: readonly MetricSection[] = [
   {
     title: "Background jobs",
     paths: /^job_/,
-    note: "`kind` is one of the [background jobs](../monitoring.md#background-jobs). The values " +
+    note: "`kind` is one of the [background jobs](background-jobs.md). The values " +
       "cover all data threads of the node.",
   },
   {
