@@ -51,6 +51,7 @@ export {
   readOffsetSamples,
 } from "./peers/time_offsets.ts";
 export type { Transport } from "./peers/transport.ts";
+export { propagatePauses } from "./peers/tls_backpressure_deno.ts";
 export { whyHandshakeFails } from "./peers/tls_trial_deno.ts";
 export { TcpTransport } from "./peers/transport_tcp_deno.ts";
 export { encodeMembership, isSameList } from "./raft/membership.ts";

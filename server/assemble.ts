@@ -136,14 +136,18 @@ function tellOfKeys(
 }
 
 /** Tells whether the API needs a token and the peer port needs nothing. That is allowed on loopback only. */
-function isPeerPortOpen({ tokens, clusterSecret, peerTls }: Credentials): boolean {
-  return tokens.length > 0 && clusterSecret === "" && peerTls === undefined;
+function isPeerPortOpen(
+  { tokens, clusterSecret, peerTls }: Credentials,
+  config: ServerConfig,
+): boolean {
+  const needsCertificate = peerTls !== undefined && config.text("peerTlsMode") !== "optional";
+  return tokens.length > 0 && clusterSecret === "" && !needsCertificate;
 }
 
 /** Returns why a lone node takes no members: one would get all data without a token. Undefined if it was told of peers. */
 function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string | undefined {
   const hasPeers = setup.founders !== undefined || setup.join !== undefined;
-  if (hasPeers || !isPeerPortOpen(credentials)) return undefined;
+  if (hasPeers || !isPeerPortOpen(credentials, config)) return undefined;
   return `${config.word("name")} has access tokens and no cluster secret, so it accepts no ` +
     "new members: start both nodes with --cluster-secret-file";
 }
@@ -161,12 +165,26 @@ function warnOfSettings({ settings }: ServerConfig, logger: Logger): void {
 }
 
 /** Warns if anybody can join past the tokens. */
-function warnOfJoiners({ credentials, setup }: AssembleOptions, logger: Logger): void {
-  if (!isPeerPortOpen(credentials) || setup.machine !== undefined) return;
+function warnOfJoiners({ credentials, setup, config }: AssembleOptions, logger: Logger): void {
+  if (!isPeerPortOpen(credentials, config) || setup.machine !== undefined) return;
   logger.log("warn", "peer_port_open", {
     reason: "any user of this machine can join as a member without an access token",
     advice: "start all members with --cluster-secret-file",
   });
+}
+
+/** Warns of the settings that are meant to last for one rolling restart. */
+function warnOfTransitions({ credentials, config }: AssembleOptions, logger: Logger): void {
+  if (credentials.previousClusterSecret !== undefined) {
+    const advice = "once all members run with the new secret, delete " +
+      `${config.word("previousClusterSecretFile")} and restart them again`;
+    logger.log("warn", "previous_cluster_secret_accepted", { advice });
+  }
+  if (config.text("peerTlsMode") === "optional") {
+    const advice = "peers can connect in plaintext; once all members run in this mode, " +
+      "restart them with --peer-tls-mode required, or without peer TLS";
+    logger.log("warn", "peer_tls_optional", { advice });
+  }
 }
 
 /** A node with its HTTP application. It listens nowhere. */
@@ -320,10 +338,13 @@ function openPeers(options: AssembleOptions, { disk, dataDirectory, logger }: Ho
     listen: setup.peerListen,
     secret: clusterSecret,
     legacySecret: credentials.legacyClusterSecret,
+    previousSecret: credentials.previousClusterSecret,
     tls: credentials.peerTls,
+    isTlsOptional: config.text("peerTlsMode") === "optional",
     protocolVersionMax: config.number("peerProtocol"),
     logger,
   });
+  if (setup.machine === undefined) warnOfTransitions(options, logger);
   return { transport, isLone, hasOwnSecret, clusterSecret };
 }
 

@@ -68,7 +68,8 @@ export class CredentialReloader {
         this.#logReloaded(changed);
       }
       if (changed.includes("clusterSecret")) {
-        const reason = "a new cluster secret takes effect after a restart";
+        const reason =
+          "a change of the current or previous cluster secret takes effect after a restart";
         logger.log("warn", "cluster_secret_kept", { reason });
       }
       if (config.text("encryptionKeyFile") !== undefined) {
@@ -111,8 +112,10 @@ export class CredentialReloader {
     const before = this.#credentials;
     try {
       const renewed = renewPart(config, part, { before, nowMs: clock.wallMicros() / 1_000 });
-      const isChanged = JSON.stringify(renewed[part]) !== JSON.stringify(before[part]);
-      // All members would need a new cluster secret at the same moment.
+      const isChanged = JSON.stringify(renewed[part]) !== JSON.stringify(before[part]) ||
+        (part === "clusterSecret" &&
+          renewed.previousClusterSecret?.secret !== before.previousClusterSecret?.secret);
+      // Only a restart ends the connections that a dropped secret has authenticated.
       if (isChanged && part !== "clusterSecret") await this.#apply(part, renewed);
       if (isCertificate) health.rejections.delete(part);
       if (part === "clusterSecret") this.secretJob.succeed();

@@ -12,7 +12,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { PeerStream } from "./stream_deno.ts";
+import { type PeerStream, tlsHandshakeRecord } from "./stream_deno.ts";
 
 /** Size of the longest frame. */
 export const frameSizeBytesMax = 64 * 1_048_576;
@@ -22,6 +22,8 @@ const strangeFrameSizeBytesMax = 65_536;
 const headSizeBytes = 8;
 /** The letters HTTP, read as a size. No frame is so large. */
 const httpStart = 0x50_54_54_48;
+const tlsAlertRecord = 0x15;
+const tlsMajorVersion = 3;
 const bufferSizeBytesStart = 65_536;
 const bufferSizeBytesKept = 4 * 1_048_576;
 
@@ -56,6 +58,12 @@ export class PeerConnection {
 
   get isClosed(): boolean {
     return this.#isClosed;
+  }
+
+  /** Tells whether the unread input begins like a TLS record. It only serves to explain a failed handshake. */
+  get hasTlsInput(): boolean {
+    const [type, version] = this.#input.subarray(this.#inputStart, this.#inputEnd);
+    return (type === tlsHandshakeRecord || type === tlsAlertRecord) && version === tlsMajorVersion;
   }
 
   /**

@@ -5,6 +5,7 @@
  *
  *  1. Both sides of a returned connection have proven their identity.
  *  2. After `close` no connection of the dialer itself stays open.
+ *  3. With certificates, it dials in plaintext only if TLS is optional and has just failed.
  *
  * @module
  */
@@ -13,16 +14,24 @@ import { ConsensusError } from "../errors.ts";
 import { askOver } from "./asks_deno.ts";
 import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
 import { CertificateInspector, whyOwnInvalid } from "./expiry_deno.ts";
-import type { DialPurpose, PeerGreeter } from "./greeter_deno.ts";
+import {
+  ConnectionEndedError,
+  type DialPurpose,
+  type PeerGreeter,
+  type PeerSecret,
+  SecretRefusedError,
+  TlsExpectedError,
+} from "./greeter_deno.ts";
 import { type Challenge, HandshakeRefusedError } from "./handshake.ts";
 import { type PeerResolver, peerResolver } from "./resolver_deno.ts";
-import { dialStream, type PeerTls, splitAddress } from "./stream_deno.ts";
+import { dialStream, type PeerTls, splitAddress, tlsModeAdvice } from "./stream_deno.ts";
 import type { TransportIdentity } from "./transport.ts";
 
 /** Dependencies of a {@linkcode PeerDialer}. */
 export interface PeerDialerConfig {
   readonly greeter: PeerGreeter;
   readonly tls?: PeerTls;
+  readonly isTlsOptional?: boolean;
   readonly resolver?: PeerResolver;
   readonly queueSizeBytesMax: number;
   /** Called if a node refuses this one, or the other way round. */
@@ -34,6 +43,21 @@ export interface DialOptions extends DialPurpose {
   readonly identity: TransportIdentity;
   readonly timeoutMs: number;
 }
+
+/** A connection whose handshake has succeeded. */
+export interface Dialed {
+  readonly connection: PeerConnection;
+  readonly challenge: Challenge;
+  /** Why TLS failed, if the connection has fallen back to plaintext. */
+  readonly tlsFailure?: string;
+}
+
+interface Attempt extends DialOptions {
+  readonly tls: PeerTls | undefined;
+}
+
+/** The TLS handshake was refused. */
+class TlsRefusedError extends HandshakeRefusedError {}
 
 const handshakeMsMax = 5_000;
 
@@ -57,11 +81,47 @@ export class PeerDialer {
    *
    * @throws {ConsensusError} `unreachable`, `refused`.
    */
-  async dial(
+  async dial(address: string, options: DialOptions): Promise<Dialed> {
+    try {
+      return await this.#preferTls(address, options);
+    } catch (failure) {
+      const error = causeOf(failure);
+      if (error instanceof HandshakeRefusedError) this.#noteRefusal(error, address, options);
+      throw failure;
+    }
+  }
+
+  async #preferTls(address: string, options: DialOptions): Promise<Dialed> {
+    try {
+      return await this.#trySecrets(address, { ...options, tls: this.tls });
+    } catch (error) {
+      if (this.#config.isTlsOptional !== true || this.#isClosed || !isTlsFailure(error)) {
+        throw error;
+      }
+      const dialed = await this.#trySecrets(address, { ...options, tls: undefined })
+        .catch((second) => {
+          throw causeOf(second) instanceof TlsExpectedError ? error : second;
+        });
+      return { ...dialed, tlsFailure: messageOf(causeOf(error)).replace(`; ${tlsModeAdvice}`, "") };
+    }
+  }
+
+  /** A handshake carries one proof, so the previous secret needs another connection. */
+  async #trySecrets(address: string, attempt: Attempt): Promise<Dialed> {
+    const [secret, previous] = this.#config.greeter.secrets;
+    try {
+      return await this.#connect(address, { ...attempt, secret });
+    } catch (error) {
+      if (previous === undefined || !(causeOf(error) instanceof SecretRefusedError)) throw error;
+      return await this.#connect(address, { ...attempt, secret: previous });
+    }
+  }
+
+  async #connect(
     address: string,
-    { identity, timeoutMs, ...purpose }: DialOptions,
-  ): Promise<{ connection: PeerConnection; challenge: Challenge }> {
-    const connection = await this.#open(address, timeoutMs);
+    { identity, timeoutMs, tls, ...purpose }: Attempt & { readonly secret: PeerSecret },
+  ): Promise<Dialed> {
+    const connection = await this.#open(address, { tls, timeoutMs });
     const limitMs = Math.min(handshakeMsMax, timeoutMs);
     let isLate = false;
     const timer = setTimeout(() => {
@@ -75,14 +135,13 @@ export class PeerDialer {
       return { connection, challenge };
     } catch (error) {
       connection.close();
-      if (error instanceof HandshakeRefusedError) this.#noteRefusal(error, address, purpose);
       const isRefusal = error instanceof HandshakeRefusedError ||
         error instanceof MalformedBytesError || error instanceof RangeError;
       const why = isLate ? `no handshake for ${Math.round(limitMs)} ms` : messageOf(error);
       throw new ConsensusError(
         isRefusal ? "refused" : "unreachable",
         `Cannot connect to ${address}: ${this.withOwnExpiry(why)}`,
-        { cause: error },
+        { cause: isLate ? undefined : error },
       );
     } finally {
       clearTimeout(timer);
@@ -144,12 +203,14 @@ export class PeerDialer {
     const reason = invalid === undefined
       ? message
       : `the TLS handshake failed: its certificate ${invalid}`;
-    return new HandshakeRefusedError(this.withOwnExpiry(reason), { isPassing });
+    return new TlsRefusedError(this.withOwnExpiry(reason), { isPassing });
   }
 
-  async #open(address: string, timeoutMs: number): Promise<PeerConnection> {
+  async #open(
+    address: string,
+    { tls, timeoutMs }: Pick<Attempt, "tls" | "timeoutMs">,
+  ): Promise<PeerConnection> {
     const { queueSizeBytesMax, resolver } = this.#config;
-    const { tls } = this;
     try {
       const stream = await dialStream(address, {
         tls,
@@ -164,13 +225,22 @@ export class PeerDialer {
         ? await this.#explained(cause, { address, timeoutMs })
         : cause;
       const isRefusal = error instanceof HandshakeRefusedError;
-      if (isRefusal) this.#config.onRefused(error, address);
       const why = isRefusal
         ? `Cannot connect to ${address}: ${error.message}`
         : `Cannot reach ${address}: ${messageOf(error)}`;
       throw new ConsensusError(isRefusal ? "refused" : "unreachable", why, { cause: error });
     }
   }
+}
+
+/** A listener that rejects this node's certificate closes the connection after the TLS handshake has finished here. */
+function isTlsFailure(error: unknown): boolean {
+  const cause = causeOf(error);
+  return cause instanceof TlsRefusedError || cause instanceof ConnectionEndedError;
+}
+
+function causeOf(error: unknown): unknown {
+  return error instanceof ConsensusError ? error.cause : undefined;
 }
 
 function messageOf(error: unknown): string {

@@ -8,6 +8,7 @@
  *  3. Proofs are compared in constant time.
  *  4. A dialer proves itself only to a node that says it is the one that was dialed. If another node
  *     answers at the address, it closes no connection that it has.
+ *  5. Both proofs of a handshake use the same secret. The dialer chooses it.
  *
  * @module
  */
@@ -33,6 +34,16 @@ import {
 import type { NodeId } from "../raft/types.ts";
 import type { TransportIdentity } from "./transport.ts";
 import { protocolSince, protocolVersionMin } from "./protocol.ts";
+import { tlsModeAdvice } from "./stream_deno.ts";
+
+const secretAdvice = "to change it, restart all members with the old one in " +
+  "--previous-cluster-secret-file before any drops it";
+
+/** Thrown if the listener rejects the dialer's proof. */
+export class SecretRefusedError extends HandshakeRefusedError {}
+
+/** Thrown if the other side speaks TLS on a plaintext connection. */
+export class TlsExpectedError extends HandshakeRefusedError {}
 
 /** Thrown if the other side closes the connection during the handshake. */
 export class ConnectionEndedError extends Error {
@@ -56,21 +67,30 @@ export interface DialPurpose {
 /** A node as the listener knows it. */
 export type Standing = "member" | "removed" | "unknown";
 
-/** Options of a {@linkcode PeerGreeter}. */
-export interface PeerGreeterConfig {
+/** A cluster secret. */
+export interface PeerSecret {
   readonly secret: string;
   /** Replaces `secret` on connections with a protocol version before `decodedSecret`. */
   readonly legacySecret?: string;
+}
+
+/** Options of a {@linkcode PeerGreeter}. */
+export interface PeerGreeterConfig extends PeerSecret {
+  /** Also accepted, while the secret is being rotated. */
+  readonly previous?: PeerSecret;
   /** Newest version to speak. */
   readonly versionMax: number;
 }
 
 /** Performs handshakes. */
 export class PeerGreeter {
+  /** The accepted secrets, the current one first. */
+  readonly secrets: readonly PeerSecret[];
   readonly #config: PeerGreeterConfig;
 
   constructor(config: PeerGreeterConfig) {
     this.#config = config;
+    this.secrets = config.previous === undefined ? [config] : [config, config.previous];
   }
 
   /**
@@ -81,7 +101,7 @@ export class PeerGreeter {
   async dial(
     connection: PeerConnection,
     identity: TransportIdentity,
-    { purpose, wantedId }: DialPurpose,
+    { purpose, wantedId, secret = this.#config }: DialPurpose & { readonly secret?: PeerSecret },
   ): Promise<Challenge> {
     const hello: Hello = {
       ...identity,
@@ -95,14 +115,14 @@ export class PeerGreeter {
     if (challenge.version < protocolVersionMin || challenge.version > this.#config.versionMax) {
       throw new HandshakeRefusedError(`it uses protocol version ${challenge.version}`);
     }
-    const { nodeId, clusterId } = challenge;
+    const { nodeId, clusterId, version } = challenge;
     const isWanted = nodeId === wantedId && clusterId === identity.clusterId;
     if (wantedId !== undefined && !isWanted) {
       throw new HandshakeRefusedError(`it is node ${nodeId}, and not node ${wantedId}`);
     }
-    connection.send(this.#proof("dialer", hello, challenge));
-    const proof = decodeWelcome(await received(connection));
-    if (!this.#isProven("listener", hello, challenge, proof)) {
+    connection.send(proofOf(provenBytes("dialer", hello, challenge), secret, version));
+    const proof = listenerProof(await received(connection));
+    if (!isEqual(proof, proofOf(provenBytes("listener", hello, challenge), secret, version))) {
       throw new HandshakeRefusedError("it does not know the cluster secret");
     }
     return challenge;
@@ -140,37 +160,50 @@ export class PeerGreeter {
     const challenge: Challenge = { ...identity, version, nonce: randomBytes(nonceSizeBytes) };
     connection.send(encodeChallenge(challenge));
     const answer = await received(connection);
-    if (!this.#isProven("dialer", hello, challenge, answer)) {
+    const proven = provenBytes("dialer", hello, challenge);
+    const secret = this.secrets.find((known) => isEqual(answer, proofOf(proven, known, version)));
+    if (secret === undefined) {
       // A node that only asks has no id yet.
       const who = hello.nodeId === 0 ? "a new node" : `node ${hello.nodeId}`;
-      refuse(connection, `${who} does not know the cluster secret`);
+      refuse(connection, `${who} does not know the cluster secret; ${secretAdvice}`);
     }
-    connection.send(encodeWelcome(this.#proof("listener", hello, challenge)));
+    const proof = proofOf(provenBytes("listener", hello, challenge), secret, version);
+    connection.send(encodeWelcome(proof));
     return { hello, version };
   }
+}
 
-  #proof(who: "dialer" | "listener", hello: Hello, challenge: Challenge): Uint8Array {
-    const bytes = provenBytes(who, hello, challenge);
-    const { secret, legacySecret = secret } = this.#config;
-    const key = challenge.version < protocolSince.decodedSecret ? legacySecret : secret;
-    return createHmac("sha256", key).update(bytes).digest();
-  }
+function proofOf(
+  bytes: Uint8Array,
+  { secret, legacySecret = secret }: PeerSecret,
+  version: number,
+): Uint8Array {
+  const key = version < protocolSince.decodedSecret ? legacySecret : secret;
+  return createHmac("sha256", key).update(bytes).digest();
+}
 
-  #isProven(
-    who: "dialer" | "listener",
-    hello: Hello,
-    challenge: Challenge,
-    proof: Uint8Array,
-  ): boolean {
-    const wanted = this.#proof(who, hello, challenge);
-    return proof.length === wanted.length && timingSafeEqual(proof, wanted);
+function isEqual(proof: Uint8Array, wanted: Uint8Array): boolean {
+  return proof.length === wanted.length && timingSafeEqual(proof, wanted);
+}
+
+/** In every release, only a wrong secret is refused in place of a welcome. */
+function listenerProof(welcome: Uint8Array): Uint8Array {
+  try {
+    return decodeWelcome(welcome);
+  } catch (error) {
+    throw error instanceof HandshakeRefusedError ? new SecretRefusedError(error.message) : error;
   }
 }
 
 async function received(connection: PeerConnection): Promise<Uint8Array> {
-  const bytes = await connection.next();
-  if (bytes === undefined) throw new ConnectionEndedError("it closed the connection");
-  return bytes;
+  const bytes = await connection.next().catch((error) => {
+    if (!connection.hasTlsInput) throw error;
+    return undefined;
+  });
+  if (bytes !== undefined) return bytes;
+  if (!connection.hasTlsInput) throw new ConnectionEndedError("it closed the connection");
+  // A dialer whose TLS is optional returns in plaintext.
+  throw new TlsExpectedError(`it expects TLS; ${tlsModeAdvice}`, { isPassing: true });
 }
 
 function refuse(

@@ -7,13 +7,21 @@
  */
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { connect, type Socket } from "node:net";
+import { connect, createServer, type Socket } from "node:net";
 import tls from "node:tls";
 import type { Buffer } from "node:buffer";
 import { isIpAddress, mayConnect } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { HandshakeRefusedError } from "./handshake.ts";
 import { type Endpoint, type PeerResolver, peerResolver } from "./resolver_deno.ts";
+import { propagatePauses } from "./tls_backpressure_deno.ts";
+
+/** The first byte of a TLS connection. A plaintext one begins with the size of a hello, which is larger. */
+export const tlsHandshakeRecord = 0x16;
+/** The remedy if only one of two nodes uses TLS. */
+export const tlsModeAdvice =
+  "to turn peer TLS on or off, first restart all members with --peer-tls-mode optional";
+const authorityAdvice = "to replace the CA, first add the new one to --peer-tls-ca on all members";
 
 /** A byte stream. */
 export interface PeerStream {
@@ -38,6 +46,8 @@ export interface PeerListener {
 /** Options of {@linkcode listenStreams}. */
 export interface ListenOptions {
   readonly tls?: PeerTls;
+  /** Accepts plaintext connections as well. */
+  readonly isTlsOptional?: boolean;
   /** @param from Address of the other side. */
   onStream(stream: PeerStream, from: string): void;
   /** Called for a client whose TLS handshake failed. */
@@ -200,6 +210,8 @@ const acceptPauseMs = 10;
 const tlsHandshakeMsMax = 5_000;
 const lookMs = 1_000;
 const tlsSocketCountMax = 1_024;
+/** Unread bytes at which a socket is paused. */
+const unreadSizeBytesMax = 262_144;
 
 class TcpStream implements PeerStream {
   readonly #connection: Deno.TcpConn;
@@ -230,6 +242,7 @@ class TcpStream implements PeerStream {
 class SocketStream implements PeerStream {
   readonly #socket: Socket;
   readonly #chunks: Buffer[] = [];
+  #unreadSizeBytes = 0;
   #isEnded = false;
   #error: Error | undefined;
   #wake: () => void = () => {};
@@ -237,9 +250,11 @@ class SocketStream implements PeerStream {
   constructor(socket: Socket) {
     this.#socket = socket;
     socket.setNoDelay(true);
+    if (socket instanceof tls.TLSSocket) propagatePauses(socket);
     socket.on("data", (chunk: Buffer) => {
       this.#chunks.push(chunk);
-      socket.pause();
+      this.#unreadSizeBytes += chunk.length;
+      if (this.#unreadSizeBytes >= unreadSizeBytesMax) socket.pause();
       this.#wake();
     });
     socket.on("close", () => {
@@ -263,6 +278,7 @@ class SocketStream implements PeerStream {
     target.set(chunk.subarray(0, sizeBytes));
     if (sizeBytes < chunk.length) this.#chunks[0] = chunk.subarray(sizeBytes);
     else this.#chunks.shift();
+    this.#unreadSizeBytes -= sizeBytes;
     if (this.#chunks.length === 0) this.#socket.resume();
     return sizeBytes;
   }
@@ -318,8 +334,9 @@ async function established(socket: Socket, timeoutMs: number): Promise<PeerStrea
   } catch (error) {
     socket.on("error", () => {});
     socket.destroy();
-    if (isConnected && failure !== undefined) throw tlsRefused(failure);
-    throw error;
+    if (!isConnected || failure === undefined) throw error;
+    const advice = /certificate/i.test(failure.message) ? authorityAdvice : tlsModeAdvice;
+    throw tlsRefused(new Error(`${failure.message}; ${advice}`));
   }
 }
 
@@ -333,18 +350,21 @@ async function listenTls(
   peerTls: PeerTls,
   options: ListenOptions,
 ): Promise<PeerListener> {
-  const server = tls.createServer(
+  const deliver = (socket: Socket): void => {
+    const { remoteAddress = "", remotePort = 0 } = socket;
+    young.delete(`${remoteAddress} ${remotePort}`);
+    options.onStream(new SocketStream(socket), joined(remoteAddress, remotePort));
+  };
+  const server = createServer();
+  // It never listens, and is given the accepted sockets.
+  const tlsServer = tls.createServer(
     {
       ...peerTls,
       requestCert: true,
       rejectUnauthorized: true,
       handshakeTimeout: tlsHandshakeMsMax,
     },
-    (socket) => {
-      const { remoteAddress = "", remotePort = 0 } = socket;
-      young.delete(`${remoteAddress} ${remotePort}`);
-      options.onStream(new SocketStream(socket), joined(remoteAddress, remotePort));
-    },
+    deliver,
   );
   const raw = new Set<Socket>();
   // Connections without a finished TLS handshake. The oldest are closed first.
@@ -363,16 +383,24 @@ async function listenTls(
     socket.on("close", () => {
       raw.delete(socket);
       if (young.get(from) === socket) young.delete(from);
+    }).on("error", () => {});
+    if (options.isTlsOptional !== true) return void tlsServer.emit("connection", socket);
+    peekFirstByte(socket, (byte) => {
+      if (byte === tlsHandshakeRecord) tlsServer.emit("connection", socket);
+      else deliver(socket);
     });
   });
   /** Set while the end of a trial, which is no failure, may be reported as one. */
   let isTrialEnding = false;
-  server.on("tlsClientError", (error: Error, socket: tls.TLSSocket) => {
+  tlsServer.on("tlsClientError", (error: NodeJS.ErrnoException, socket: tls.TLSSocket) => {
     // The error itself only says that the socket was closed.
     const rejection = socket?.authorizationError;
     if (rejection) {
       const found = `the client's certificate was rejected (${rejection}); check its dates and CA`;
-      options.onTlsRefused?.(tlsRefused(new Error(found)));
+      options.onTlsRefused?.(tlsRefused(new Error(`${found}; ${authorityAdvice}`)));
+    } else if (error.code === "ERR_SSL_WRONG_VERSION_NUMBER") {
+      const found = `a client connected without TLS; ${tlsModeAdvice}`;
+      options.onTlsRefused?.(new HandshakeRefusedError(found));
     } else if (!isTrialEnding) options.onTlsRefused?.(tlsRefused(error));
     isTrialEnding = false;
   });
@@ -396,7 +424,7 @@ async function listenTls(
       server.close();
       server.listen(port, host);
     }
-    isTrialEnding = trial !== undefined;
+    isTrialEnding = trial !== undefined && options.isTlsOptional !== true;
     trial?.destroy();
     countBefore = acceptedCount;
     const next = connect(port, host);
@@ -415,8 +443,20 @@ async function listenTls(
     for (const socket of raw) socket.destroy();
     return Promise.resolve();
   };
-  const renew = (renewed: PeerTls) => server.setSecureContext({ ...renewed });
+  const renew = (renewed: PeerTls) => tlsServer.setSecureContext({ ...renewed });
   return { address: joined(target.hostname, port), renew, close };
+}
+
+/** Reports the first byte of a socket without consuming it. Closes a socket that sends nothing. */
+function peekFirstByte(socket: Socket, onByte: (byte: number) => void): void {
+  const timer = setTimeout(() => socket.destroy(), tlsHandshakeMsMax);
+  socket.once("close", () => clearTimeout(timer)).once("readable", () => {
+    clearTimeout(timer);
+    const chunk: Buffer | null = socket.read();
+    if (chunk === null) return void socket.destroy();
+    socket.unshift(chunk);
+    onByte(chunk[0]);
+  });
 }
 
 function joined(hostname: string, port: number): string {

@@ -21,7 +21,12 @@ import type { NodeId } from "../raft/types.ts";
 import { AskServer } from "./asks_deno.ts";
 import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
 import { PeerDialer } from "./dialer_deno.ts";
-import { ConnectionEndedError, type Greeted, PeerGreeter } from "./greeter_deno.ts";
+import {
+  ConnectionEndedError,
+  type Greeted,
+  PeerGreeter,
+  type PeerSecret,
+} from "./greeter_deno.ts";
 import { HandshakeRefusedError } from "./handshake.ts";
 import type { PeerResolver } from "./resolver_deno.ts";
 import { listenStreams, type PeerListener, type PeerTls, splitAddress } from "./stream_deno.ts";
@@ -101,11 +106,13 @@ export class TcpTransport implements Transport {
     this.#greeter = new PeerGreeter({
       secret: options.secret,
       legacySecret: options.legacySecret,
+      previous: options.previousSecret,
       versionMax: options.protocolVersionMax ?? protocolVersionMax,
     });
     this.#dialer = new PeerDialer({
       greeter: this.#greeter,
       tls: options.tls,
+      isTlsOptional: options.isTlsOptional,
       resolver: options.resolver,
       queueSizeBytesMax: this.#queueSizeBytesMax,
       onRefused: (error, address) => this.#refusals.note(error, address, performance.now()),
@@ -124,9 +131,10 @@ export class TcpTransport implements Transport {
 
   async start(handler: TransportHandler): Promise<void> {
     this.#handler = handler;
-    const { listen, tls } = this.#options;
+    const { listen, tls, isTlsOptional } = this.#options;
     this.#listener = await listenStreams(listen, {
       tls,
+      isTlsOptional,
       onTlsRefused: (error) => {
         this.#counts.refusedCount++;
         const explained = new HandshakeRefusedError(this.#dialer.withOwnExpiry(error.message), {
@@ -321,7 +329,7 @@ export class TcpTransport implements Transport {
     peer: Peer,
     { lane, timeoutMs, isWanted }: { lane: Lane; timeoutMs: number; isWanted(): boolean },
   ): Promise<void> {
-    const { connection, challenge } = await this.#dialer.dial(peer.address, {
+    const { connection, challenge, tlsFailure } = await this.#dialer.dial(peer.address, {
       purpose: lane,
       wantedId: peer.nodeId,
       identity: this.#identity,
@@ -329,6 +337,10 @@ export class TcpTransport implements Transport {
     });
     if (!isWanted()) return connection.close();
     this.#counts.dialedCount++;
+    if (tlsFailure !== undefined && lane === "control") {
+      const { nodeId, address } = peer;
+      this.#options.logger.log("warn", "peer_plaintext", { nodeId, address, reason: tlsFailure });
+    }
     peer.version = challenge.version;
     await this.#serve(peer, lane, connection);
   }
@@ -489,7 +501,11 @@ export interface TcpTransportOptions {
   readonly secret: string;
   /** The secret as earlier releases read it from the same file, if it differs. */
   readonly legacySecret?: string;
+  /** Also accepted, and tried if a node refuses `secret`. */
+  readonly previousSecret?: PeerSecret;
   readonly tls?: PeerTls;
+  /** Accepts plaintext as well as TLS, and dials in plaintext if TLS fails. */
+  readonly isTlsOptional?: boolean;
   readonly logger: Logger;
   /** That of the thread unless given. */
   readonly resolver?: PeerResolver;

@@ -462,6 +462,8 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["peerTlsCert", "peerTlsKey"],
     ["peerTlsKey", "peerTlsCa"],
     ["peerTlsCa", "peerTlsCert"],
+    ["peerTlsMode", "peerTlsCert"],
+    ["previousClusterSecretFile", "clusterSecretFile"],
     ["etcdAdvertise", "etcdListen"],
     ["etcdClientCa", "etcdListen"],
     ["etcdClientCa", "tlsCert"],

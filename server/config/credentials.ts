@@ -24,6 +24,13 @@ export interface AccessToken {
   readonly token: string;
 }
 
+/** The content of a cluster secret file. */
+export interface ClusterSecret {
+  readonly secret: string;
+  /** See {@linkcode Credentials.legacyClusterSecret}. */
+  readonly legacySecret?: string;
+}
+
 /** The secrets of a node. */
 export interface Credentials {
   /** Without tokens the API is open. */
@@ -36,6 +43,8 @@ export interface Credentials {
   readonly clusterSecret: string;
   /** Set if earlier releases read another secret from the file, because they decoded it as UTF-8 and kept CRLF. */
   readonly legacyClusterSecret?: string;
+  /** Set while the cluster secret is being rotated. */
+  readonly previousClusterSecret?: ClusterSecret;
   /** Set if the connections between nodes use TLS. */
   readonly peerTls:
     | { readonly cert: string; readonly key: string; readonly ca: string }
@@ -79,7 +88,7 @@ export function renewPart(
   { before, nowMs }: { readonly before: Credentials; readonly nowMs: number },
 ): Partial<Credentials> {
   if (part === "tokens") return { tokens: readTokens(config) };
-  if (part === "clusterSecret") return { clusterSecret: readClusterSecret(config).clusterSecret };
+  if (part === "clusterSecret") return readClusterSecret(config);
   if (part === "tls") return { tls: renewTls(config, before.tls, nowMs) };
   return before.peerTls ? { peerTls: renewPeerTls(config, before.peerTls, nowMs) } : {};
 }
@@ -98,19 +107,41 @@ export function readTokens(config: ServerConfig): AccessToken[] {
 
 function readClusterSecret(
   config: ServerConfig,
-): Pick<Credentials, "clusterSecret" | "legacyClusterSecret"> {
+): Pick<Credentials, "clusterSecret" | "legacyClusterSecret" | "previousClusterSecret"> {
   if (config.text("clusterSecretFile") === undefined) return { clusterSecret: "" };
-  const bytes = readBytes(config, "clusterSecretFile");
+  const name = "clusterSecretFile";
+  const { secret, legacySecret } = parseClusterSecret(config, name, readBytes(config, name));
+  const previous = readPreviousSecret(config);
+  return {
+    clusterSecret: secret,
+    ...legacySecret !== undefined && { legacyClusterSecret: legacySecret },
+    ...previous !== undefined && { previousClusterSecret: previous },
+  };
+}
+
+/** The file may be absent, so that the setting can stay in place between rotations. */
+function readPreviousSecret(config: ServerConfig): ClusterSecret | undefined {
+  const name = "previousClusterSecretFile";
+  if (config.text(name) === undefined) return undefined;
+  const bytes = readBytes(config, name, { isOptional: true });
+  return decodeTextFile(bytes).trim() === "" ? undefined : parseClusterSecret(config, name, bytes);
+}
+
+function parseClusterSecret(
+  config: ServerConfig,
+  name: SettingName,
+  bytes: Uint8Array,
+): ClusterSecret {
   const secret = decodeTextFile(bytes).replaceAll("\r\n", "\n").trim();
   const legacy = new TextDecoder().decode(bytes).trim();
   if (secret.length >= secretLengthMin) {
-    return { clusterSecret: secret, ...legacy !== secret && { legacyClusterSecret: legacy } };
+    return { secret, ...legacy !== secret && { legacySecret: legacy } };
   }
   // Earlier releases counted each UTF-16 character twice, and their nodes must still start.
-  if (legacy.length >= secretLengthMin) return { clusterSecret: legacy };
+  if (legacy.length >= secretLengthMin) return { secret: legacy };
   const found = `the secret has ${secret.length} characters but needs at least ` +
     `${secretLengthMin}; generate one with: openssl rand -hex 32`;
-  throw refuse(config, "clusterSecretFile", found);
+  throw refuse(config, name, found);
 }
 
 function readTls(config: ServerConfig): Credentials["tls"] {
@@ -284,10 +315,15 @@ function readSecret(config: ServerConfig, name: SettingName): string {
   return decodeTextFile(readBytes(config, name));
 }
 
-function readBytes(config: ServerConfig, name: SettingName): Uint8Array {
+function readBytes(
+  config: ServerConfig,
+  name: SettingName,
+  options?: { readonly isOptional: boolean },
+): Uint8Array {
   try {
     return Deno.readFileSync(config.word(name));
   } catch (error) {
+    if (options?.isOptional && error instanceof Deno.errors.NotFound) return new Uint8Array(0);
     throw refuse(config, name, error instanceof Error ? error.message : String(error));
   }
 }

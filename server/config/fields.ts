@@ -475,6 +475,13 @@ const securityFields = [
       "characters long",
   },
   {
+    name: "previousClusterSecretFile",
+    kind: "text",
+    shape: "FILE",
+    description: "file containing the old cluster secret, which is also accepted during a " +
+      "rotation; a missing or empty file means that there is none",
+  },
+  {
     name: "tlsCert",
     kind: "text",
     shape: "FILE",
@@ -505,6 +512,14 @@ const securityFields = [
     kind: "text",
     shape: "FILE",
     description: "CA certificates (PEM) used to verify peers",
+  },
+  {
+    name: "peerTlsMode",
+    kind: "choice",
+    shape: "MODE",
+    description: "required (the default with --peer-tls-cert) allows only TLS between members; " +
+      "optional also allows plaintext, for turning TLS on or off in a rolling restart",
+    choices: ["required", "optional"],
   },
   {
     name: "certWarning",

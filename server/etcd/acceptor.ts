@@ -11,6 +11,7 @@ import tls from "node:tls";
 import { type LogFields, mayConnect } from "../../storage/env/mod.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { formatHostPort, type HostPort } from "../config/values.ts";
+import { propagatePauses } from "../node/mod.ts";
 
 const keepAliveMs = 30_000;
 /** The runtime reports both causes alike, and has discarded the certificate by then. */
@@ -70,10 +71,8 @@ export class Acceptor {
     const options = { cert, key, ca, requestCert: verifies, rejectUnauthorized: verifies };
     const ALPNProtocols = ["h2", "http/1.1"];
     this.#tlsServer = tls.createServer({ ...options, ALPNProtocols }, (socket) => {
-      const tcp = this.#handshakes.get(endsOf(socket))?.socket;
-      if (tcp === undefined) return void socket.destroy();
-      this.#handshakes.delete(endsOf(socket));
-      propagatePauses(socket, tcp);
+      if (!this.#handshakes.delete(endsOf(socket))) return void socket.destroy();
+      propagatePauses(socket);
       // Several common names come as an array, and name no token.
       const name: unknown = verifies ? socket.getPeerCertificate()?.subject?.CN : undefined;
       this.#options.onClient(socket, typeof name === "string" ? name : undefined);
@@ -150,19 +149,6 @@ export class Acceptor {
 /** Returns the address and port of a client, for the log. */
 export function clientName({ remoteAddress = "", remotePort = 0 }: Socket): string {
   return formatHostPort({ host: remoteAddress, port: remotePort });
-}
-
-/** In Deno, a paused TLS socket keeps reading into an unbounded buffer. Pausing its TCP socket has no effect either. */
-function propagatePauses(socket: tls.TLSSocket, tcp: Socket): void {
-  let isStopped = false;
-  const follow = (): void => {
-    if (isStopped === socket.isPaused() || socket.destroyed) return;
-    isStopped = !isStopped;
-    const { _handle: handle } = tcp as { _handle?: { readStop(): void; readStart(): void } };
-    if (isStopped) handle?.readStop();
-    else handle?.readStart();
-  };
-  socket.on("pause", follow).on("resume", follow);
 }
 
 /** Identifies a connection. A TLS socket has no public reference to its TCP socket. */

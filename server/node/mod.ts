@@ -24,7 +24,7 @@ export {
 } from "../backup/restore/archived_configuration.ts";
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
-export { whyHandshakeFails } from "../../consensus/mod.ts";
+export { propagatePauses, whyHandshakeFails } from "../../consensus/mod.ts";
 export { backlogBytesDefault } from "../backup/archiving/archives.ts";
 export { nodeOptionsDefault, valueSizeBytesBounds, watchCountBounds } from "./options.ts";
 export {

@@ -71,8 +71,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "the peer port takes whoever dials",
     file: "consensus/peers/greeter_deno.ts",
-    find: 'if (!this.#isProven("dialer", hello, challenge, answer)) {',
-    replace: "if (answer.length === 0) {",
+    find: "isEqual(answer, proofOf(proven, known, version))",
+    replace: "answer.length > 0",
     tests: ["tests/consensus/peers/greeter_deno_test.ts"],
   },
   {

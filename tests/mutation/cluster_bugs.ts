@@ -186,7 +186,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a node that is refused does not log it",
     file: "consensus/peers/dialer_deno.ts",
-    find: "if (error instanceof HandshakeRefusedError) this.#noteRefusal(error, address, purpose);",
+    find: "if (error instanceof HandshakeRefusedError) this.#noteRefusal(error, address, options);",
     replace: "",
     tests: ["tests/consensus/peers/transport_tcp_deno_test.ts"],
   },

@@ -67,7 +67,7 @@ Deno.test({
     const strange = await certificates("stranger");
     await rejects(ask(strange), isError("refused", /TLS handshake failed: .*certificate/));
     await rejects(ask({ ...strange, ca: own.ca }), isError("unreachable"));
-    await rejects(ask(undefined), isError("unreachable"));
+    await rejects(ask(undefined), isError("refused", /expects TLS/));
     equal(new TextDecoder().decode(await ask(own)), "who!");
     // Who says nothing at all does not keep it from closing.
     const silent = await dialStream(address, { timeoutMs: 5_000 });

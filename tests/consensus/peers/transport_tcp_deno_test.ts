@@ -100,7 +100,8 @@ Deno.test("TcpTransport refuses whoever does not know the secret, and both sides
   });
   await rejects(asking, isError("refused", /does not know the cluster secret/));
   deepEqual([a.handler.events, b.handler.events], [[], []]);
-  const reason = "node 1 does not know the cluster secret";
+  const reason = "node 1 does not know the cluster secret; to change it, restart all members " +
+    "with the old one in --previous-cluster-secret-file before any drops it";
   deepEqual(lines[0], [`peer_refused ${b.transport.address} the peer refused: ${reason}`]);
   match(lines[1].join("\n"), new RegExp(`^peer_refused 127\\.0\\.0\\.1:\\d+ ${reason}$`));
   await a.transport.close();
