@@ -35,7 +35,9 @@ const files = new Map(
     path,
   ) => [path, Deno.readTextFileSync(root + path)]),
 );
-const yamlFiles = [...files].filter(([path]) => path.endsWith(".yaml"));
+const yamlFiles = [...files].filter(([path]) =>
+  path.endsWith(".yaml") && !path.includes("/templates/")
+);
 
 /** True where Prometheus is installed. */
 

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: ankylo
+description: A distributed key-value database
+type: application
+version: 0.4.0
+appVersion: 0.4.0
+kubeVersion: ">=1.30.0-0"

@@ -1,0 +1,93 @@
+{{/* Refuses values that contradict each other. The schema checks each value by itself. */}}
+{{- define "ankylo.checkValues" }}
+  {{- $name := include "ankylo.name" . }}
+  {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+    {{- fail (printf "Choose another release name: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
+  {{- end }}
+  {{- $reserved := list "ANKYLO_CLUSTER" "ANKYLO_JOIN" "ANKYLO_PEER_LISTEN" "ANKYLO_TLS_CERT" "ANKYLO_TLS_KEY" "ANKYLO_ETCD_LISTEN" "ANKYLO_FOLLOW" }}
+  {{- range include "ankylo.env" . | fromYamlArray }}
+    {{- $reserved = append $reserved .name }}
+  {{- end }}
+  {{- with .Values }}
+    {{- range $variable, $_ := .env }}
+      {{- if has $variable $reserved }}
+        {{- fail (printf "env.%s cannot be set, because the chart derives it from other values" $variable) }}
+      {{- end }}
+    {{- end }}
+    {{- range $value, $url := dict "archive.url" .archive.url "restore.from" .restore.from "standby.follow" .standby.follow }}
+      {{- if and (regexMatch "(^|,)file:" $url) (not $.Values.archive.claimName) }}
+        {{- fail (printf "%s is a directory, so it needs archive.claimName: a volume that all pods share" $value) }}
+      {{- end }}
+    {{- end }}
+    {{- if and (or .archive.secretName .archive.claimName) (not (or .archive.url .restore.from .standby.follow)) }}
+      {{- fail "archive.secretName and archive.claimName need archive.url, restore.from or standby.follow" }}
+    {{- else if and .restore.from .standby.follow }}
+      {{- fail "restore.from and standby.follow cannot be combined: a standby loads the archive itself" }}
+    {{- else if and (not .restore.from) (or .restore.withTokens (ne .restore.to "latest")) }}
+      {{- fail "restore.to and restore.withTokens need restore.from" }}
+    {{- else if and .standby.delay (not .standby.follow) }}
+      {{- fail "standby.delay needs standby.follow" }}
+    {{- else if and (eq .tls.peerMode "optional") (not .tls.secretName) }}
+      {{- fail "tls.peerMode=optional needs tls.secretName. To finish turning TLS off, reset both values" }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{/* Refuses values that do not fit the objects in the cluster. `helm template` sees no objects. */}}
+{{- define "ankylo.checkInstallation" }}
+  {{- $name := include "ankylo.name" . }}
+  {{- $namespace := .Release.Namespace }}
+  {{- $replicas := int .Values.replicas }}
+  {{- $live := lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- $peerMode := empty .Values.tls.secretName | ternary "off" .Values.tls.peerMode }}
+  {{- /* Helm creates the policies last, too late for the first pod of this rollout. */}}
+  {{- $isUnguarded := and $live .Values.admissionPolicy (not (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s-rollout.%s" $name $namespace))) }}
+  {{- $hasPods := false }}
+  {{- range (lookup "v1" "Pod" $namespace "").items }}
+    {{- $pod := .metadata.name }}
+    {{- if and (regexMatch (printf "^%s-[0-9]+$" $name) $pod) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $name) }}
+      {{- $hasPods = true }}
+      {{- $isReady := false }}
+      {{- range .status.conditions }}
+        {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
+      {{- end }}
+      {{- $isReady = and $isReady (not .metadata.deletionTimestamp) }}
+      {{- if ge (splitList "-" $pod | last | atoi) $replicas }}
+        {{- if ne (get .metadata.labels "ankylo/removed") "true" }}
+          {{- fail (include "ankylo.removalAdvice" $ | replace "POD" $pod) }}
+        {{- else if and $isReady (or $isUnguarded (not $.Values.admissionPolicy)) }}
+          {{- fail (replace "POD" $pod "POD is labelled as removed, but is still ready. Try again ten seconds after `ankylo remove POD`") }}
+        {{- end }}
+      {{- else if and $isUnguarded (not $isReady) }}
+        {{- fail (printf "%s is not ready, and no admission policy protects the quorum yet. Try again when all pods are ready" $pod) }}
+      {{- end }}
+      {{- $env := dict }}
+      {{- range .spec.containers }}
+        {{- range .env }}{{ $_ := set $env .name .value }}{{ end }}
+      {{- end }}
+      {{- $modes := list $peerMode (hasKey $env "ANKYLO_PEER_TLS_CERT" | ternary ($env.ANKYLO_PEER_TLS_MODE | default "required") "off") }}
+      {{- if and $live $isReady (has "off" $modes) (has "required" $modes) }}
+        {{- fail (printf "Peer TLS is %s on %s, so new pods could not reach it. To turn TLS on or off, first complete a rollout with tls.secretName and tls.peerMode=optional" (last $modes) $pod) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+
+  {{- $surplus := printf "data-%s-%d" $name $replicas }}
+  {{- if and (not $live) (lookup "v1" "PersistentVolumeClaim" $namespace $surplus) }}
+    {{- fail (printf "The claim %s shows that the cluster had more than %d members. Raise replicas, or delete the claim if its member was removed" $surplus $replicas) }}
+  {{- end }}
+  {{- $storage := dig "metadata" "annotations" "ankylo/storage" "" $live }}
+  {{- if and $storage (ne $storage (toJson .Values.storage)) }}
+    {{- fail (printf "Kubernetes cannot change the storage of a StatefulSet, which is %s. Enlarge each claim, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $storage $name) }}
+  {{- end }}
+  {{- if .Values.restore.from }}
+    {{- $isRestored := eq (dig "metadata" "annotations" "ankylo/restore" "" $live) (toJson .Values.restore | sha256sum) }}
+    {{- $hasData := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-1" $name) }}
+    {{- $hasFailed := and .Release.IsUpgrade (not (or $live $hasPods $hasData)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) }}
+    {{- if $hasFailed }}
+      {{- fail "The restore did not finish, and an upgrade does not repeat it. Uninstall the release, and install it again" }}
+    {{- else if or (and $live (not $isRestored)) (and .Release.IsInstall $hasData) }}
+      {{- fail (printf "restore.from needs a new release, but %s already has volumes. Install under another name, or omit restore.from to keep their data" $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,9 @@
+# Machine maintenance evicts one pod at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "ankylo.metadata" (list . "") }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{ include "ankylo.label" . }}

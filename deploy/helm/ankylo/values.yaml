@@ -1,0 +1,101 @@
+# docs/kubernetes.md explains these values. NAME is the release's name if that contains "ankylo", and
+# otherwise RELEASE-ankylo.
+
+image:
+  repository: ankylo
+  # The chart's version by default.
+  tag: ""
+  pullPolicy: ""
+  # Names of Secrets.
+  pullSecrets: []
+
+# At least 3. Lowering it is refused until you have removed the surplus members.
+replicas: 3
+
+# An existing Secret with the keys `tokens` and `secret`, mounted at /etc/ankylo. NAME by default.
+secretName: ""
+
+tls:
+  # Enables TLS for clients and peers. An existing Secret with tls.crt, tls.key and ca.crt, valid for
+  # NAME.NAMESPACE.svc and *.NAME-peers.NAMESPACE.svc.
+  secretName: ""
+  # `optional` is the intermediate step when you turn TLS on or off in a running cluster.
+  peerMode: required
+
+archive:
+  # Enables backups and log archiving: s3://BUCKET/PREFIX or file:///backup/PATH.
+  url: ""
+  # An existing Secret of AWS_* variables. A restore and a standby use it too.
+  secretName: ""
+  # An existing ReadWriteMany claim, mounted at /backup. A restore and a standby use it too.
+  claimName: ""
+
+restore:
+  # Makes `helm install` restore this archive before it starts the pods.
+  from: ""
+  to: latest
+  # Also restores API-issued tokens.
+  withTokens: false
+
+standby:
+  # Makes a new cluster a read-only standby of this archive.
+  follow: ""
+  delay: ""
+
+etcd:
+  # Serves etcd's API on port 2379.
+  enabled: false
+
+serviceMonitor:
+  # Needs the Prometheus Operator.
+  enabled: false
+  labels: {}
+
+networkPolicy:
+  # Restricts the peer port to the release's pods, and the other ports to `clients`.
+  enabled: false
+  # NetworkPolicy peers. The default admits every pod in the release's namespace.
+  clients:
+    - podSelector: {}
+
+storage:
+  size: 20Gi
+  className: ""
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 2Gi
+
+# Further variables, such as `ANKYLO_SHARDS: 4`.
+env: {}
+
+# `required` puts every pod on its own machine. `preferred` is for test clusters.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+# An existing service account, for example one with a role for the archive's bucket.
+serviceAccountName: ""
+
+bootstrap:
+  # If false, pods with empty volumes only join, and never create a cluster.
+  enabled: true
+  # How long empty pods listen for members of an existing cluster. Keep it above the DNS cache time.
+  wait: 35s
+
+# The pause between two pods of a rollout. Keep it at or above the DNS cache time.
+minReadySeconds: 30
+
+# Installs the cluster-scoped admission policies that protect the quorum. Without them, a change of
+# the pod template takes effect only as you delete the pods.
+admissionPolicy: true
+
+# Lets Helm read the machines' zones, which needs permission to list nodes. From Kubernetes 1.35 on,
+# pods know their zone without it.
+zoneLookup: true
+
+# Renders objects that fit any namespace. Only deploy/kubernetes/ankylo.yaml is meant to use it.
+plainManifest: false
