@@ -40,7 +40,9 @@ export function admitOnSecondary(
       `token revoked here stays valid on its successor ${role.successor}`;
     exchange.warn("former_primary", text);
   }
-  if (prefersPrimary.test(exchange.header("prefer") ?? "")) throw notPrimaryError(role);
+  if (prefersPrimary.test(exchange.header("prefer") ?? "")) {
+    throw notPrimaryError(role, { header: "Prefer" });
+  }
   if (role.name !== "standby" || exchange.givenSession === 0 || !servesData(route)) {
     return undefined;
   }

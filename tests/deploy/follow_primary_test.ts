@@ -107,4 +107,18 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
   }
   await ankylo(east, "switchover", "--to", west, "--yes");
   await check(west, east, "former-primary");
+
+  // HAProxy's probes lag only briefly. This proxy always sends the first requests to the former primary.
+  let requestCount = 0;
+  const lagging = stack.use(
+    Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, (request) => {
+      const { pathname, search } = new URL(request.url);
+      const headers = [...request.headers, ["prefer", "role=primary"]];
+      return fetch((++requestCount <= 3 ? east : west) + pathname + search, { headers });
+    }),
+  );
+  equal(
+    (await ankylo(`http://127.0.0.1:${lagging.addr.port}`, "get", "k")).trim(),
+    "former-primary",
+  );
 });

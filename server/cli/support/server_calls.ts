@@ -243,10 +243,12 @@ export class ServerCalls {
       const { problem } = failure;
       answered = problem ?? answered;
       const roundCount = tryCount / this.urls.length;
-      // The primary may have moved to a URL that was tried before.
-      if (problem?.code === "read_only" && this.urls.length > 1) {
-        roundCountMax = switchoverRoundCount;
-      }
+      // The primary may have moved to a URL that was tried before. With one URL, the header comes from a proxy that
+      // follows the primary, and whose probes have yet to notice.
+      const mayFindPrimary = this.urls.length > 1
+        ? problem?.code === "read_only"
+        : problem?.header === "Prefer";
+      if (mayFindPrimary) roundCountMax = switchoverRoundCount;
       if (problem !== undefined) {
         return problem.status !== unavailableStatus || roundCount >= roundCountMax;
       }
