@@ -50,6 +50,7 @@ import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
 import { type ArchiveSetup, archiveWarnings, checkSchedules } from "./config/archive_settings.ts";
+import { bootstrapChecks } from "./config/bootstrap_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import type { CertificateHealth } from "./config/certificate_health.ts";
@@ -385,7 +386,10 @@ async function openData(options: AssembleOptions, built: Host & Peers & Archives
       follow: followedArchive(config),
       hasRootToken: credentials.tokens.length > 0,
       isExplicit: (setting) => config.source(setting) !== "default",
-      cluster: transport && clusterConfig(options, transport, hasOwnSecret),
+      cluster: transport && {
+        ...clusterConfig(options, transport, hasOwnSecret),
+        bootstrap: bootstrapChecks(config, { founders: setup.founders, archives }),
+      },
       usage: () => readNodeUsage(meter),
       executor,
       archives,

@@ -263,6 +263,27 @@ const clusterFields = [
       "with --cluster",
   },
   {
+    name: "bootstrapWait",
+    kind: "duration",
+    description:
+      "how long initial members wait to be contacted by an existing cluster before they " +
+      "create one; if unset and all of them are on loopback, 1.5s",
+    default: 5_000,
+    bounds: [0, 600_000],
+  },
+  {
+    name: "replaceCluster",
+    kind: "text",
+    shape: "ID",
+    description: "let initial members create an empty cluster although the one with this ID " +
+      "still has members or an archive; `any` skips the checks",
+    pattern: /^(any|[0-9a-f]{32}(,[0-9a-f]{32})*)$/,
+    format: {
+      rule: "any, or cluster IDs of 32 hexadecimal digits, separated by commas",
+      example: "any",
+    },
+  },
+  {
     name: "role",
     kind: "choice",
     shape: "ROLE",

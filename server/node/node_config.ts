@@ -13,6 +13,7 @@ import type { LinksConfig } from "../links/links.ts";
 import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import type { NodeOptions } from "./options.ts";
 import type { StoresConfig } from "./stores.ts";
+import type { BootstrapChecks } from "../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { StateDifference } from "../../sharding/shard/maintenance/state_comparison.ts";
 
 /** A node's way into its cluster. */
@@ -23,6 +24,8 @@ export interface NodeClusterConfig {
   introduction(): Omit<MemberIntroduction, "name" | "nonce">;
   /** Set to found a cluster: all founders, with this node. */
   readonly founders?: readonly Founder[];
+  /** What a founder checks first. */
+  readonly bootstrap?: BootstrapChecks;
   /** Set to join a cluster: the peer address of a member. */
   readonly join?: string;
   /** Set if nobody may join while this node is the only member: the reason, for the node that asks. */

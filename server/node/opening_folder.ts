@@ -129,6 +129,7 @@ async function openMembership(config: NodeConfig, channel: PeerChannel): Promise
     channel,
     who: withoutEtcdUrl({ ...said, name }),
     founders: cluster?.founders,
+    bootstrap: cluster?.bootstrap,
     join: cluster?.join,
     returnTo: former && [...new Set([...former, ...configuredAddresses(cluster)])],
     closing: cluster?.closing,

@@ -9,6 +9,9 @@
  *    address. It also asks the addresses on the command line. If all members have moved at once, only
  *    those are right.
  *
+ * With a leader, a node still asks the members that it has no connection with. A founder that has lost its disk learns
+ * from this that its cluster exists (`bootstrap/earlier_cluster.ts`): it would never dial a member that joined later.
+ *
  * This is also how a removed node learns of its removal: no leader tells it, but the others do.
  *
  * Addresses learned this way only help the nodes to find each other. Table and log decide who is a member.
@@ -33,6 +36,7 @@ import {
   type MovedMember,
   removedError,
 } from "./bootstrap/members_question.ts";
+import { isThread } from "./state/machines.ts";
 import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, hasLeft, isCounted } from "./parts.ts";
 import { layoutFrom } from "./state/shard_layout.ts";
@@ -42,6 +46,7 @@ const askMsMax = 1_000;
 /** A flush writes the whole state, and every member changes the table when a cluster starts. */
 const flushGapMs = 100;
 const flushRetryMs = 10_000;
+const foreignLogMs = 60_000;
 
 /** Keeps the addresses of the members. */
 export class PeerBook {
@@ -61,6 +66,7 @@ export class PeerBook {
   #isFlushDue = false;
   /** When a failed flush is repeated. */
   #retryAtMs: number | undefined;
+  #foreignLoggedAtMs = -Infinity;
   readonly #stopping = new AbortController();
 
   constructor(parts: ClusterParts) {
@@ -122,6 +128,7 @@ export class PeerBook {
     const { clusterId, nodeId, nonce, peerAddress, isStarting } = question;
     const { identity, machine, who, clock, channel, logEnds } = this.#parts;
     if (this.#removal !== undefined) throw new PeerCallError("refused", this.#removal);
+    this.#noteForeign(question);
     const all = this.#all();
     let aboutAsker: Pick<MembersAnswer, "logEnd" | "isAskerThere"> = {};
     if (clusterId === identity.clusterId && nodeId !== undefined) {
@@ -233,7 +240,10 @@ export class PeerBook {
     const isPruned = this.#moved.prune(isConnected, clock.monotonicMs());
     const isChanged = this.#countedIds().join() !== this.#leavingIds.join();
     if (isPruned || isChanged) this.#tellChannel();
-    if (!this.#isLost()) return this.#learnt.clear();
+    if (!this.#isLost()) {
+      this.#contactMissing();
+      return this.#learnt.clear();
+    }
     return this.#ask().then(() =>
       this.#removal === undefined || this.#removalFailure !== undefined ? undefined : "idle"
     );
@@ -244,6 +254,33 @@ export class PeerBook {
     const { metaGroup, machine, identity } = this.#parts;
     return metaGroup.leaderId === undefined ||
       machine.state.removedIds.includes(identity.nodeId);
+  }
+
+  /** Makes the cluster known at the addresses of disconnected members. The responses are not needed. */
+  #contactMissing(): void {
+    const { channel, identity, who, clock, machine } = this.#parts;
+    if (isThread(who)) return;
+    for (const member of machine.state.members) {
+      const { nodeId, peerAddress, isExpected } = member;
+      if (nodeId === identity.nodeId || channel.isConnected(nodeId)) continue;
+      if (isExpected || isThread(member) || peerAddress === "") continue;
+      const question = membersQuestion(identity, who.peerAddress);
+      void askMembers(channel, peerAddress, {
+        question,
+        deadlineMs: clock.monotonicMs() + askMsMax,
+      });
+    }
+  }
+
+  /** Logs a member of another cluster that expects a peer here. It may have been cut off while this one was founded. */
+  #noteForeign({ clusterId, peerAddress }: Partial<MembersQuestion>): void {
+    const { identity, clock, logger } = this.#parts;
+    if (clusterId === undefined || clusterId === identity.clusterId) return;
+    if (clock.monotonicMs() < this.#foreignLoggedAtMs + foreignLogMs) return;
+    this.#foreignLoggedAtMs = clock.monotonicMs();
+    const advice = `it expects a member of cluster ${clusterId} at this node's address; keep the ` +
+      "data of both clusters until you know which one you need";
+    logger.log("warn", "peer_in_another_cluster", { peers: peerAddress, advice });
   }
 
   /** Asks all known members for their tables. Never rejects. */

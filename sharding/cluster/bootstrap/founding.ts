@@ -4,7 +4,8 @@
  * Every founder starts with the same list of founders and the same layout of shards. The first by name is the
  * **coordinator**.
  *
- * 1. A founder with an empty folder draws a nonce, stores it, and claims its place with it.
+ * 1. A founder with an empty folder draws a nonce, stores it, and claims its place with it, unless there
+ *    are signs of an earlier cluster (`earlier_cluster.ts`). It withdraws the claim if one appears later.
  * 2. The coordinator, empty as well, creates the cluster once all founders have claimed. So all of them
  *    were empty.
  * 3. Every founder stores the nonces of all, and grants a claimed place to whoever has its nonce. So the
@@ -48,6 +49,7 @@ import {
   readIdentity,
   writeIdentity,
 } from "../directory/identity.ts";
+import { type BootstrapChecks, EarlierCluster, quorumAdvice } from "./earlier_cluster.ts";
 import {
   checkIntroduction,
   type Claim,
@@ -80,6 +82,7 @@ export interface FoundingConfig {
   readonly channel: PeerChannel;
   /** Set to found a cluster. */
   readonly founders?: readonly Founder[];
+  readonly bootstrap?: BootstrapChecks;
   /** The layout of a new cluster, as far as it is given. */
   readonly layout?: Partial<ShardLayout>;
   /** Set to join a cluster: the peer address of any member. */
@@ -96,9 +99,6 @@ const askMsMax = 5_000;
 const pauseMs = 150;
 const logEveryMs = 5_000;
 const clusterIdSizeBytes = 16;
-const quorumAdvice = "Keep that node's data directory: it may be the last copy. If the cluster " +
-  "has no quorum, start its other members with their data; if that is lost, stop the surviving " +
-  "node and run `ankylo recover-quorum` on its directory";
 
 /**
  * Returns the identity in the folder. With an empty folder, founds or joins a cluster first.
@@ -152,38 +152,63 @@ async function claimPlace(
   const sorted = [...founders].sort((left, right) => left.name < right.name ? -1 : 1);
   const list = sorted.map(({ name, address }) => `${name}=${address}`).join(",");
   const claim: Claim = { who, founders: list, layout: layoutText(layoutFrom(config.layout)) };
+  const earlier = new EarlierCluster(config, config.bootstrap);
   const coordinator = sorted[0].name === who.name
-    ? new Coordinator(config, sorted.map(({ name }) => name), list)
+    ? new Coordinator(config, { names: sorted.map(({ name }) => name), list, earlier })
     : undefined;
   answerWho(config, () => ({ name: who.name, nodeId: 0, clusterId: "" }));
   if (coordinator !== undefined) {
     config.channel.onAsk("claim", (body) => coordinator.answer(unpackBody<Claim>(body)));
+    config.channel.onAsk("withdraw", (body) => {
+      coordinator.withdraw(unpackBody<Claim>(body));
+      return Promise.resolve(packBody({ missing: [] }));
+    });
   }
   const patience = new JoinPatience(config);
+  let loggedObstacle: string | undefined;
   for (let nextLogMs = 0;;) {
     throwIfStopping(config);
+    earlier.checkArchives();
+    const kind = earlier.isRuledOut ? "claim" : "withdraw";
     const answered = coordinator === undefined
-      ? await askClaim(config, sorted[0].address, claim)
+      ? await askClaim(config, sorted[0].address, { kind, claim })
       : await coordinator.take(claim);
     if (answered?.grant !== undefined) return await keep(config, answered.grant, who);
     const others = sorted.filter(({ name }) => name !== who.name);
-    const { member, silent } = await findMember(config, others);
+    const callers = earlier.addresses.filter((address) =>
+      !sorted.some((one) => one.address === address)
+    )
+      .map((address) => ({ name: address, address }));
+    const { member, silent } = await findMember(config, [...others, ...callers]);
+    const holder = others.find(({ address }) => address === member)?.name;
+    // A join can take seconds to fail.
+    if (earlier.obstacle !== undefined && holder === undefined) {
+      config.onWaiting?.(earlier.obstacle);
+    }
     const grant = member === undefined ? undefined : await askMember(config, claim, member);
     if (grant instanceof Error) patience.failed(member ?? "", grant);
     // A coordinator that already creates the cluster stays: its next claim is granted.
     else if (grant !== undefined && coordinator?.giveUp() !== false) {
       return await keep(config, grant, who);
     }
-    if (config.clock.monotonicMs() >= nextLogMs) {
+    if (config.clock.monotonicMs() >= nextLogMs || earlier.obstacle !== loggedObstacle) {
+      loggedObstacle = earlier.obstacle;
       nextLogMs = config.clock.monotonicMs() + logEveryMs;
-      if (grant instanceof Error) {
-        const holder = others.find(({ address }) => address === member)?.name;
-        const reason = `${holder} already holds a cluster, but the join through it has not ` +
-          `succeeded: ${grant.message}. ${quorumAdvice}`;
+      const reason = grant instanceof Error && holder !== undefined
+        ? `${holder} already holds a cluster, but the join through it has not ` +
+          `succeeded: ${grant.message}. ${quorumAdvice}`
+        : earlier.obstacle;
+      if (reason !== undefined) {
         config.onWaiting?.(reason);
         config.logger.log("warn", "waiting_for_cluster", { reason });
+      } else if (kind === "withdraw" && silent.size === 0) {
+        config.onWaiting?.("checking that no earlier cluster exists");
+        config.logger.log("info", "waiting_for_founders", {
+          missing: `${who.name} (it is checking that no earlier cluster exists)`,
+        });
       } else {
-        const missing = (answered?.missing ?? [sorted[0].name]).map((name) =>
+        const names = kind === "claim" ? answered?.missing ?? [sorted[0].name] : [...silent.keys()];
+        const missing = names.map((name) =>
           `${name} (${
             silent.get(name) ?? "it is reachable, but has not registered for bootstrap yet"
           })`
@@ -196,15 +221,19 @@ async function claimPlace(
   }
 }
 
-/** Sends the claim to the coordinator. @returns `undefined` if it does not answer or refuses. */
+/**
+ * Sends the claim to the coordinator, or withdraws it. Releases before 0.4.0 refuse a withdrawal.
+ *
+ * @returns `undefined` if it does not answer or refuses.
+ */
 async function askClaim(
   { channel, clock, logger }: FoundingConfig,
   address: string,
-  claim: Claim,
+  { kind, claim }: { readonly kind: "claim" | "withdraw"; readonly claim: Claim },
 ): Promise<ClaimAnswer | undefined> {
   try {
     const deadlineMs = clock.monotonicMs() + askMsMax;
-    return unpackBody(await channel.ask(address, "claim", packBody(claim), { deadlineMs }));
+    return unpackBody(await channel.ask(address, kind, packBody(claim), { deadlineMs }));
   } catch (error) {
     if (error instanceof PeerCallError && error.code === "other_founders") {
       throw new ConsensusError("refused", error.message);
@@ -224,7 +253,7 @@ async function askMember(
   claim: Claim,
   address: string,
 ): Promise<MembershipGrant | Error> {
-  const answered = await askClaim(config, address, claim);
+  const answered = await askClaim(config, address, { kind: "claim", claim });
   return answered?.grant ?? await askJoin(config, address, claim.who);
 }
 
@@ -311,14 +340,19 @@ class Coordinator {
   readonly #config: FoundingConfig;
   readonly #names: readonly string[];
   readonly #list: string;
+  readonly #earlier: EarlierCluster;
   readonly #claims = new Map<string, MemberIntroduction>();
   #making: Promise<NodeIdentity> | undefined;
   #hasGivenUp = false;
 
-  constructor(config: FoundingConfig, names: readonly string[], list: string) {
+  constructor(
+    config: FoundingConfig,
+    { names, list, earlier }: { names: readonly string[]; list: string; earlier: EarlierCluster },
+  ) {
     this.#config = config;
     this.#names = names;
     this.#list = list;
+    this.#earlier = earlier;
   }
 
   /** Stops collecting. @returns `false` if it already creates the cluster. */
@@ -326,6 +360,11 @@ class Coordinator {
     if (this.#making !== undefined) return false;
     this.#hasGivenUp = true;
     return true;
+  }
+
+  /** Forgets a founder's claim, unless the cluster is already being created. */
+  withdraw({ who }: { readonly who: Pick<MemberIntroduction, "name"> }): void {
+    if (this.#making === undefined) this.#claims.delete(who.name);
   }
 
   async answer(claim: Claim): Promise<Uint8Array> {
@@ -357,6 +396,7 @@ class Coordinator {
       );
     }
     if (this.#making === undefined) this.#claims.set(who.name, who);
+    if (!this.#earlier.isRuledOut) this.withdraw(this.#config);
     const missing = this.#names.filter((name) => !this.#claims.has(name));
     if (missing.length > 0) return { missing };
     if (![...this.#claims.values()].some(({ role }) => role === "data")) {

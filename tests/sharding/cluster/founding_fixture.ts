@@ -5,6 +5,7 @@
  */
 import { PeerCallError } from "../../../consensus/mod.ts";
 import { type Founder, foundOrJoin } from "../../../sharding/cluster/bootstrap/founding.ts";
+import type { BootstrapChecks } from "../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import type { MemberIntroduction, MemberRole } from "../../../sharding/cluster/state/member.ts";
 import type { ShardLayout } from "../../../sharding/cluster/state/shard_layout.ts";
@@ -28,6 +29,7 @@ export interface FoundingStart {
   /** Every founder's list; the world's where it is left out. */
   readonly founders?: readonly Founder[] | "none";
   readonly join?: string;
+  readonly bootstrap?: BootstrapChecks;
   readonly role?: MemberRole;
   readonly closing?: AbortSignal;
   readonly layout?: Partial<ShardLayout>;
@@ -138,6 +140,7 @@ export class FoundingWorld {
       channel,
       founders: given.founders === "none" ? undefined : given.founders ?? this.founders,
       join: given.join,
+      bootstrap: given.bootstrap,
       closing: given.closing,
       layout: given.layout,
       onWaiting: (why) => node.waiting = why,

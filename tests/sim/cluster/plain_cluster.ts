@@ -22,6 +22,7 @@ export interface PlainLayout extends
     | "tokensOf"
     | "isHeadless"
     | "usageOf"
+    | "bootstrap"
   > {
   /** Set by `settle`. Without it the leaders gather. */
   readonly leaderLayout?: LeaderLayout;

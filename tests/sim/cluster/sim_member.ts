@@ -12,6 +12,7 @@ import {
   Node,
   type NodeUsage,
 } from "../../../server/node/mod.ts";
+import type { BootstrapChecks } from "../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { coverageMark, type Logger, type Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
@@ -58,6 +59,7 @@ export interface MemberWorld {
   /** Gives a process its way to other clusters. */
   links?(member: SimMember, clock: MemberClock): LinksConfig;
   readonly founders: readonly { readonly name: string; readonly address: string }[];
+  readonly bootstrap?: BootstrapChecks;
   /** Returns where a member is now; undefined where it has gone. */
   addressOf(name: string): string | undefined;
   /** Is told what members log, and what is done to them. */
@@ -349,6 +351,7 @@ export class SimMember {
         transport,
         founders: join === undefined ? founders : undefined,
         join: join?.(),
+        bootstrap: this.world.bootstrap,
         introduction: () => ({ role, zone, peerAddress: this.address, apiUrl: "", machine }),
       },
       onFatal,

@@ -1,0 +1,132 @@
+/**
+ * Looks for signs that a founder with an empty data directory has had a cluster before.
+ *
+ * The list of founders outlives the bootstrap, so founders that all lose their disks would create a second cluster.
+ * Two signs prevent that: a timeline in their archive, and the ask `members`, which members send every second to the
+ * peers that they miss (`peer_book.ts`).
+ *
+ * A member is remembered until the process ends, because `recover-quorum` requires stopping it.
+ *
+ * @module
+ */
+import { PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
+import { type Clock, errorText, InvariantError } from "../../../storage/env/mod.ts";
+import { type ObjectStore, type Past, pasts } from "../../../storage/mod.ts";
+import { unpackBody } from "../../shard/rpc/group_calls.ts";
+import type { MembersQuestion } from "./members_question.ts";
+
+/** What a founder checks before it helps to create a cluster. */
+export interface BootstrapChecks {
+  /** Time for members of an earlier cluster to make contact. */
+  readonly waitMs?: number;
+  /** Archives that must have no timeline. */
+  readonly archives?: readonly Archive[];
+  /** Clusters that the operator has given up; `any` stands for all. */
+  readonly replacedIds?: readonly string[];
+}
+
+interface Archive {
+  readonly target: string;
+  readonly store: ObjectStore;
+}
+
+/** The recovery step for a cluster that has surviving members. */
+export const quorumAdvice: string =
+  "Keep that node's data directory: it may be the last copy. If the cluster " +
+  "has no quorum, start its other members with their data; if that is lost, stop the surviving " +
+  "node and run `ankylo recover-quorum` on its directory";
+
+const callerCountMax = 16;
+const archiveRetryMs = 5_000;
+
+/** Collects the signs on one founder. */
+export class EarlierCluster {
+  readonly #clock: Clock;
+  readonly #checks: BootstrapChecks;
+  readonly #listeningEndMs: number;
+  /** Cluster IDs by peer address. */
+  readonly #callers = new Map<string, string>();
+  #isArchiveClear: boolean;
+  #archiveObstacle: string | undefined;
+  #archiveDueMs = -Infinity;
+
+  constructor(
+    { channel, clock }: { readonly channel: PeerChannel; readonly clock: Clock },
+    checks: BootstrapChecks = {},
+  ) {
+    this.#clock = clock;
+    this.#checks = checks;
+    const { waitMs = 0, archives = [] } = this.#isReplaced("any") ? {} : checks;
+    this.#listeningEndMs = clock.monotonicMs() + waitMs;
+    this.#isArchiveClear = archives.length === 0;
+    // The node's `PeerBook` replaces this handler.
+    channel.onAsk("members", (body) => {
+      this.#noteCaller(unpackBody(body));
+      throw new PeerCallError("refused", "This node has not joined a cluster yet");
+    });
+  }
+
+  /** True once all checks have ended without a sign. A member may still make contact later. */
+  get isRuledOut(): boolean {
+    return this.#callers.size === 0 && this.#isArchiveClear &&
+      this.#clock.monotonicMs() >= this.#listeningEndMs;
+  }
+
+  /** Peer addresses of the members that have made contact. */
+  get addresses(): readonly string[] {
+    return [...this.#callers.keys()];
+  }
+
+  /** The sign that was found, and what the operator can do. */
+  get obstacle(): string | undefined {
+    const [caller] = this.#callers;
+    if (caller === undefined) return this.#archiveObstacle;
+    const [address, clusterId] = caller;
+    return `the node at ${address} holds cluster ${clusterId}, which expects a member at this ` +
+      `address. ${quorumAdvice}. ${replacementAdvice(clusterId)}`;
+  }
+
+  /** Starts to read the archives if that is due. A slow store must not delay joining an existing cluster. */
+  checkArchives(): void {
+    if (this.#isArchiveClear || this.#clock.monotonicMs() < this.#archiveDueMs) return;
+    this.#archiveDueMs = Infinity;
+    const { archives = [] } = this.#checks;
+    void Promise.all(archives.map((archive) => this.#obstacleIn(archive))).then((obstacles) => {
+      this.#archiveObstacle = obstacles.find(Boolean);
+      this.#isArchiveClear = this.#archiveObstacle === undefined;
+      this.#archiveDueMs = this.#clock.monotonicMs() + archiveRetryMs;
+    });
+  }
+
+  async #obstacleIn({ target, store }: Archive): Promise<string | undefined> {
+    try {
+      const newest: Partial<Past> | undefined = (await pasts(store, { isLenient: true })).at(0);
+      if (newest === undefined) return undefined;
+      // The timeline's record may be damaged, or encrypted with another key.
+      const { clusterId = "any" } = newest;
+      if (this.#isReplaced(clusterId)) return undefined;
+      return `the archive ${target} holds timeline ${newest.name} of an existing cluster. Start ` +
+        "its members with their data; if all of that is lost, stop one node, run `ankylo restore " +
+        `--data-dir\` there and start it again. ${
+          replacementAdvice(clusterId)
+        }, or another archive`;
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      return `cannot tell whether the archive ${target} holds an existing cluster: ` +
+        `${errorText(error)}. Restore access to it. ${replacementAdvice("any")}`;
+    }
+  }
+
+  #noteCaller({ clusterId, peerAddress }: Partial<MembersQuestion>): void {
+    if (!clusterId || !peerAddress || this.#isReplaced(clusterId)) return;
+    if (this.#callers.size < callerCountMax) this.#callers.set(peerAddress, clusterId);
+  }
+
+  #isReplaced(clusterId: string): boolean {
+    return this.#checks.replacedIds?.some((id) => id === clusterId || id === "any") === true;
+  }
+}
+
+function replacementAdvice(clusterId: string): string {
+  return `To start an empty cluster instead, give all initial members --replace-cluster ${clusterId}`;
+}

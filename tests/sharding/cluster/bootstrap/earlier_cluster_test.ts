@@ -1,0 +1,124 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import type { BootstrapChecks } from "../../../../sharding/cluster/bootstrap/earlier_cluster.ts";
+import { askMembers } from "../../../../sharding/cluster/bootstrap/members_question.ts";
+import { ArchiveError, type ObjectStore, putPast } from "../../../../storage/mod.ts";
+import { PlainCluster } from "../../../sim/cluster/plain_cluster.ts";
+import { SimClock } from "../../../sim/sim_clock.ts";
+import { SortedStore } from "../../../sim/week/sorted_store.ts";
+import { channelOver } from "../../../consensus/memory_transport.ts";
+import { FoundingWorld } from "../founding_fixture.ts";
+
+const names = ["a", "b", "c"];
+const [oldId, newerId] = ["1".repeat(32), "2".repeat(32)];
+
+function begun(bootstrap: BootstrapChecks, started = names): FoundingWorld {
+  const world = new FoundingWorld(names);
+  for (const name of started) world.start(name, undefined, { bootstrap });
+  return world;
+}
+
+async function memberCount(world: FoundingWorld): Promise<number> {
+  await world.run(12_000);
+  deepEqual(world.all().flatMap(({ failure }) => failure ?? []), []);
+  return world.all().filter(({ identity }) => identity !== undefined).length;
+}
+
+/** A member of the old cluster contacts a founder once, and is then stopped. */
+async function contact(world: FoundingWorld, name: string): Promise<void> {
+  await world.run(2_000);
+  const clock = new SimClock(world.scheduler);
+  const channel = channelOver(world.hub.transport("d"), clock);
+  await channel.start();
+  const question = { clusterId: oldId, peerAddress: "d" };
+  const deadlineMs = clock.monotonicMs() + 1_000;
+  await world.scheduler.until(askMembers(channel, name, { question, deadlineMs }));
+  await channel.close();
+}
+
+async function archivesOf(
+  ...clusterIds: string[]
+): Promise<{ target: string; store: ObjectStore }[]> {
+  const store = new SortedStore();
+  for (const [beganAt, clusterId] of clusterIds.entries()) {
+    await putPast(store, { name: `timeline${beganAt}`, beganAt, clusterId, reason: "first" });
+  }
+  return [{ target: "s3://backup", store }];
+}
+
+Deno.test("Founders wait once a member has contacted any of them, even after its claim", async () => {
+  for (const waitMs of [0, 5_000]) {
+    for (const name of ["a", "b"]) {
+      const world = begun({ waitMs }, ["a", "b"]);
+      await contact(world, name);
+      await world.run(500);
+      world.start("c");
+      equal(await memberCount(world), 0);
+      match(world.node(name).waiting, new RegExp(`recover-quorum.*--replace-cluster ${oldId}`));
+    }
+  }
+});
+
+Deno.test("Founders replace only the cluster that the operator names", async () => {
+  for (const [id, count] of [[oldId, 3], ["any", 3], [newerId, 0]] as const) {
+    const world = begun({ waitMs: 5_000, replacedIds: [id] });
+    await contact(world, "b");
+    equal(await memberCount(world), count);
+    equal(
+      await memberCount(begun({ archives: await archivesOf(oldId), replacedIds: [id] })),
+      count,
+    );
+  }
+  // The setting was left in place, and the replacement has lost its disks too.
+  const world = begun({ archives: await archivesOf(oldId, newerId), replacedIds: [oldId] });
+  equal(await memberCount(world), 0);
+  match(world.node("c").waiting, new RegExp(`ankylo restore.*--replace-cluster ${newerId}`));
+});
+
+Deno.test("Founders wait until they can read their archive", async () => {
+  const archives = await archivesOf();
+  const [{ store }] = archives;
+  const { list } = store;
+  store.list = () => Promise.reject(new ArchiveError("store_unavailable", "it is down"));
+  const world = begun({ archives });
+  equal(await memberCount(world), 0);
+  match(world.node("a").waiting, /it is down.*--replace-cluster any/);
+  store.list = list;
+  equal(await memberCount(world), 3);
+});
+
+Deno.test("A founder that lost its disk rejoins despite the archive, without the wait", async () => {
+  const world = begun({});
+  equal(await memberCount(world), 3);
+  world.node("a").kill();
+  world.start("a", undefined, { bootstrap: { waitMs: 60_000, archives: await archivesOf(oldId) } });
+  equal(await memberCount(world), 3);
+  equal(world.node("a").identity?.clusterId, world.node("b").identity?.clusterId);
+});
+
+for (const [founderCount, hasQuorum] of [[3, false], [1, true]] as const) {
+  // Guarantee: AVL-6
+  Deno.test(`All founders lose their disks, and ${hasQuorum ? "rejoin" : "wait for"} the later members`, async () => {
+    using cluster = new PlainCluster(1, {
+      roles: Array(founderCount).fill("data"),
+      joining: ["data", "data"],
+      shardCount: 1,
+      options: {},
+      isHeadless: true,
+      bootstrap: { waitMs: 5_000 },
+    });
+    await cluster.settle();
+    const founders = cluster.members.slice(0, founderCount);
+    for (const founder of founders) founder.kill();
+    await cluster.scheduler.run(hasQuorum ? 10_000 : 0);
+    for (const founder of founders) {
+      founder.replaceDisk();
+      founder.start();
+    }
+    await cluster.scheduler.run(20_000);
+    ok(founders.every(({ node }) => (node !== undefined) === hasQuorum));
+    if (!hasQuorum) return;
+    // The last member now has a quorum only with the founder.
+    cluster.members[1].kill();
+    await cluster.write(cluster.members[2], 15_000);
+  });
+}
