@@ -143,6 +143,8 @@ export const protocolSince = {
   bulkDeletions: 17,
   /** A running job can be marked to run once more (`server/queues/reruns.ts`). */
   jobReruns: 17,
+  /** The leader layout records the CPU share of a throttled node (`sharding/placement/layout_planner.ts`). */
+  cpuShares: 17,
   /** A node asks the others to vacuum the items of a queue (`server/routes/keys/queue_reclaimer.ts`). */
   queueVacuum: 17,
   /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */

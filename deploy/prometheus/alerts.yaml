@@ -139,7 +139,9 @@ groups:
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloThreadFull
-        expr: rate(ankylo_thread_cpu_seconds_total[5m]) > 0.8
+        expr: >-
+          rate(ankylo_thread_cpu_seconds_total[5m]) > 0.8
+          or rate(ankylo_thread_cpu_seconds_total[5m]) + avg_over_time(ankylo_thread_wait_ratio[5m]) > 0.8
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -19,6 +19,7 @@ import type { AppContext } from "./context.ts";
 import {
   adviceOf,
   fullRatio,
+  occupancyOf,
   sizeOf,
   type ThreadView,
   type TreeSize,
@@ -169,7 +170,7 @@ export async function machineAdvice(
   { context, fronts }: LoadSource,
   { threads, cores }: Awaited<ReturnType<typeof machineLoad>>,
 ): Promise<string | undefined> {
-  const isFull = threads.some(({ busyRatio }) => busyRatio >= fullRatio);
+  const isFull = threads.some((thread) => occupancyOf(thread) >= fullRatio);
   const hotRatio = Math.max(0, ...isFull ? await fronts?.hotRatios() ?? [] : []);
   return adviceOf({ threads, cores, hotRatio, holdsData: context.cluster.holdsData });
 }

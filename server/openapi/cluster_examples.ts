@@ -218,6 +218,7 @@ export const clusterExamples: Examples = {
         cpuSeconds: 1.21,
         requestCount: 58,
         busyRatio: 0.23,
+        waitRatio: 0.01,
         delayMs: 4,
         ledShardCount: 1,
         sizeBytes: 1965,

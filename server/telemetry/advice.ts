@@ -20,7 +20,10 @@ export interface ThreadView extends ThreadLoad {
 
 /** The load of a node. */
 export interface MachineLoad {
-  readonly threads: readonly Pick<ThreadView, "name" | "kind" | "busyRatio" | "ledShardCount">[];
+  readonly threads: readonly Pick<
+    ThreadView,
+    "name" | "kind" | "busyRatio" | "waitRatio" | "ledShardCount"
+  >[];
   /** Cores that the process may use, and those that it has used lately. */
   readonly cores: { readonly count: number; readonly busy: number };
   readonly holdsData: boolean;
@@ -30,19 +33,32 @@ export interface MachineLoad {
 
 /** From here on requests wait: a thread also pauses for the disk, and for its garbage collector. */
 export const fullRatio = 0.8;
+/** From this ratio, waiting counts as the cause of a saturation. */
+const throttledRatio = 0.2;
+
+/** Returns the part of the time in which a thread ran or waited to run. */
+export function occupancyOf(
+  { busyRatio, waitRatio = 0 }: Pick<ThreadLoad, "busyRatio" | "waitRatio">,
+): number {
+  return busyRatio + waitRatio;
+}
 
 /** Returns the advice; undefined while nothing is full. */
 export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): string | undefined {
-  const busiestFirst = threads.toSorted((left, right) => right.busyRatio - left.busyRatio);
+  const busiestFirst = threads.toSorted((left, right) => occupancyOf(right) - occupancyOf(left));
   const fronts = busiestFirst.filter(({ kind }) => kind === "front");
   const data = busiestFirst.filter(({ kind }) => kind === "data");
-  const full = data.find(({ busyRatio }) => busyRatio >= fullRatio);
+  const full = data.find((thread) => occupancyOf(thread) >= fullRatio);
   if (full !== undefined && fronts.length > 0 && hotRatio >= 0.5) {
     return `${full.name} is saturated by one hot key, so more threads will not help: see ankylo hot`;
   }
   if (cores.busy >= fullRatio * cores.count) return "all cores are saturated: add nodes or cores";
-  const [{ name, busyRatio } = { name: "", busyRatio: 0 }] = busiestFirst;
-  if (busyRatio < fullRatio) return undefined;
+  const [{ name, busyRatio, waitRatio = 0 } = { name: "", busyRatio: 0 }] = busiestFirst;
+  if (busyRatio + waitRatio < fullRatio) return undefined;
+  if (waitRatio >= throttledRatio) {
+    return `${name} is saturated, and waits to run ${Math.round(100 * waitRatio)}% of the time: ` +
+      "raise the node's CPU limit, or look for other programs or a slow disk on its machine";
+  }
   // On two cores a further thread costs as much as it brings.
   if (cores.count <= 2) return `${name} is saturated: add nodes or cores`;
   if (full === undefined) {

@@ -87,6 +87,10 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "gauge",
     "CPU usage over the last 5 to 10 s, as a fraction of one core",
   ],
+  thread_wait_ratio: [
+    "gauge",
+    "Fraction of the last 5 to 10 s in which the thread had work but did not run, as under a CPU limit",
+  ],
   thread_delay_seconds: ["gauge", "Maximum event loop delay over the last 5 to 10 s"],
   thread_requests: [
     "counter",

@@ -9,10 +9,11 @@ import type { ThreadMeter } from "./thread_meter.ts";
 
 /** Returns the counters of the meter's thread, its process and its machine. */
 export function readNodeUsage(meter: ThreadMeter): NodeUsage {
-  const { thread, process } = meter.cpuTimes();
+  const { thread, process, wait } = meter.cpuTimes();
   return {
     threadSeconds: thread,
     processSeconds: process,
+    waitSeconds: wait,
     coreCount: navigator.hardwareConcurrency,
     idleSeconds: machineIdleSeconds(),
     requestCount: meter.requestCount,

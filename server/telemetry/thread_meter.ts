@@ -1,12 +1,11 @@
 /**
- * The load of one thread: its CPU time, its requests, and how busy it was in the last 5 to 10 seconds.
- *
- * Limit: a thread that waits for a core uses no CPU. Only its delay shows that other programs take the cores.
+ * The load of one thread: its CPU time, its waits, its requests, and how busy it was in the last 5 to 10 seconds.
  *
  * @module
  */
 import process from "node:process";
 import { type Clock, PeriodicTask } from "../../storage/env/mod.ts";
+import { WaitMeter } from "./wait_meter.ts";
 
 /** The figures of a thread. Plain data. */
 export interface ThreadLoad {
@@ -15,6 +14,8 @@ export interface ThreadLoad {
   readonly requestCount: number;
   /** Recent CPU time, as a part of one core. */
   readonly busyRatio: number;
+  /** The part of the recent time in which it had work but did not run. Absent before release 0.4.0. */
+  readonly waitRatio?: number;
   /** Longest recent delay of a timer. */
   readonly delayMs: number;
 }
@@ -29,6 +30,8 @@ const tickMs = 500;
 const spanMs = 5_000;
 /** Linux tells the time of a thread in steps of 10 ms: a shorter span would say little. */
 const spanMsMin = 1_000;
+/** CPU time in one tick from which waits are measured. The measurement itself uses far less. */
+const activeSecondsMin = 0.025;
 
 /** Measures the thread that makes it, until it is closed. */
 export class ThreadMeter {
@@ -40,12 +43,16 @@ export class ThreadMeter {
   #older;
   #newer;
   #dueMs: number;
+  #tickCpuSeconds: number;
+  readonly #waits: WaitMeter;
   readonly #task: PeriodicTask;
 
   constructor(clock: Clock, readCpu: () => CpuTimes = hostCpu) {
     this.#clock = clock;
     this.#readCpu = readCpu;
+    this.#waits = new WaitMeter(clock, () => this.#mark().thread);
     this.#older = this.#newer = this.#mark();
+    this.#tickCpuSeconds = this.#cpu.thread;
     this.#dueMs = clock.monotonicMs() + tickMs;
     this.#task = new PeriodicTask({ clock, periodMs: tickMs, run: () => this.#tick() });
     this.#task.start();
@@ -53,8 +60,15 @@ export class ThreadMeter {
 
   load(): ThreadLoad {
     const busyRatio = Math.min(1, this.#recent("thread"));
+    const waitRatio = Math.min(1, this.#recent("wait"));
     const delayMs = Math.round(Math.max(this.#older.delayMs, this.#newer.delayMs));
-    return { cpuSeconds: this.#cpu.thread, requestCount: this.requestCount, busyRatio, delayMs };
+    return {
+      cpuSeconds: this.#cpu.thread,
+      requestCount: this.requestCount,
+      busyRatio,
+      waitRatio,
+      delayMs,
+    };
   }
 
   /** Returns the cores that the whole process has used lately. */
@@ -62,16 +76,17 @@ export class ThreadMeter {
     return this.#recent("process");
   }
 
-  /** Returns the CPU time so far. */
-  cpuTimes(): CpuTimes {
+  /** Returns the CPU time so far, and the seconds for which the thread has waited to run. */
+  cpuTimes(): CpuTimes & { readonly wait: number } {
     return this.#mark();
   }
 
   close(): void {
     this.#task.stop();
+    this.#waits.close();
   }
 
-  #recent(part: keyof CpuTimes): number {
+  #recent(part: keyof CpuTimes | "wait"): number {
     const [older, now] = [this.#older, this.#mark()];
     const passedMs = Math.max(spanMsMin, now.atMs - older.atMs);
     return Math.round((now[part] - older[part]) * 100_000 / passedMs) / 100;
@@ -81,14 +96,17 @@ export class ThreadMeter {
     const { thread, process } = this.#readCpu();
     // The runtime reads a file for it, which fails without a free descriptor.
     this.#cpu = { thread: Math.max(thread, this.#cpu.thread), process };
-    return { ...this.#cpu, atMs: this.#clock.monotonicMs(), delayMs: 0 };
+    return { ...this.#cpu, wait: this.#waits.seconds, atMs: this.#clock.monotonicMs(), delayMs: 0 };
   }
 
   #tick(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#newer.delayMs = Math.max(this.#newer.delayMs, nowMs - this.#dueMs);
+    const mark = this.#mark();
+    if (mark.thread - this.#tickCpuSeconds >= activeSecondsMin) this.#waits.sampleFor(2 * tickMs);
+    this.#tickCpuSeconds = mark.thread;
     if (nowMs - this.#newer.atMs >= spanMs) {
-      [this.#older, this.#newer] = [this.#newer, this.#mark()];
+      [this.#older, this.#newer] = [this.#newer, mark];
     }
     this.#dueMs = this.#clock.monotonicMs() + tickMs;
   }

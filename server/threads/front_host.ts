@@ -23,6 +23,7 @@ import type { Handler } from "../middleware/page_access.ts";
 import type { Figures, FrontsView, RequestServer } from "../pipeline/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
+import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { Commons } from "../http/commons.ts";
 import { answerRequests } from "./front_requests.ts";
 import type { Port } from "../wire/port.ts";
@@ -127,7 +128,9 @@ export class FrontHost implements FrontsView {
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));
     const { cpuSeconds = 0, requestCount = 0, restartCount = -1 } = this.#threads.get(number) ?? {};
-    const see = (load = { cpuSeconds: 0, requestCount: 0, busyRatio: 0, delayMs: 0 }) =>
+    const see = (
+      load: ThreadLoad = { cpuSeconds: 0, requestCount: 0, busyRatio: 0, waitRatio: 0, delayMs: 0 },
+    ) =>
       this.#threads.set(number, {
         ...{ name: `front${number}`, kind: "front", ...load, restartCount: restartCount + 1 },
         cpuSeconds: cpuSeconds + load.cpuSeconds,
@@ -155,7 +158,7 @@ export class FrontHost implements FrontsView {
     port.note("state", { ...this.#told, ...this.#time(), map: this.#map() } satisfies StateNote);
     port.onClose(() => {
       this.fronts.delete(port);
-      see(front.figures?.load && { ...front.figures.load, busyRatio: 0 });
+      see(front.figures?.load && { ...front.figures.load, busyRatio: 0, waitRatio: 0 });
       commons.release(number);
     });
     return front;

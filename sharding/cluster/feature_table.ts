@@ -97,6 +97,8 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   outlastingParts: { policy: "all", uses: [] },
   // Only the voters of the shard in question are checked.
   evenLeaders: { policy: "reachable", uses: [] },
+  // Release 0.3.0 stores the field without reading it.
+  cpuShares: { policy: "reachable", uses: [] },
   // Only release 0.2.0 checks this, before it stores a last attempt in the dead-letter queue. Later releases never
   // store one there, but still extend and release such attempts, as their protocol version promises.
   lastAttempts: { policy: "reachable", uses: [], exemptsSelf: true },

@@ -51,6 +51,8 @@ export interface NodeUsage {
   /** CPU time of the node's thread, and of its process. */
   readonly threadSeconds: number;
   readonly processSeconds: number;
+  /** Time in which the thread had work but did not run. Absent before release 0.4.0. */
+  readonly waitSeconds?: number;
   /** Cores that the process may use. */
   readonly coreCount: number;
   /** Idle time of all cores of the machine; absent if the node may not read it. */

@@ -26,6 +26,7 @@ import {
   loadBetween,
   nearerToClients,
   type NodeLoad,
+  throttledPercent,
   type UsageReport,
   wouldSpreadingHelp,
 } from "./node_loads.ts";
@@ -113,17 +114,22 @@ export class LayoutPlanner {
     return isInEffect && whyUnavailable(parts, "leaderLayout") === undefined ? choice : undefined;
   }
 
-  #changeFor({ cause }: LeaderChoice, loads: readonly NodeLoad[]): Change | undefined {
+  #changeFor({ cause, cpuPercent }: LeaderChoice, loads: readonly NodeLoad[]): Change | undefined {
     const { nodeId, nodeName } = this.#parts.identity;
     const own = loads.find(({ member }) => member.nodeId === nodeId);
     if (own === undefined) return undefined;
     if (cause === "load") {
       // A node that does not report may be too busy to.
       const isComplete = loads.length >= this.#candidates().length;
-      return isComplete && fitsOneThread(loads) ? { cause: "default" } : undefined;
+      return isComplete && fitsOneThread(loads, cpuPercent) ? { cause: "default" } : undefined;
     }
     const others = loads.filter((load) => load !== own);
-    if (wouldSpreadingHelp(own, others)) return { cause: "load", node: nodeName };
+    if (wouldSpreadingHelp(own, others)) {
+      const percent = throttledPercent(own);
+      const isRecorded = percent !== undefined &&
+        whyUnavailable(this.#parts, "cpuShares") === undefined;
+      return { cause: "load", node: nodeName, ...isRecorded && { cpuPercent: percent } };
+    }
     const nearer = nearerToClients(own, others.filter(({ member }) => this.#isFit(member.nodeId)));
     return nearer && { cause: "clients", node: nearer.member.name };
   }

@@ -39,10 +39,13 @@ export function leaderLayoutOf(parts: ClusterParts): LeaderLayoutView | undefine
 }
 
 /** Describes a choice of the planner. */
-export function viewOfChoice({ cause, node }: LeaderChoice): LeaderLayoutView {
+export function viewOfChoice({ cause, node, cpuPercent }: LeaderChoice): LeaderLayoutView {
+  const throttling = cpuPercent === undefined
+    ? ""
+    : `; it got only ${cpuPercent}% of a core, so check its CPU limit and other programs there`;
   const reason = {
     default: "spreading them would not help at this load",
-    load: `the thread of ${node} was saturated while another node had idle CPU`,
+    load: `the thread of ${node} was saturated while another node had idle CPU${throttling}`,
     clients: `clients are nearest to ${node}`,
     operator: `an operator moved them to ${node}`,
   }[cause];

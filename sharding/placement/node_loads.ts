@@ -16,6 +16,8 @@ export interface NodeLoad {
   readonly member: Pick<Member, "nodeId" | "name" | "peerAddress">;
   /** The part of the time in which its thread ran. */
   readonly busyRatio: number;
+  /** The part in which it had work but did not run, as under a CPU limit. */
+  readonly waitRatio: number;
   /** Cores that its process used. */
   readonly busyCores: number;
   readonly coreCount: number;
@@ -26,8 +28,10 @@ export interface NodeLoad {
   readonly roundTripMs: number;
 }
 
-/** A thread is saturated from this ratio. `ankylo status` reports it from the same. */
+/** A thread is saturated if it runs or waits for this part of the time. `ankylo status` reports it from the same. */
 const saturatedRatio = 0.8;
+/** From this ratio, waiting counts as the cause of a saturation. */
+const throttledRatio = 0.2;
 /** A node can take over work if its thread is this much less busy. */
 const reliefRatioMin = 0.15;
 /** A machine has idle CPU if this part of its cores is idle, or this many. */
@@ -53,6 +57,7 @@ export function loadBetween(
   return {
     ...known,
     busyRatio: rate(before.threadSeconds, after.threadSeconds),
+    waitRatio: rate(before.waitSeconds ?? 0, after.waitSeconds ?? 0),
     busyCores: rate(before.processSeconds, after.processSeconds),
     coreCount: after.coreCount,
     idleCores: before.idleSeconds === undefined || after.idleSeconds === undefined
@@ -64,15 +69,24 @@ export function loadBetween(
 
 /** Tells whether the oracle's thread is saturated, and another node has the CPU to take over some of its work. */
 export function wouldSpreadingHelp(oracle: NodeLoad, others: readonly NodeLoad[]): boolean {
-  return oracle.busyRatio >= saturatedRatio &&
+  return occupancyOf(oracle) >= saturatedRatio &&
     others.some((other) =>
-      other.busyRatio <= oracle.busyRatio - reliefRatioMin && hasIdleCpu(other, [oracle, ...others])
+      occupancyOf(other) <= occupancyOf(oracle) - reliefRatioMin &&
+      hasIdleCpu(other, [oracle, ...others])
     );
 }
 
-/** Tells whether one thread could do the work of all these nodes without being saturated. */
-export function fitsOneThread(loads: readonly NodeLoad[]): boolean {
-  return loads.reduce((sum, { busyRatio }) => sum + busyRatio, 0) <= gatheredRatioMax;
+/** Returns the percentage of a core that a saturated thread gets; undefined if it rarely waits for one. */
+export function throttledPercent({ busyRatio, waitRatio }: NodeLoad): number | undefined {
+  if (waitRatio < throttledRatio) return undefined;
+  return Math.max(1, Math.round(100 * busyRatio / (busyRatio + waitRatio)));
+}
+
+/** Tells whether one thread with that share of a core could do the work of all these nodes without being saturated. */
+export function fitsOneThread(loads: readonly NodeLoad[], cpuPercent = 100): boolean {
+  return loads.reduce((sum, { busyRatio }) => sum + busyRatio, 0) <=
+      gatheredRatioMax * cpuPercent / 100 &&
+    loads.every((load) => occupancyOf(load) < saturatedRatio);
 }
 
 /** Returns a distant node that receives far more requests than the oracle's node. */
@@ -84,6 +98,10 @@ export function nearerToClients(
   return others
     .filter((other) => other.roundTripMs >= distantMs && other.requestsPerSecond >= rateMin)
     .sort((left, right) => right.requestsPerSecond - left.requestsPerSecond).at(0);
+}
+
+function occupancyOf({ busyRatio, waitRatio }: NodeLoad): number {
+  return Math.min(1, busyRatio + waitRatio);
 }
 
 /** The processes of the members count as well: `idleCores` may be unknown, and ignores a container's CPU quota. */

@@ -95,6 +95,10 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges): readon
             "number",
             "CPU usage over the last 5 to 10 s, as a fraction of one core",
           ),
+          "waitRatio?": described(
+            "number",
+            "Fraction of that time in which the thread had work but did not run",
+          ),
           delayMs: described("number", "Maximum event loop delay over the last 5 to 10 s"),
           "ledShardCount?": described("integer", "Set on a data thread"),
           "sizeBytes?": described("integer", "Tables and memtables of a data thread with a shard"),

@@ -139,6 +139,8 @@ export interface LeaderChoice {
   readonly cause: "default" | "load" | "clients" | "operator";
   /** The name of the saturated node, or of the one that is to lead. */
   readonly node?: string;
+  /** The share of a core that the saturated node got, if it had to wait for CPU. Since protocol 17. */
+  readonly cpuPercent?: number;
 }
 
 /** Whether one node is to lead all shards, and why. */

@@ -81,7 +81,7 @@ Deno.test("Status and metrics show each data thread, and what all share only onc
   }
   await one.second.send("GET", "/livez");
   const { threads, advice } = await one.ask("/v1/status");
-  const load = { cpuSeconds: 1.8, requestCount: 1, busyRatio: 0.9, delayMs: 0 };
+  const load = { cpuSeconds: 1.8, requestCount: 1, busyRatio: 0.9, waitRatio: 0, delayMs: 0 };
   deepEqual(threads[1], {
     name: "node1.2",
     kind: "data",
@@ -115,7 +115,7 @@ Deno.test("The counts of a front go on when it is started anew", async () => {
   }
   const counts = { cpuSeconds: 4, requestCount: 10, restartCount: 1 };
   deepEqual((await (await send("GET", "/v1/status")).json()).threads, [
-    { name: "front1", kind: "front", ...counts, busyRatio: 0, delayMs: 1 },
+    { name: "front1", kind: "front", ...counts, busyRatio: 0, waitRatio: 0, delayMs: 1 },
   ]);
 });
 

@@ -9,6 +9,7 @@ import {
 function loadAt(host: string, given: Partial<NodeLoad> & Pick<NodeLoad, "busyRatio">): NodeLoad {
   return {
     member: { nodeId: 1, name: host, peerAddress: `${host}:4513` },
+    waitRatio: 0,
     busyCores: given.busyRatio,
     coreCount: 2,
     idleCores: undefined,

@@ -37,6 +37,8 @@ export interface Load {
 export class LoadedCluster extends PlainCluster {
   /** Set while other programs use all idle CPU of the machines. */
   isMachineBusy = false;
+  /** The part of a core that a node gets, if it is limited. Set it before any load. */
+  readonly cpuShares = new Map<SimMember, number>();
   readonly #threads = new Map<SimMember, Thread>();
   #writeCount = 0;
 
@@ -115,7 +117,8 @@ export class LoadedCluster extends PlainCluster {
     equal(result?.outcome, "committed");
   }
 
-  #compute(member: SimMember, costMs: number): Promise<void> {
+  #compute(member: SimMember, cpuMs: number): Promise<void> {
+    const costMs = cpuMs / (this.cpuShares.get(member) ?? 1);
     const { nowMs } = this.scheduler;
     const thread = this.#threadOf(member);
     thread.costMs += costMs;
@@ -126,11 +129,13 @@ export class LoadedCluster extends PlainCluster {
   #usageOf(member: SimMember): NodeUsage {
     const { nowMs } = this.scheduler;
     const { costMs, freeAtMs, requestCount } = this.#threadOf(member);
-    const seconds = (costMs - Math.max(0, freeAtMs - nowMs)) / 1_000;
+    const occupiedSeconds = (costMs - Math.max(0, freeAtMs - nowMs)) / 1_000;
+    const seconds = occupiedSeconds * (this.cpuShares.get(member) ?? 1);
     const idleSeconds = this.isMachineBusy ? 0 : coreCount * nowMs / 1_000 - seconds;
     return {
       threadSeconds: seconds,
       processSeconds: seconds,
+      waitSeconds: occupiedSeconds - seconds,
       coreCount,
       idleSeconds,
       requestCount,
