@@ -265,10 +265,13 @@ export class PeerBook {
       if (nodeId === identity.nodeId || channel.isConnected(nodeId)) continue;
       if (isExpected || isThread(member) || peerAddress === "") continue;
       const question = membersQuestion(identity, who.peerAddress);
-      void askMembers(channel, peerAddress, {
-        question,
-        deadlineMs: clock.monotonicMs() + askMsMax,
-      });
+      const deadlineMs = clock.monotonicMs() + askMsMax;
+      askMembers(channel, peerAddress, { question, deadlineMs }).catch((error) =>
+        this.#parts.logger.log("error", "peer_call_failed", {
+          kind: "members",
+          reason: String(error),
+        })
+      );
     }
   }
 

@@ -49,6 +49,7 @@ export class EarlierCluster {
   #isArchiveClear: boolean;
   #archiveObstacle: string | undefined;
   #archiveDueMs = -Infinity;
+  #reading: Promise<void> | undefined;
 
   constructor(
     { channel, clock }: { readonly channel: PeerChannel; readonly clock: Clock },
@@ -89,13 +90,15 @@ export class EarlierCluster {
   /** Starts to read the archives if that is due. A slow store must not delay joining an existing cluster. */
   checkArchives(): void {
     if (this.#isArchiveClear || this.#clock.monotonicMs() < this.#archiveDueMs) return;
-    this.#archiveDueMs = Infinity;
     const { archives = [] } = this.#checks;
-    void Promise.all(archives.map((archive) => this.#obstacleIn(archive))).then((obstacles) => {
-      this.#archiveObstacle = obstacles.find(Boolean);
-      this.#isArchiveClear = this.#archiveObstacle === undefined;
-      this.#archiveDueMs = this.#clock.monotonicMs() + archiveRetryMs;
-    });
+    this.#reading ??= Promise.all(archives.map((archive) => this.#obstacleIn(archive))).then(
+      (obstacles) => {
+        this.#archiveObstacle = obstacles.find(Boolean);
+        this.#isArchiveClear = this.#archiveObstacle === undefined;
+        this.#archiveDueMs = this.#clock.monotonicMs() + archiveRetryMs;
+        this.#reading = undefined;
+      },
+    );
   }
 
   async #obstacleIn({ target, store }: Archive): Promise<string | undefined> {
