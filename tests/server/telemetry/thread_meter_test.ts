@@ -63,7 +63,7 @@ Deno.test("ThreadMeter tells a throttled thread from one with long tasks", () =>
       hotRatio: 0,
     });
     if (isThrottled) match(advice ?? "", /waits to run 7\d% .*CPU limit/);
-    else ok(advice === undefined && threads[0].waitRatio! <= 0.1, JSON.stringify(threads));
+    else ok(advice === undefined && Number(threads[0].waitRatio) <= 0.1, JSON.stringify(threads));
     clock.advance(3_000);
     equal(clock.timerCount, 1, "an idle thread is not sampled");
     meter.close();

@@ -135,7 +135,8 @@ Deno.test("leaders spread from a node under a CPU limit, and gather only if the 
   await cluster.load(25_000, load);
   const spread = await cluster.status();
   deepEqual([spread.layout, cluster.leaders.length], ["spread: load", 3]);
-  const view = await cluster.scheduler.until(oracle.node!.cluster.view(oracle.deadline(1_000)));
+  ok(oracle.node);
+  const view = await cluster.scheduler.until(oracle.node.cluster.view(oracle.deadline(1_000)));
   ok(view.leaderLayout?.reason.includes("30% of a core"), view.leaderLayout?.reason);
   await cluster.load(330_000, load);
   deepEqual(await cluster.status(), spread);
