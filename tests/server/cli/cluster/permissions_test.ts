@@ -70,7 +70,7 @@ Deno.test("narrowestCommand() knows each field that may name a place", () => {
   // A new one needs a line in `narrowestCommand`, or a reason for none.
   deepEqual(
     others.map(({ name }) => name).join(" "),
-    "listen peerListen advertise peerAdvertise cluster join partitionKey httpWorkers " +
+    "listen peerListen advertise peerAdvertise cluster join replaceCluster partitionKey httpWorkers " +
       "etcdListen etcdAdvertise archive follow",
   );
 });
