@@ -30,8 +30,11 @@ const tickMs = 500;
 const spanMs = 5_000;
 /** Linux tells the time of a thread in steps of 10 ms: a shorter span would say little. */
 const spanMsMin = 1_000;
-/** CPU time in one tick from which waits are measured. The measurement itself uses far less. */
+/** CPU time in one tick from which waits are measured. */
 const activeSecondsMin = 0.025;
+/** Sampling costs CPU, so each tick covers only one period of a CPU quota until it finds this much waiting. */
+const waitedSecondsMin = 0.02;
+const spotCheckMs = 120;
 
 /** Measures the thread that makes it, until it is closed. */
 export class ThreadMeter {
@@ -43,7 +46,7 @@ export class ThreadMeter {
   #older;
   #newer;
   #dueMs: number;
-  #tickCpuSeconds: number;
+  #lastTick: { readonly thread: number; readonly wait: number };
   readonly #waits: WaitMeter;
   readonly #task: PeriodicTask;
 
@@ -52,7 +55,7 @@ export class ThreadMeter {
     this.#readCpu = readCpu;
     this.#waits = new WaitMeter(clock, () => this.#mark().thread);
     this.#older = this.#newer = this.#mark();
-    this.#tickCpuSeconds = this.#cpu.thread;
+    this.#lastTick = this.#newer;
     this.#dueMs = clock.monotonicMs() + tickMs;
     this.#task = new PeriodicTask({ clock, periodMs: tickMs, run: () => this.#tick() });
     this.#task.start();
@@ -103,10 +106,13 @@ export class ThreadMeter {
     const nowMs = this.#clock.monotonicMs();
     this.#newer.delayMs = Math.max(this.#newer.delayMs, nowMs - this.#dueMs);
     const mark = this.#mark();
-    if (mark.thread - this.#tickCpuSeconds >= activeSecondsMin) this.#waits.sampleFor(2 * tickMs);
-    this.#tickCpuSeconds = mark.thread;
+    if (mark.thread - this.#lastTick.thread >= activeSecondsMin) {
+      const hasWaited = mark.wait - this.#lastTick.wait >= waitedSecondsMin;
+      this.#waits.sampleFor(hasWaited ? 2 * tickMs : spotCheckMs);
+    }
+    this.#lastTick = mark;
     if (nowMs - this.#newer.atMs >= spanMs) {
-      [this.#older, this.#newer] = [this.#newer, mark];
+      [this.#older, this.#newer] = [this.#newer, this.#mark()];
     }
     this.#dueMs = this.#clock.monotonicMs() + tickMs;
   }
