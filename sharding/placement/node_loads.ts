@@ -39,6 +39,8 @@ const idlePartMin = 0.3;
 const idleCoresMin = 0.75;
 /** Leaders gather only below this sum of all threads, which bounds the load of the thread that gets them. */
 const gatheredRatioMax = 0.7;
+/** A stall can record a share so small that even idle nodes would exceed it, and never gather. */
+const cpuPercentMin = 10;
 /** Round trip from which a node counts as distant. */
 const distantMs = 5;
 /** Request rate that health checks and monitoring do not reach. */
@@ -69,11 +71,14 @@ export function loadBetween(
 
 /** Tells whether the oracle's thread is saturated, and another node has the CPU to take over some of its work. */
 export function wouldSpreadingHelp(oracle: NodeLoad, others: readonly NodeLoad[]): boolean {
-  return occupancyOf(oracle) >= saturatedRatio &&
-    others.some((other) =>
-      occupancyOf(other) <= occupancyOf(oracle) - reliefRatioMin &&
-      hasIdleCpu(other, [oracle, ...others])
-    );
+  return others.some((other) => {
+    // Without the idle time of a shared machine, a CPU limit looks the same as programs that delay both nodes.
+    const isUnclear = other.idleCores === undefined && hostOf(other) === hostOf(oracle);
+    const ratioOf = (load: NodeLoad): number => isUnclear ? load.busyRatio : occupancyOf(load);
+    return ratioOf(oracle) >= saturatedRatio &&
+      ratioOf(other) <= ratioOf(oracle) - reliefRatioMin &&
+      hasIdleCpu(other, [oracle, ...others]);
+  });
 }
 
 /** Returns the percentage of a core that a saturated thread gets; undefined if it rarely waits for one. */
@@ -85,7 +90,7 @@ export function throttledPercent({ busyRatio, waitRatio }: NodeLoad): number | u
 /** Tells whether one thread with that share of a core could do the work of all these nodes without being saturated. */
 export function fitsOneThread(loads: readonly NodeLoad[], cpuPercent = 100): boolean {
   return loads.reduce((sum, { busyRatio }) => sum + busyRatio, 0) <=
-      gatheredRatioMax * cpuPercent / 100 &&
+      gatheredRatioMax * Math.max(cpuPercent, cpuPercentMin) / 100 &&
     loads.every((load) => occupancyOf(load) < saturatedRatio);
 }
 

@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
+  fitsOneThread,
   loadBetween,
   nearerToClients,
   type NodeLoad,
@@ -55,4 +56,22 @@ Deno.test("nearerToClients() ignores nearby nodes, small differences and monitor
     [isNearer(50, 100, 20), isNearer(50, 100, 1), isNearer(60, 100, 20), isNearer(0, 3, 20)],
     [true, false, false, false],
   );
+});
+
+Deno.test("Waiting spreads leaders within a machine only if it is known to have idle CPU", () => {
+  const helps = (host: string, idleCores?: number): boolean =>
+    wouldSpreadingHelp(
+      loadAt("127.0.0.1", { busyRatio: 0.2, waitRatio: 0.7 }),
+      [loadAt(host, { busyRatio: 0.1, waitRatio: 0.3, idleCores })],
+    );
+  deepEqual(
+    [helps("127.0.0.1"), helps("127.0.0.1", 0), helps("127.0.0.1", 1.5), helps("10.0.0.2")],
+    [false, false, true, true],
+  );
+});
+
+Deno.test("Idle nodes fit one thread, however little CPU it got when it was saturated", () => {
+  const fits = (busyRatio: number): boolean =>
+    fitsOneThread([..."abc"].map((host) => loadAt(host, { busyRatio })), 2);
+  deepEqual([fits(0.015), fits(0.05)], [true, false]);
 });
