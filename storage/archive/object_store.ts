@@ -31,9 +31,16 @@ export type ArchiveErrorCode =
 export class ArchiveError extends Error {
   override readonly name = "ArchiveError";
   readonly code: ArchiveErrorCode;
+  /** True if the store responded that the bucket does not exist. */
+  readonly isBucketMissing: boolean;
 
-  constructor(code: ArchiveErrorCode, message: string, options?: ErrorOptions) {
+  constructor(
+    code: ArchiveErrorCode,
+    message: string,
+    options?: ErrorOptions & { readonly isBucketMissing?: boolean },
+  ) {
     super(message, options);
+    this.isBucketMissing = options?.isBucketMissing ?? false;
     this.code = code;
   }
 }

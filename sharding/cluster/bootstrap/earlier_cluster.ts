@@ -11,7 +11,7 @@
  */
 import { PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
 import { type Clock, errorText, InvariantError } from "../../../storage/env/mod.ts";
-import { type ObjectStore, type Past, pasts } from "../../../storage/mod.ts";
+import { ArchiveError, type ObjectStore, type Past, pasts } from "../../../storage/mod.ts";
 import { unpackBody } from "../../shard/rpc/group_calls.ts";
 import type { MembersQuestion } from "./members_question.ts";
 
@@ -115,6 +115,7 @@ export class EarlierCluster {
         }, or another archive`;
     } catch (error) {
       if (error instanceof InvariantError) throw error;
+      if (error instanceof ArchiveError && error.isBucketMissing) return undefined;
       return `cannot tell whether the archive ${target} holds an existing cluster: ` +
         `${errorText(error)}. Restore access to it. ${replacementAdvice("any")}`;
     }

@@ -1,7 +1,8 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { BootstrapChecks } from "../../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import { askMembers } from "../../../../sharding/cluster/bootstrap/members_question.ts";
-import { ArchiveError, type ObjectStore, putPast } from "../../../../storage/mod.ts";
+import { ArchiveError, type ObjectStore, putPast, S3Store } from "../../../../storage/mod.ts";
+import { SeededRandom, SystemClock } from "../../../../storage/env/mod.ts";
 import { PlainCluster } from "../../../sim/cluster/plain_cluster.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
 import { SortedStore } from "../../../sim/week/sorted_store.ts";
@@ -84,6 +85,30 @@ Deno.test("Founders wait until they can read their archive", async () => {
   match(world.node("a").waiting, /it is down.*--replace-cluster any/);
   store.list = list;
   equal(await memberCount(world), 3);
+});
+
+Deno.test("Founders start without their bucket, but not without access to it", async () => {
+  for (
+    const [status, code, count] of [[404, "NoSuchBucket", 3], [403, "AccessDenied", 0]] as const
+  ) {
+    const bucket = new S3Store({
+      endpoint: "http://127.0.0.1:1",
+      region: "local",
+      bucket: "backup",
+      prefix: "",
+      isInPath: true,
+      credentials: { accessKeyId: "id", secretAccessKey: "secret" },
+      fetch: () => Promise.resolve(new Response(`<Error><Code>${code}</Code></Error>`, { status })),
+      clock: new SystemClock(),
+      random: new SeededRandom(1),
+    });
+    // Signing takes real time, so the simulation replays the failure.
+    const failure: unknown = await bucket.list("").catch((error) => error);
+    ok(failure instanceof ArchiveError);
+    const archives = await archivesOf();
+    archives[0].store.list = () => Promise.reject(failure);
+    equal(await memberCount(begun({ archives })), count);
+  }
 });
 
 Deno.test("A founder that lost its disk rejoins despite the archive, without the wait", async () => {
