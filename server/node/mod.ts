@@ -282,6 +282,7 @@ export {
   openScratch,
   type Partitioning,
   partitionUnits,
+  type Past,
   pasts,
   points,
   probeRestore,

@@ -82,8 +82,16 @@ export class ClusterProcesses {
     const places = cluster.#places;
     while (places.length < options.nodeCount) await cluster.#addPlace();
     const list = places.map(({ address }, index) => `${nameOf(index)}=${address}`).join(",");
+    // Earlier releases lack the flag.
+    const wait = options.sourceDirectory === undefined ? ["--bootstrap-wait", "0s"] : [];
     for (const index of places.keys()) {
-      cluster.#add(index, ["--cluster", list, "--shards", String(options.shardCount ?? 1)]);
+      cluster.#add(index, [
+        "--cluster",
+        list,
+        ...wait,
+        "--shards",
+        String(options.shardCount ?? 1),
+      ]);
     }
     try {
       for (const node of cluster.nodes) node.start();

@@ -70,7 +70,16 @@ function startCluster(stack: AsyncDisposableStack): Promise<ServerProcess[]> {
     ServerProcess.whenReady(stack.use(launchServer({
       dataDirectory: `${folder}/${port}`,
       listen: `127.0.0.1:${port}`,
-      arguments: ["--name", `n${port}`, "--cluster", peers, "--shards", "1"],
+      arguments: [
+        "--name",
+        `n${port}`,
+        "--cluster",
+        peers,
+        "--bootstrap-wait",
+        "0s",
+        "--shards",
+        "1",
+      ],
     })))
   ));
 }

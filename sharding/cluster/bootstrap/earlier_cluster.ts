@@ -10,9 +10,9 @@
  * @module
  */
 import { PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
-import { type Clock, errorText, InvariantError } from "../../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore, type Past, pasts } from "../../../storage/mod.ts";
+import type { Clock, Logger } from "../../../storage/env/mod.ts";
 import { unpackBody } from "../../shard/rpc/group_calls.ts";
+import { ArchiveCheck, type FounderArchive } from "./archive_check.ts";
 import type { MembersQuestion } from "./members_question.ts";
 
 /** What a founder checks before it helps to create a cluster. */
@@ -20,14 +20,9 @@ export interface BootstrapChecks {
   /** Time for members of an earlier cluster to make contact. */
   readonly waitMs?: number;
   /** Archives that must have no timeline. */
-  readonly archives?: readonly Archive[];
+  readonly archives?: readonly FounderArchive[];
   /** Clusters that the operator has given up; `any` stands for all. */
   readonly replacedIds?: readonly string[];
-}
-
-interface Archive {
-  readonly target: string;
-  readonly store: ObjectStore;
 }
 
 /** The recovery step for a cluster that has surviving members. */
@@ -37,7 +32,6 @@ export const quorumAdvice: string =
   "node and run `ankylo recover-quorum` on its directory";
 
 const callerCountMax = 16;
-const archiveRetryMs = 5_000;
 
 /** Collects the signs on one founder. */
 export class EarlierCluster {
@@ -46,20 +40,24 @@ export class EarlierCluster {
   readonly #listeningEndMs: number;
   /** Cluster IDs by peer address. */
   readonly #callers = new Map<string, string>();
-  #isArchiveClear: boolean;
-  #archiveObstacle: string | undefined;
-  #archiveDueMs = -Infinity;
-  #reading: Promise<void> | undefined;
+  readonly #archives: readonly ArchiveCheck[];
 
   constructor(
-    { channel, clock }: { readonly channel: PeerChannel; readonly clock: Clock },
+    { channel, clock, logger }: {
+      readonly channel: PeerChannel;
+      readonly clock: Clock;
+      readonly logger: Logger;
+    },
     checks: BootstrapChecks = {},
   ) {
     this.#clock = clock;
     this.#checks = checks;
     const { waitMs = 0, archives = [] } = this.#isReplaced("any") ? {} : checks;
     this.#listeningEndMs = clock.monotonicMs() + waitMs;
-    this.#isArchiveClear = archives.length === 0;
+    const isReplaced = (clusterId: string): boolean => this.#isReplaced(clusterId);
+    this.#archives = archives.map((archive) =>
+      new ArchiveCheck(archive, { clock, logger, waitMs, isReplaced })
+    );
     // The node's `PeerBook` replaces this handler.
     channel.onAsk("members", (body) => {
       this.#noteCaller(unpackBody(body));
@@ -69,7 +67,7 @@ export class EarlierCluster {
 
   /** True once all checks have ended without a sign. A member may still make contact later. */
   get isRuledOut(): boolean {
-    return this.#callers.size === 0 && this.#isArchiveClear &&
+    return this.#callers.size === 0 && this.#archives.every(({ isPassed }) => isPassed) &&
       this.#clock.monotonicMs() >= this.#listeningEndMs;
   }
 
@@ -81,44 +79,15 @@ export class EarlierCluster {
   /** The sign that was found, and what the operator can do. */
   get obstacle(): string | undefined {
     const [caller] = this.#callers;
-    if (caller === undefined) return this.#archiveObstacle;
+    if (caller === undefined) return this.#archives.map(obstacleIn).find(Boolean);
     const [address, clusterId] = caller;
     return `the node at ${address} holds cluster ${clusterId}, which expects a member at this ` +
       `address. ${quorumAdvice}. ${replacementAdvice(clusterId)}`;
   }
 
-  /** Starts to read the archives if that is due. A slow store must not delay joining an existing cluster. */
+  /** Advances the checks of the archives, without waiting for them. */
   checkArchives(): void {
-    if (this.#isArchiveClear || this.#clock.monotonicMs() < this.#archiveDueMs) return;
-    const { archives = [] } = this.#checks;
-    this.#reading ??= Promise.all(archives.map((archive) => this.#obstacleIn(archive))).then(
-      (obstacles) => {
-        this.#archiveObstacle = obstacles.find(Boolean);
-        this.#isArchiveClear = this.#archiveObstacle === undefined;
-        this.#archiveDueMs = this.#clock.monotonicMs() + archiveRetryMs;
-        this.#reading = undefined;
-      },
-    );
-  }
-
-  async #obstacleIn({ target, store }: Archive): Promise<string | undefined> {
-    try {
-      const newest: Partial<Past> | undefined = (await pasts(store, { isLenient: true })).at(0);
-      if (newest === undefined) return undefined;
-      // The timeline's record may be damaged, or encrypted with another key.
-      const { clusterId = "any" } = newest;
-      if (this.#isReplaced(clusterId)) return undefined;
-      return `the archive ${target} holds timeline ${newest.name} of an existing cluster. Start ` +
-        "its members with their data; if all of that is lost, stop one node, run `ankylo restore " +
-        `--data-dir\` there and start it again. ${
-          replacementAdvice(clusterId)
-        }, or another archive`;
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
-      if (error instanceof ArchiveError && error.isBucketMissing) return undefined;
-      return `cannot tell whether the archive ${target} holds an existing cluster: ` +
-        `${errorText(error)}. Restore access to it. ${replacementAdvice("any")}`;
-    }
+    for (const archive of this.#archives) archive.poll();
   }
 
   #noteCaller({ clusterId, peerAddress }: Partial<MembersQuestion>): void {
@@ -129,6 +98,14 @@ export class EarlierCluster {
   #isReplaced(clusterId: string): boolean {
     return this.#checks.replacedIds?.some((id) => id === clusterId || id === "any") === true;
   }
+}
+
+function obstacleIn({ target, timeline }: ArchiveCheck): string | undefined {
+  if (timeline === undefined) return undefined;
+  return `the archive ${target} holds timeline ${timeline.name} of an existing cluster. Start ` +
+    "its members with their data; if all of that is lost, stop one node, run `ankylo restore " +
+    "--data-dir` there and start it again. " +
+    `${replacementAdvice(timeline.clusterId ?? "any")}, or another archive`;
 }
 
 function replacementAdvice(clusterId: string): string {

@@ -17,6 +17,7 @@ function clusterCommand(args: readonly string[]): Deno.Command {
       ...["--allow-env", "server/main.ts", "cluster", ...args],
     ],
     cwd: root,
+    env: { ANKYLO_BOOTSTRAP_WAIT: "0s" },
     stdin: "null",
     stdout: "piped",
     stderr: "piped",

@@ -195,9 +195,8 @@ Deno.test({
           `--encryption-key-file ${folder}/keys ` +
           secrets.replaceAll("/etc/ankylo", folder)).split(" ");
       const archive = `file://${folder}/backup`;
-      const first = `--archive ${archive} --cluster a=${address(1)},b=${address(3)},c=${
-        address(5)
-      }`;
+      const first = `--archive ${archive} --bootstrap-wait 0s ` +
+        `--cluster a=${address(1)},b=${address(3)},c=${address(5)}`;
       await using stack = new AsyncDisposableStack();
       const starts = ["a", "b", "c"].map(async (name, place) =>
         stack.use(await start(flagsOf(name, 2 * place, first)))

@@ -18,8 +18,8 @@ function begun(bootstrap: BootstrapChecks, started = names): FoundingWorld {
   return world;
 }
 
-async function memberCount(world: FoundingWorld): Promise<number> {
-  await world.run(12_000);
+async function memberCount(world: FoundingWorld, afterMs = 12_000): Promise<number> {
+  await world.run(afterMs);
   deepEqual(world.all().flatMap(({ failure }) => failure ?? []), []);
   return world.all().filter(({ identity }) => identity !== undefined).length;
 }
@@ -75,19 +75,42 @@ Deno.test("Founders replace only the cluster that the operator names", async () 
   match(world.node("c").waiting, new RegExp(`ankylo restore.*--replace-cluster ${newerId}`));
 });
 
-Deno.test("Founders wait until they can read their archive", async () => {
-  const archives = await archivesOf();
-  const [{ store }] = archives;
-  const { list } = store;
-  store.list = () => Promise.reject(new ArchiveError("store_unavailable", "it is down"));
-  const world = begun({ archives });
-  equal(await memberCount(world), 0);
-  match(world.node("a").waiting, /it is down.*--replace-cluster any/);
-  store.list = list;
-  equal(await memberCount(world), 3);
+const fail = (): Promise<never> =>
+  Promise.reject(new ArchiveError("store_unavailable", "it is down"));
+const hang = (): Promise<never> => new Promise(() => {});
+
+Deno.test("An unreachable archive delays founders for a bounded time", async () => {
+  for (
+    const [list, waitMs, boundMs] of [[fail, 0, 10_000], [hang, 0, 10_000], [
+      fail,
+      20_000,
+      20_000,
+    ]] as const
+  ) {
+    const archives = await archivesOf(oldId);
+    archives[0].store.list = list;
+    const world = begun({ archives, waitMs });
+    equal(await memberCount(world, boundMs - 1_000), 0);
+    equal(await memberCount(world, 3_000), 3);
+  }
 });
 
-Deno.test("Founders start without their bucket, but not without access to it", async () => {
+Deno.test("An archive that has shown a cluster holds founders, whatever fails before or after", async () => {
+  const archives = [...await archivesOf(), ...await archivesOf(oldId)];
+  const [{ store: silent }, { store }] = archives;
+  const { list } = store;
+  [silent.list, store.list, store.get] = [hang, fail, fail];
+  const world = begun({ archives }, ["a", "b"]);
+  await world.run(12_000);
+  store.list = list;
+  await world.run(3_000);
+  store.list = fail;
+  world.start("c");
+  equal(await memberCount(world), 0);
+  match(world.node("a").waiting, /holds timeline timeline0.*--replace-cluster any/);
+});
+
+Deno.test("A missing bucket does not delay founders, unlike denied access", async () => {
   for (
     const [status, code, count] of [[404, "NoSuchBucket", 3], [403, "AccessDenied", 0]] as const
   ) {
@@ -107,7 +130,7 @@ Deno.test("Founders start without their bucket, but not without access to it", a
     ok(failure instanceof ArchiveError);
     const archives = await archivesOf();
     archives[0].store.list = () => Promise.reject(failure);
-    equal(await memberCount(begun({ archives })), count);
+    equal(await memberCount(begun({ archives }), 3_000), count);
   }
 });
 
