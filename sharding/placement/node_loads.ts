@@ -72,9 +72,9 @@ export function loadBetween(
 /** Tells whether the oracle's thread is saturated, and another node has the CPU to take over some of its work. */
 export function wouldSpreadingHelp(oracle: NodeLoad, others: readonly NodeLoad[]): boolean {
   return others.some((other) => {
-    // Without the idle time of a shared machine, a CPU limit looks the same as programs that delay both nodes.
-    const isUnclear = other.idleCores === undefined && hostOf(other) === hostOf(oracle);
-    const ratioOf = (load: NodeLoad): number => isUnclear ? load.busyRatio : occupancyOf(load);
+    // Nodes on one host that both wait probably share the cause: its cores, its disk or one CPU limit.
+    const isShared = hostOf(other) === hostOf(oracle) && other.waitRatio >= oracle.waitRatio / 2;
+    const ratioOf = (load: NodeLoad): number => isShared ? load.busyRatio : occupancyOf(load);
     return ratioOf(oracle) >= saturatedRatio &&
       ratioOf(other) <= ratioOf(oracle) - reliefRatioMin &&
       hasIdleCpu(other, [oracle, ...others]);

@@ -58,16 +58,16 @@ Deno.test("nearerToClients() ignores nearby nodes, small differences and monitor
   );
 });
 
-Deno.test("Waiting spreads leaders within a machine only if it is known to have idle CPU", () => {
-  const helps = (host: string, idleCores?: number): boolean =>
+Deno.test("Waiting spreads leaders within a machine only if it affects one node", () => {
+  const helps = (host: string, other: Partial<NodeLoad>): boolean =>
     wouldSpreadingHelp(
       loadAt("127.0.0.1", { busyRatio: 0.2, waitRatio: 0.7 }),
-      [loadAt(host, { busyRatio: 0.1, waitRatio: 0.3, idleCores })],
+      [loadAt(host, { busyRatio: 0.1, ...other })],
     );
-  deepEqual(
-    [helps("127.0.0.1"), helps("127.0.0.1", 0), helps("127.0.0.1", 1.5), helps("10.0.0.2")],
-    [false, false, true, true],
-  );
+  equal(helps("127.0.0.1", { waitRatio: 0.1 }), true);
+  equal(helps("127.0.0.1", { waitRatio: 0.1, idleCores: 0 }), false, "a busy machine");
+  equal(helps("127.0.0.1", { waitRatio: 0.4, idleCores: 8 }), false, "one limit for both");
+  equal(helps("10.0.0.2", { waitRatio: 0.4 }), true, "a limit for each");
 });
 
 Deno.test("Idle nodes fit one thread, however little CPU it got when it was saturated", () => {
