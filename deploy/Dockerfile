@@ -16,7 +16,9 @@ RUN sh deploy/cache.sh \
   && deno run --no-prompt --allow-read=deno.lock deploy/sbom.ts > sbom.cdx.json \
   && install -m 755 deploy/ankylo /usr/local/bin/ankylo \
   && install -d -o 1993 -g 1993 -m 700 /data /backup /etc/ankylo \
-  && ankylo --version && ankylo --version
+  && for run in 1 2; do \
+    ankylo serve --print-config > /dev/null && ankylo completions bash > /dev/null || exit 1; \
+  done
 
 # The base image's `deno` user. The ID is numeric so that Kubernetes can enforce runAsNonRoot.
 USER 1993:1993

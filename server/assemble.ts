@@ -38,6 +38,7 @@ import {
   noKeyId,
   PeriodicTask,
   SeededRandom,
+  seedFromHost,
   SystemClock,
 } from "../storage/env/mod.ts";
 import {
@@ -739,12 +740,6 @@ export function consoleLogger(config: ServerConfig): Logger {
       }
     },
   });
-}
-
-/** Returns a number that nobody can guess. */
-export function seedFromHost(): number {
-  const [high, low] = crypto.getRandomValues(new Uint32Array(2));
-  return (high >>> 11) * 2 ** 32 + low;
 }
 
 function memoryLimitOf(config: ServerConfig): number {

@@ -4,7 +4,7 @@
  * @module
  */
 import { invariant, within } from "../../storage/env/mod.ts";
-import { frameAlignmentBytes } from "../../storage/log/mod.ts";
+import { frameAlignmentBytes } from "../../storage/definitions.ts";
 
 const kibibyte = 1_024;
 const mebibyte = 1_048_576;

@@ -163,11 +163,6 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   return { store, target, url: `${target}?${query}`, past, address, region };
 }
 
-/** Returns the URL of one timeline of an archive. The parameters stay at the end. */
-export function timelineUrl(url: string, folder: string): string {
-  return url.replace(/(?=\?)|$/, () => `/${folder.replace(/\/$/, "")}`);
-}
-
 /** Takes the folder of a past off the end of a path. */
 function splitPast(path: string): { readonly root: string; readonly past: string | undefined } {
   const slash = path.lastIndexOf("/");

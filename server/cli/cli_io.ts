@@ -53,7 +53,9 @@ export function processIo(): CliIo {
         written += Deno.stderr.writeSync(bytes.subarray(written));
       }
     },
-    progressStream: process.stderr,
+    get progressStream() {
+      return process.stderr;
+    },
     get isInputTerminal() {
       return Deno.stdin.isTerminal();
     },

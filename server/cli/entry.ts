@@ -3,12 +3,14 @@
  *
  * @module
  */
-import { lowerHelperPriority } from "../config/thread_priority.ts";
 import { exemptLoopback } from "../wire/proxy.ts";
 import { processIo } from "./cli_io.ts";
 import { runCli } from "./program.ts";
 
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
-if (Deno.args[0] === "serve") await lowerHelperPriority();
+if (Deno.args[0] === "serve") {
+  const { lowerHelperPriority } = await import("../config/thread_priority.ts");
+  await lowerHelperPriority();
+}
 Deno.exit(await runCli(Deno.args, processIo()));

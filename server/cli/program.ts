@@ -7,69 +7,18 @@
  * @module
  */
 import { Command, CommanderError } from "commander";
-import { ConfigError } from "../config/config.ts";
+import { ConfigError } from "../config/config_error.ts";
 import { productVersion } from "../wire/version.ts";
-import { addArchive } from "./backup/archive_verb.ts";
-import { addAudit } from "./admin/audit_verb.ts";
-import { addBackup } from "./backup/backup_verb.ts";
-import { addBench } from "./tools/bench_verb.ts";
-import { addCheck } from "./admin/check_verb.ts";
 import { CliError, exitCodes, oneLine } from "./support/cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { addCluster } from "./cluster/cluster_verb.ts";
-import { addComplete } from "./tools/complete_verb.ts";
-import { addCompletions } from "./tools/completions.ts";
-import { addConflicts } from "./admin/conflicts_verb.ts";
-import { addDelete } from "./keys/delete_verb.ts";
-import { addExpiryVerbs } from "./keys/expiry_verbs.ts";
-import { addExport } from "./keys/export_verb.ts";
-import { addGen } from "./tools/gen_verb.ts";
-import { addHelp, helpWidth } from "./help.ts";
-import { addHistory } from "./keys/history_verb.ts";
-import { addHot } from "./cluster/hot_verb.ts";
-import { addImport } from "./import/import_verb.ts";
-import { addIncrement } from "./keys/increment_verb.ts";
-import { addIndex } from "./admin/index_verb.ts";
-import { addKeyForms } from "./keys/key_forms.ts";
-import { addKeyVerbs } from "./keys/key_verbs.ts";
-import { addPatch } from "./keys/patch_verb.ts";
-import { addLink } from "./admin/link_verb.ts";
-import { addList } from "./keys/list_verb.ts";
-import { addLease } from "./keys/lease_verb.ts";
-import { addLocks } from "./keys/lock_holders.ts";
-import { addLockVerbs } from "./keys/lock_verb.ts";
-import { addMembers, addMembershipVerbs } from "./cluster/members_verb.ts";
-import { addPartition } from "./admin/partition_verb.ts";
-import { addStandby } from "./backup/standby_verb.ts";
-import { addFencing } from "./backup/fencing_verb.ts";
-import { addSwitchover } from "./backup/switchover_verb.ts";
-import { addPromoteStandby } from "./backup/promote_standby_verb.ts";
-import { addQueue } from "./keys/queue_verb.ts";
-import { addRecoverQuorum } from "./cluster/recover_quorum_verb.ts";
-import { addReserve } from "./admin/reserve_verb.ts";
-import { addRestorePoint } from "./backup/restore_point_verb.ts";
-import { addRestore } from "./backup/restore_verb.ts";
-import { addQuota } from "./admin/quota_verb.ts";
-import { addRetention } from "./admin/retention_verb.ts";
-import { addServe } from "./cluster/serve_verb.ts";
-import { addShell } from "./tools/shell_verb.ts";
-import { addShards } from "./cluster/shards_verb.ts";
-import { addGiveUp } from "./cluster/give_up_verb.ts";
-import { addMove } from "./cluster/move_verb.ts";
-import { addSplit } from "./cluster/split_verb.ts";
-import { addStatisticsVerbs } from "./admin/statistics_verbs.ts";
-import { addStatus } from "./cluster/status_verb.ts";
-import { addToken } from "./admin/token_verb.ts";
-import { addTransaction } from "./keys/transaction_verb.ts";
-import { addUndelete } from "./keys/undelete_verb.ts";
-import { addVacuum } from "./admin/vacuum_verb.ts";
-import { addWatch } from "./keys/watch_verb.ts";
+import { type CommandLine, helpWidth } from "./support/command_line.ts";
+import { type CommandEntry, commandGroups, hiddenCommands } from "./commands.ts";
 
 /** Runs a command line and returns the exit code. Never rejects. */
 export async function runCli(args: readonly string[], io: CliIo): Promise<number> {
   // Commander prints synchronously. Its text is written at the end.
   let printed = "";
-  const program = buildProgram(io, (text) => printed += text);
+  const { program } = commandLine(io, (text) => printed += text);
   try {
     try {
       // Without a verb there is nothing to run but help; with a wrong one commander suggests another.
@@ -89,9 +38,62 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
   }
 }
 
-/** Returns the program with all verbs. `print` receives help and version. */
-export function buildProgram(io: CliIo, print: (text: string) => void): Command {
-  const program = new Command("ankylo")
+/** Returns a command line that loads each command when it is first used. `print` receives help and version. */
+export function commandLine(io: CliIo, print: (text: string) => void = () => {}): CommandLine {
+  const program = emptyProgram(print);
+  const loaders = new Map<string, () => Promise<void>>();
+  const line: CommandLine = {
+    program,
+    load: async (name) => await loaders.get(name)?.(),
+    async loadAll() {
+      await Promise.all(loaders.values().map((load) => load()));
+      return program;
+    },
+    run: runCli,
+  };
+  const register = (command: Command, entry: CommandEntry): void => {
+    addSummaries(command.description(entry.description));
+    let loaded: Promise<void> | undefined;
+    loaders.set(command.name(), () => loaded ??= define(command, { entry, io, line }));
+  };
+  for (const [heading, commands] of Object.entries(commandGroups)) {
+    for (const [name, entry] of Object.entries(commands)) {
+      register(program.command(name).helpGroup(`${heading}:`), entry);
+    }
+  }
+  for (const [name, entry] of Object.entries(hiddenCommands)) {
+    register(program.command(name, { hidden: true }), entry);
+  }
+  // Commands that are added later would inherit this.
+  program.configureHelp({ subcommandTerm: (command) => command.name() });
+  program.hook("preSubcommand", (_, command) => line.load(command.name()));
+  return line;
+}
+
+async function define(
+  command: Command,
+  { entry, io, line }: {
+    readonly entry: CommandEntry;
+    readonly io: CliIo;
+    readonly line: CommandLine;
+  },
+): Promise<void> {
+  (await entry.load())(command, io, line);
+  addSummaries(command);
+  if (takesKeys(command)) (await import("./keys/key_forms.ts")).addKeyForms(command, io);
+}
+
+function takesKeys({ options, commands }: Command): boolean {
+  return options.some(({ long }) => long === "--key-base64") || commands.some(takesKeys);
+}
+
+/** A list of commands shows only the first sentence of each description. */
+function addSummaries(command: Command): void {
+  command.summary(command.description().split(". ")[0]).commands.forEach(addSummaries);
+}
+
+function emptyProgram(print: (text: string) => void): Command {
+  return new Command("ankylo")
     .description("Ankylo, a distributed key-value database server")
     .version(productVersion, "-V, --version", "print the version")
     .helpCommand(false)
@@ -108,62 +110,11 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
       getOutHasColors: () => false,
       getErrHasColors: () => false,
     })
-    .showHelpAfterError(false);
-  addServe(program, io);
-  addStatus(program, io);
-  addCluster(program, io);
-  addMembers(program, io);
-  addMembershipVerbs(program, io);
-  addShards(program, io);
-  addSplit(program, io);
-  addMove(program, io);
-  addHot(program, io);
-  addGiveUp(program, io);
-  addRecoverQuorum(program, io);
-  addStandby(program, io);
-  addSwitchover(program, io);
-  addFencing(program, io);
-  addPromoteStandby(program, io);
-  addKeyVerbs(program, io);
-  addDelete(program, io);
-  addList(program, io);
-  addTransaction(program, io);
-  addHistory(program, io);
-  addUndelete(program, io);
-  addConflicts(program, io);
-  addWatch(program, io);
-  addLockVerbs(program, io);
-  addLocks(program, io);
-  addLease(program, io);
-  addQueue(program, io);
-  addIncrement(program, io);
-  addPatch(program, io);
-  addExpiryVerbs(program, io);
-  addShell(program, io, runCli);
-  addImport(program, io);
-  addExport(program, io);
-  addBench(program, io);
-  addRestore(program, io);
-  addIndex(program, io);
-  addRetention(program, io);
-  addQuota(program, io);
-  addPartition(program, io);
-  addStatisticsVerbs(program, io);
-  addVacuum(program, io);
-  addCheck(program, io);
-  addAudit(program, io);
-  addReserve(program, io);
-  addBackup(program, io);
-  addRestorePoint(program, io);
-  addArchive(program, io);
-  addLink(program, io);
-  addToken(program, io);
-  addGen(program, io);
-  addCompletions(program, io);
-  addComplete(program, io);
-  addKeyForms(program, io);
-  addHelp(program, io);
-  return program;
+    .showHelpAfterError(false)
+    .addHelpText(
+      "after",
+      "\nRun `ankylo help COMMAND` for options and examples, or `ankylo help config` for server settings.",
+    );
 }
 
 /** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */

@@ -63,3 +63,8 @@ function resolved(url: string, resolvePath: (path: string) => string): string {
   const found = resolvePath(path);
   return found === path ? url : fileUrl(found);
 }
+
+/** Returns the URL of one timeline of an archive. The parameters stay at the end. */
+export function timelineUrl(url: string, folder: string): string {
+  return url.replace(/(?=\?)|$/, () => `/${folder.replace(/\/$/, "")}`);
+}

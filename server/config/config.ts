@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { frameAlignmentBytes } from "../node/mod.ts";
+import { frameAlignmentBytes } from "../node/defaults.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
 import { archiveUrls } from "./archive_url.ts";
@@ -42,23 +42,12 @@ import {
   serverUrl,
   sizeHint,
 } from "./values.ts";
+import { ConfigError } from "./config_error.ts";
 
 const listenNames = ["listen", "peerListen", "etcdListen"] as const;
 const secretNames: readonly SettingName[] = ["accessToken", "accessTokenFile", "clusterSecretFile"];
 
-/** The codes of a {@linkcode ConfigError}. */
-export type ConfigErrorCode = "invalid_config";
-
-/** Thrown for a wrong configuration. The message is one line. */
-export class ConfigError extends Error {
-  override readonly name = "ConfigError";
-  readonly code: ConfigErrorCode;
-
-  constructor(code: ConfigErrorCode, message: string, options?: ErrorOptions) {
-    super(message, options);
-    this.code = code;
-  }
-}
+export { ConfigError, type ConfigErrorCode } from "./config_error.ts";
 
 /** A field with its value. */
 export interface Setting {

@@ -15,7 +15,7 @@ import {
   autovacuumDeadRatioBounds,
   backlogBytesDefault,
   frameAlignmentBytes,
-  linksConfigDefault,
+  linkLimitsDefault,
   memberNamePattern,
   memberRoles,
   memtableSizeBytesCeiling,
@@ -31,10 +31,10 @@ import {
   treeOptionsDefault,
   valueSizeBytesBounds,
   watchCountBounds,
-} from "../node/mod.ts";
+} from "../node/defaults.ts";
 import { ruleRetentionMsMax } from "../wire/limits.ts";
 import type { ConfigField } from "./field.ts";
-import { defaultPort } from "./values.ts";
+import { defaultListenAddress } from "./values.ts";
 
 const kibibyte = 1_024;
 const mebibyte = 1_048_576;
@@ -210,7 +210,7 @@ const identityFields = [
     kind: "address",
     description: "listen address of the HTTP API; port 0 picks a free port. A non-loopback " +
       "address requires an access token and --cluster-secret-file",
-    default: `127.0.0.1:${defaultPort}`,
+    default: defaultListenAddress,
   },
   {
     name: "peerListen",
@@ -436,7 +436,7 @@ const linkFields = [
     kind: "size",
     description: "maximum size of changes retained for an unreachable linked cluster; exceeding " +
       "it forces a full resynchronization",
-    default: linksConfigDefault.logSizeBytesMax,
+    default: linkLimitsDefault.logSizeBytesMax,
     bounds: [mebibyte, 1_024 * gibibyte],
   },
   {
@@ -444,7 +444,7 @@ const linkFields = [
     formerName: "linkAway",
     kind: "duration",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
-    default: linksConfigDefault.awayMs,
+    default: linkLimitsDefault.awayMs,
     bounds: [1_000, 3_650 * dayMs],
   },
 ] as const satisfies FieldGroup;

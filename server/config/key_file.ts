@@ -6,7 +6,7 @@
  * @module
  */
 import { resolve } from "node:path";
-import { archiveKeyIdOf } from "../node/mod.ts";
+import { archiveKeyIdOf } from "../node/definitions.ts";
 import {
   isKeyId,
   KeyRing,
@@ -14,7 +14,7 @@ import {
   type NamedKey,
   secureRandom,
 } from "../../storage/env/mod.ts";
-import { ConfigError } from "./config.ts";
+import { ConfigError } from "./config_error.ts";
 import { readTextFile, trimmedLines } from "./text_file.ts";
 
 const linePattern = /^(?:([^:]*):)?([0-9A-Fa-f]{64})$/;

@@ -20,6 +20,9 @@ const printedSizeUnits: readonly (readonly [string, number])[] = [
 /** The default port of the HTTP API. */
 export const defaultPort = 4512;
 
+/** Where a node listens, and where commands look for one, by default. */
+export const defaultListenAddress: string = `127.0.0.1:${defaultPort}`;
+
 /** The port that etcd clients expect. */
 export const etcdPort = 2379;
 

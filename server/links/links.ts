@@ -28,6 +28,7 @@ import {
 import { encodeMessage } from "./message.ts";
 import { Orders } from "./orders.ts";
 import { type LinkJob, Work, type WorkConfig } from "./work.ts";
+import { linkLimitsDefault } from "./limits.ts";
 
 /** The needs of a node that works for links. */
 export interface LinksConfig {
@@ -72,8 +73,7 @@ export const linksConfigDefault: LinksConfig = {
         new LinkError("unreachable", "This node cannot make outgoing link connections"),
       ),
   },
-  logSizeBytesMax: 10 * 1_073_741_824,
-  awayMs: 7 * 86_400_000,
+  ...linkLimitsDefault,
 };
 
 const orderKind = jsonKind<Order, Outcome>("link_order");

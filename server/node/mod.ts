@@ -4,6 +4,9 @@
  *
  * @module
  */
+export * from "./definitions.ts";
+export * from "./defaults.ts";
+export * from "./values.ts";
 export { archivedKeys, planArchived } from "../backup/restore/archived_keys.ts";
 export {
   type ArchivedWrite,
@@ -23,23 +26,7 @@ export {
   readConfiguration,
 } from "../backup/restore/archived_configuration.ts";
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
-export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
 export { propagatePauses, whyHandshakeFails } from "../../consensus/mod.ts";
-export { backlogBytesDefault } from "../backup/archiving/archives.ts";
-export { nodeOptionsDefault, valueSizeBytesBounds, watchCountBounds } from "./options.ts";
-export {
-  nodeLogOptionsDefault,
-  protocolVersionMax,
-  protocolVersionMin,
-  raftGroupOptionsDefault,
-  segmentSizeBytesCeiling,
-} from "../../consensus/mod.ts";
-export { frameAlignmentBytes } from "../../storage/log/mod.ts";
-export {
-  autovacuumDeadRatioBounds,
-  memtableSizeBytesCeiling,
-  treeOptionsDefault,
-} from "../../storage/mod.ts";
 export type { TimeScale } from "./offset_recorder.ts";
 export type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
 export type { BackupSchedule, NextTime } from "../backup/archiving/schedule.ts";
@@ -64,10 +51,7 @@ export {
   type ClusterEvent,
   type ClusterView,
   layoutCauses,
-  leaderLayouts,
-  memberNamePattern,
   type MemberRole,
-  memberRoles,
   type MemberView,
   type MoveView,
   type RecoveryView,
@@ -80,18 +64,12 @@ export type { NodeUsage } from "../../sharding/cluster/parts.ts";
 export * from "../../sharding/placement/failure_points.ts";
 export type { PromotionOptions, PromotionPlan } from "../backup/standby/standby_commands.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby/standby.ts";
-export {
-  replicaCountDefault,
-  reshardOutcomeOf,
-  shardCountMax,
-} from "../../sharding/cluster/state/shards_state.ts";
-export {
-  SwitchoverError,
-  type SwitchoverPeer,
-  type SwitchoverStatus,
-  type SwitchoverStep,
+export type {
+  SwitchoverPeer,
+  SwitchoverStatus,
+  SwitchoverStep,
 } from "../backup/switchover/switchover_steps.ts";
-export { type SwitchoverPlan, SwitchoverProcedure } from "../backup/switchover_procedure.ts";
+export type { SwitchoverPlan } from "../backup/switchover_procedure.ts";
 export {
   switchoverPhases,
   type SwitchoverState,
@@ -99,8 +77,7 @@ export {
 export type { ClusterRole, Role } from "../../sharding/cluster/state/cluster_role.ts";
 export type { DivergedWrite } from "../backup/fencing/diverged_writes.ts";
 export type { Fencing } from "../backup/fencing/fencing.ts";
-export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
-export { plainLayout, type ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
+export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";
 export {
   checkThreadCount,
@@ -111,7 +88,7 @@ export {
   threadsIn,
   tidyThread,
 } from "../../sharding/cluster/bootstrap/thread_folders.ts";
-export { ShardError, type ShardErrorCode } from "../../sharding/shard/model/errors.ts";
+export type { ShardErrorCode } from "../../sharding/shard/model/errors.ts";
 export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
 export { sumOf } from "./figures.ts";
 export { joinedReports, type VacuumRequest } from "./vacuum.ts";
@@ -125,7 +102,7 @@ export {
 export { type EncryptionView, Node } from "./node.ts";
 export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
-export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
+export { contentTypeU64 } from "../../sharding/shard/model/kv_number.ts";
 export type { WriterNames } from "../../sharding/shard/model/value.ts";
 export type { Mutation } from "../../sharding/shard/commands/mutation.ts";
 export {
@@ -180,7 +157,6 @@ export {
   grantVersionOf,
   isEtcdLease,
   isLeaseId,
-  leaseIdOfEtcd,
   leaseLimits,
 } from "../../sharding/shard/model/lease.ts";
 export { isLeaseRefusal, type LeaseRefusal } from "../../sharding/shard/model/command_result.ts";
@@ -193,38 +169,29 @@ export {
   successorOf,
 } from "../../sharding/shard/model/declarations.ts";
 export { listedIndexes } from "../../sharding/shard/model/catalog_journal.ts";
-export { calculate } from "../../sharding/shard/model/decimal.ts";
 export { isUncertain } from "../../sharding/shard/model/failures.ts";
 export { untilReplaced } from "../../sharding/shard/rpc/group_calls.ts";
 export {
   type IndexCheckReport,
   joinedIndexChecks,
 } from "../../sharding/shard/maintenance/check.ts";
-export { prefixRange, treeRange, userKeyOf } from "../../sharding/shard/model/key_codec.ts";
+export { treeRange, userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 export { partitionsOf } from "../../sharding/shard/maintenance/local_partitions.ts";
 export { pause } from "../../sharding/shard/model/pause.ts";
 export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
 export {
-  bytesOfText,
-  documentForm,
   documentOf,
   type FieldValue,
-  isInvalidJson,
   type Scalar,
-  utf8Text,
   type ValueForm,
-  valueForm,
 } from "../../sharding/shard/documents/fields.ts";
 export { commonSpans, keySpansOf } from "../../sharding/shard/query/key_spans.ts";
 export {
-  fieldText,
   indexFieldsText,
   type Measure,
   measureCountMax,
-  measureKinds,
   parseCondition,
   parseField,
-  parseGroupFields,
   parseIndexFields,
   parseMeasures,
   parseOrder,
@@ -233,12 +200,7 @@ export {
   QuerySyntaxError,
   type Totals,
 } from "../../sharding/shard/documents/language.ts";
-export {
-  leadsToArray,
-  selectedIndex,
-  type ValuePath,
-  withPositions,
-} from "../../sharding/shard/documents/positions.ts";
+export { leadsToArray, type ValuePath } from "../../sharding/shard/documents/positions.ts";
 export { isOutdated } from "../../sharding/shard/maintenance/index_upgrader.ts";
 export { queryHasPositions } from "../../sharding/shard/query/query_fields.ts";
 export { isUnder } from "../../sharding/shard/query/path.ts";
@@ -252,18 +214,10 @@ export type {
 export { decimalPlaceCountMax, ExactSum, exactText } from "../../sharding/shard/query/exact_sum.ts";
 export { combinationCountMax } from "../../sharding/shard/indexes/unique_values.ts";
 export { groupCountMax, isSumState } from "../../sharding/shard/query/totals.ts";
-export {
-  fieldsOfV8,
-  jsonDepthMax,
-  jsonOfV8,
-  v8OfJson,
-} from "../../sharding/shard/documents/v8_values.ts";
 export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";
 export { type CallEffect, retry } from "../../sharding/shard/rpc/retry.ts";
 export {
-  ArchiveError,
-  archiveKeyIdOf,
   type Catalog,
   checkStore,
   type DeclaredIndex,
@@ -277,11 +231,9 @@ export {
   type KnownManifests,
   type LocalPartition,
   localPartitionEndMs,
-  localPartitionNamed,
   type ObjectStore,
   openScratch,
   type Partitioning,
-  partitionUnits,
   type Past,
   pasts,
   points,
@@ -298,7 +250,6 @@ export {
   type SurveyedPast,
   unrelatedTimelines,
   type VacuumReport,
-  valueSizeBytesDefault,
   verifyArchive,
   versionMax,
   whyNotLatest,

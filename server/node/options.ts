@@ -5,11 +5,8 @@
  */
 import type { NodeLogOptions, RaftGroupOptions, SnapshotOptions } from "../../consensus/mod.ts";
 import { within } from "../../storage/env/mod.ts";
-import {
-  type TreeOptions,
-  valueSizeBytesCeiling,
-  valueSizeBytesDefault,
-} from "../../storage/mod.ts";
+import type { TreeOptions } from "../../storage/mod.ts";
+import { valueSizeBytesCeiling, valueSizeBytesDefault } from "../../storage/definitions.ts";
 import { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 
 const mebibyte = 1_048_576;

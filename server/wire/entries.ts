@@ -11,18 +11,15 @@
  *
  * @module
  */
+import type { NewValue, StoredEntry, StoredValue, ValueForm } from "../node/mod.ts";
 import {
   documentForm,
   jsonDepthMax,
   jsonOfV8,
-  type NewValue,
-  type StoredEntry,
-  type StoredValue,
   utf8Text,
   v8OfJson,
-  type ValueForm,
   valueForm,
-} from "../node/mod.ts";
+} from "../node/values.ts";
 import { latin1Bytes, parseUserJson, tryParseJson } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";

@@ -7,7 +7,8 @@
  *
  * @module
  */
-import { ArchiveError, LinkError, ShardError, type ShardErrorCode } from "../node/mod.ts";
+import type { ShardErrorCode } from "../node/mod.ts";
+import { ArchiveError, LinkError, ShardError } from "../node/definitions.ts";
 import { oldestDetails, timeText } from "./times.ts";
 
 /** Meaning of a code. */

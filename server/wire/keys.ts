@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { bytesOfText, utf8Text } from "../node/mod.ts";
+import { bytesOfText, utf8Text } from "../node/values.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, unreadable, type ValuesOf } from "./fields.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { finishSteps, parseUserJson } from "../../storage/env/mod.ts";
-import { calculate } from "../node/mod.ts";
+import { calculate } from "../node/values.ts";
 import { exactNumber, isRawNumber, parseExactJsonInSteps, roundedNumber } from "./exact_json.ts";
 import type { BodyForm } from "./forms.ts";
 

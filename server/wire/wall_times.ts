@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { distinctVersions, likelyVersions, meaningsOf, type TimeScale } from "../node/mod.ts";
+import type { TimeScale } from "../node/mod.ts";
+import { distinctVersions, likelyVersions, meaningsOf } from "../node/definitions.ts";
 import { RequestError } from "./errors.ts";
 import { parseMoment, parseVersionstamp, timeText, versionstampText } from "./times.ts";
 

@@ -28,11 +28,11 @@ import {
   type ObjectStore,
   type StoredObject,
 } from "./object_store.ts";
+import { idSizeBytes, keyIdOf } from "./key_id.ts";
 
 const keySizeBytes = 32;
 const algorithm = "chacha20-poly1305";
 const magic = new TextEncoder().encode("ankyseal");
-const idSizeBytes = 4;
 const saltSizeBytes = 16;
 const headSizeBytes = magic.length + idSizeBytes + saltSizeBytes + 4;
 const chunkSizeBytes = 65_536;
@@ -182,11 +182,6 @@ export class SealedStore implements ObjectStore {
     this.usedKeyIds.add(key.id);
     return bytes;
   }
-}
-
-/** Returns the name of a key, in 8 hex digits. It tells nothing about the key. */
-export function keyIdOf(key: Uint8Array): string {
-  return new Uint8Array(hkdfSync("sha256", key, "", "archive key id", idSizeBytes)).toHex();
 }
 
 function keyIdIn(sealed: Uint8Array): string {

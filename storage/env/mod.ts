@@ -26,7 +26,7 @@ export * from "./key_ring.ts";
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
 export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
-export { secureRandom } from "./random_system.ts";
+export { secureRandom, seedFromHost } from "./random_system.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, Slices } from "./slices.ts";
 export * from "./steps.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun } from "../support/share.ts";

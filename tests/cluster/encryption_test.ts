@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun } from "../support/share.ts";

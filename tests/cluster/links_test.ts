@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
-import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { runCommand } from "../support/command_process.ts";
 import { freePorts } from "../support/free_ports.ts";

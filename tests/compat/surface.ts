@@ -10,16 +10,15 @@
 import { ok } from "node:assert/strict";
 import type { Command } from "commander";
 import manifest from "../../deno.json" with { type: "json" };
-import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf, namesOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { problemKinds } from "../../server/wire/errors.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
-import { fakeIo } from "../server/cli/harness.ts";
 import { harness } from "../support/server/harness.ts";
 import { readTree } from "../lint/tree.ts";
 import { locked } from "../support/lockfile.ts";
 import { etcdEntries } from "./etcd_surface.ts";
+import { program } from "../server/cli/loaded_program.ts";
 
 const root = new URL("../../", import.meta.url);
 const listUrl = new URL("surface.txt", import.meta.url);
@@ -51,7 +50,7 @@ export function recordedSurface(): string[] {
 export async function currentSurface(): Promise<Set<string>> {
   return new Set([
     ...await Array.fromAsync(exportEntries()),
-    ...commandEntries(buildProgram(fakeIo().io, () => {}), "ankylo"),
+    ...commandEntries(program, "ankylo"),
     ...configFields.flatMap((field) => [
       ...namesOf(field).map((name) => `setting ${name} ${environmentNameOf({ name })}`),
       ...(field.choices ?? []).map((choice) => `setting ${field.name}=${choice}`),

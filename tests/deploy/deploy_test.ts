@@ -7,8 +7,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
-import { processIo } from "../../server/cli/cli_io.ts";
-import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
@@ -17,6 +15,7 @@ import { canUse } from "../support/installed_programs.ts";
 import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
 import { locked } from "../support/lockfile.ts";
+import { program } from "../server/cli/loaded_program.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 const manual: readonly string[] = [
@@ -67,7 +66,6 @@ Deno.test("variables in deploy/ are settings that exist", () => {
 });
 
 Deno.test("commands in deploy/ have verbs and flags that exist", () => {
-  const program = buildProgram(processIo(), () => {});
   const commands = findAll(/(?<=^ *|`|-- |node\d )ankylo [a-z][^`\n]*(?:\\\n[^`\n]*)*/gm);
   ok(commands.length > 40, `${commands.length} commands`);
   const wrong = commands.flatMap(([path, text]) =>

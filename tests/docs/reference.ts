@@ -4,8 +4,7 @@
  * @module
  */
 import type { Command, Option } from "commander";
-import { commandGroups } from "../../server/cli/help.ts";
-import { buildProgram } from "../../server/cli/program.ts";
+import { commandGroups } from "../../server/cli/commands.ts";
 import { formatBounds, formatValue } from "../../server/config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../../server/config/field.ts";
 import { configFields, configGroups } from "../../server/config/fields.ts";
@@ -16,8 +15,8 @@ import {
   metricLabels,
 } from "../../server/telemetry/metric_catalog.ts";
 import { type ProblemKind, problemKinds } from "../../server/wire/errors.ts";
-import { fakeIo } from "../server/cli/harness.ts";
 import { metricSections } from "./metric_sections.ts";
+import { program } from "../server/cli/loaded_program.ts";
 
 /** The folder of the pages. */
 export const referenceFolder: URL = new URL("../../docs/reference/", import.meta.url);
@@ -38,13 +37,13 @@ function page(title: string, source: string, blocks: readonly string[]): string 
 }
 
 function commands(): string[] {
-  // The fake has no environment and no terminal, so the text is the same on every machine.
-  const program = buildProgram(fakeIo().io, () => {});
   const named = (name: string): Command => program.commands.filter((one) => one.name() === name)[0];
   const common = named("status").options.filter(({ long = "" }) =>
     ["--url", "--token", "--tls-ca", "--output"].includes(long)
   );
-  const groups = Object.entries(commandGroups);
+  const groups = Object.entries(commandGroups).map(([heading, commands]) =>
+    [heading, Object.keys(commands)] as const
+  );
   return [
     "`ankylo help COMMAND` prints the same information. In a checkout, use `deno task ankylo`.",
     table(

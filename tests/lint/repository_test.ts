@@ -4,8 +4,6 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { buildProgram } from "../../server/cli/program.ts";
-import { fakeIo } from "../server/cli/harness.ts";
 import { brokenLinks, missingFiles, missingTasks, missingVerbs } from "./document_rules.ts";
 import { unmatchedGuarantees } from "./guarantee_rules.ts";
 import { strayMutationBranches } from "./mutation_rules.ts";
@@ -20,6 +18,7 @@ import {
   unusedPackages,
 } from "./source_rules.ts";
 import { codePaths, readTree } from "./tree.ts";
+import { program } from "../server/cli/loaded_program.ts";
 
 const tree = readTree(new URL("../../", import.meta.url));
 
@@ -33,7 +32,7 @@ function facts(): ReturnType<typeof readFacts>[] {
 /** The verbs that the command line registers. */
 function verbs(): Set<string> {
   return new Set(
-    buildProgram(fakeIo().io, () => {}).commands.flatMap((
+    program.commands.flatMap((
       command,
     ) => [command.name(), ...command.aliases()]),
   );

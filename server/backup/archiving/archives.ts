@@ -26,6 +26,7 @@ import {
 } from "./archiver.ts";
 import { eventOf } from "../archive_event.ts";
 import { WrittenBytes } from "./written_bytes.ts";
+import { backlogBytesDefault } from "./limits.ts";
 
 /** Dependencies of {@linkcode Archives}. */
 export interface ArchivesConfig extends ArchivingNode {
@@ -36,8 +37,6 @@ export interface ArchivesConfig extends ArchivingNode {
   writtenBytes(): number;
 }
 
-/** The default backlog limit. It also applies to an archive that no node ships to, which is then forgotten. */
-export const backlogBytesDefault: number = 8 * 1_073_741_824;
 const lookMs = 5_000;
 const proposalMsMax = 5_000;
 /** Time in which an archive is watched and compared after a start of all nodes. */

@@ -6,7 +6,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { auditDirectory, type AuditSeal, readIdentity, readSeals } from "../../node/mod.ts";
+import type { AuditSeal } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { type AuditReport, reaches, verifyTrail } from "../../access/audit_seals.ts";
 import { parseDurationMs } from "../../wire/times.ts";
@@ -14,15 +14,8 @@ import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson, printPairs } from "../support/output.ts";
-import {
-  clientOf,
-  diskOf,
-  duration,
-  type KeyOptions,
-  type ServerVerbOptions,
-  withKeys,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 import { settingDefault } from "../../config/settings.ts";
 
 interface VerifyOptions extends ServerVerbOptions, KeyOptions {
@@ -30,10 +23,8 @@ interface VerifyOptions extends ServerVerbOptions, KeyOptions {
   readonly reach?: string;
 }
 
-export function addAudit(program: Command, io: CliIo): void {
-  const verify = program
-    .command("audit")
-    .description("verify the audit log")
+export function defineAudit(command: Command, io: CliIo): void {
+  const verify = command
     .helpCommand(false)
     .command("verify")
     .description(
@@ -76,6 +67,7 @@ function beginningText({ beginning }: AuditReport): string {
 }
 
 async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
+  const { auditDirectory, readIdentity, readSeals } = await import("../../node/mod.ts");
   const disk = diskOf(io, options);
   const folder = givenPath(
     io,

@@ -6,24 +6,17 @@
  * @module
  */
 import type { Command } from "commander";
-import { checkDataFolder, checkFolderIndexes } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { indexCheckObject } from "../../routes/admin/indexes.ts";
 import { checkedDirectory } from "../support/caller_paths.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
 import { runJob } from "../support/job_follower.ts";
-import { flatten, printJson, printPairs, printTable, Progress } from "../support/output.ts";
-import {
-  clientOf,
-  diskOf,
-  type KeyOptions,
-  type ServerVerbOptions,
-  withKeys,
-  withServer,
-} from "../support/verb_options.ts";
+import { flatten, printJson, printPairs, printTable } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 import { settingDefault } from "../../config/settings.ts";
 
 interface CheckOptions extends ServerVerbOptions, KeyOptions {
@@ -47,13 +40,8 @@ interface Report {
   readonly problems: readonly { readonly file: string; readonly message: string }[];
 }
 
-export function addCheck(program: Command, io: CliIo): void {
-  const command = program
-    .command("check")
-    .description(
-      "check a running node or an offline data directory for corruption. Reads all " +
-        "data, and exits with 1 if it finds a problem",
-    )
+export function defineCheck(command: Command, io: CliIo): void {
+  command
     .option(
       "--data-dir <dir>",
       `data directory of a stopped node (default ${settingDefault("dataDir")} without --url)`,
@@ -77,6 +65,7 @@ export function addCheck(program: Command, io: CliIo): void {
 }
 
 async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
+  const { checkDataFolder } = await import("../../node/mod.ts");
   using progress = new Progress(io, { unit: "bytes", total: 0 });
   return await checkDataFolder({
     disk: diskOf(io, options),
@@ -113,18 +102,13 @@ async function printReport(io: CliIo, report: Report, options: CheckOptions): Pr
 
 async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
   const { url } = options;
-  const report = (url === undefined
-    ? indexCheckObject(
-      await checkFolderIndexes({
-        disk: diskOf(io, options),
-        clock: new SystemClock(),
-        dataDirectory: checkedDirectory(io, options.dataDir),
-      }),
-    )
-    : await runJob(io, clientOf(io, options), {
-      path: `${indexesRoute}/check`,
-      name: "check",
-    })) as IndexReport;
+  const report =
+    (url === undefined
+      ? await checkIndexesOffline(io, options)
+      : await runJob(io, clientOf(io, options), {
+        path: `${indexesRoute}/check`,
+        name: "check",
+      })) as IndexReport;
   const { faults, ...counts } = report;
   if (counts.shardCount === 0) {
     throw new CliError("refused", "Cannot check the indexes: this node holds no shard");
@@ -141,4 +125,16 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
   const message = `Index check failed: ${counts.faultCount} inconsistencies were found; drop and ` +
     "recreate the affected indexes";
   throw new CliError("damage_found", message);
+}
+
+async function checkIndexesOffline(io: CliIo, options: CheckOptions): Promise<object> {
+  const { checkFolderIndexes } = await import("../../node/mod.ts");
+  const { indexCheckObject } = await import("../../routes/admin/indexes.ts");
+  return indexCheckObject(
+    await checkFolderIndexes({
+      disk: diskOf(io, options),
+      clock: new SystemClock(),
+      dataDirectory: checkedDirectory(io, options.dataDir),
+    }),
+  );
 }

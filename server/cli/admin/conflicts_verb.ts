@@ -63,10 +63,8 @@ const limitDefault = 100;
 const dismissedCountMax = 64;
 const ifMatchHelp = "apply only if the key's current versionstamp matches";
 
-export function addConflicts(program: Command, io: CliIo): void {
-  const command = program
-    .command("conflicts")
-    .description("list and resolve write conflicts between linked clusters")
+export function defineConflicts(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["conflicts shop/", "conflicts take ID", "conflicts policy shop/ merge"]);
   const list = command

@@ -46,10 +46,8 @@ interface Index extends IndexName {
 /** The route of indexes. */
 export const indexesRoute = "/v1/admin/indexes";
 
-export function addIndex(program: Command, io: CliIo): void {
-  const command = program
-    .command("index")
-    .description("create, list and drop secondary indexes")
+export function defineIndex(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, [
     "index create city/ country lat",

@@ -59,10 +59,8 @@ const route = "/v1/admin/links";
 const nameHelp = "name of the remote cluster";
 const urlHelp = "URL of the remote cluster, or a comma-separated list of its nodes' URLs";
 
-export function addLink(program: Command, io: CliIo): void {
-  const command = program
-    .command("link")
-    .description("manage asynchronous active-active replication between clusters")
+export function defineLink(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["link add west https://west:4512 --as east", "link list"]);
   const verb = (name: string, description: string, examples = [`link ${name} west`]) =>

@@ -4,7 +4,8 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { localPartitionNamed, type Partitioning, partitionUnits } from "../../node/mod.ts";
+import type { Partitioning } from "../../node/mod.ts";
+import { localPartitionNamed, partitionUnits } from "../../node/definitions.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { partitionCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -49,10 +50,8 @@ interface Rule extends Prefixed {
 
 const route = "/v1/admin/partitions";
 
-export function addPartition(program: Command, io: CliIo): void {
-  const command = program
-    .command("partition")
-    .description("partition a prefix by time or key segment, and drop partitions")
+export function definePartition(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, [
     "partition set events/ --by day --keep 30d",

@@ -28,10 +28,8 @@ interface Quota extends Prefixed {
 
 const route = "/v1/admin/quotas";
 
-export function addQuota(program: Command, io: CliIo): void {
-  const command = program
-    .command("quota")
-    .description("manage disk quotas for key prefixes")
+export function defineQuota(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["quota", "quota set shop/ 10GiB", "quota remove shop/"]);
   const list = command

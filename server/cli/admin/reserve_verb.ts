@@ -12,7 +12,8 @@ import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, sizeText } from "../support/output.ts";
-import { size, withExamples, withKeys, withOutput } from "../support/verb_options.ts";
+import { size, withExamples, withOutput } from "../support/verb_options.ts";
+import { withKeys } from "../support/local_disk.ts";
 import { settingDefault } from "../../config/settings.ts";
 
 interface ReserveOptions {
@@ -23,10 +24,8 @@ interface ReserveOptions {
 const fileName = "RESERVE";
 const chunkSizeBytes = 1_048_576;
 
-export function addReserve(program: Command, io: CliIo): void {
-  const command = program
-    .command("reserve")
-    .description("reserve or release emergency disk space")
+export function defineReserve(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["reserve make 2GiB --data-dir /var/lib/ankylo", "reserve free"]);
   const part = (name: string, description: string) =>

@@ -31,10 +31,8 @@ interface Rule extends Prefixed {
 
 const route = "/v1/admin/retention";
 
-export function addRetention(program: Command, io: CliIo): void {
-  const command = program
-    .command("retention")
-    .description("manage how long old versions are retained")
+export function defineRetention(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["retention", "retention set audit/ 30d", "retention remove audit/"]);
   const list = command

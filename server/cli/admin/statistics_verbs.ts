@@ -27,19 +27,22 @@ interface StatisticsAnswer {
   }[];
 }
 
-export function addStatisticsVerbs(program: Command, io: CliIo): void {
-  const verb = (command: Command, description: string) => {
-    const name = command.name();
-    command.description(description)
-      .argument("[prefix]", "only keys with this prefix")
-      .option("--key-base64", prefixBase64Help);
-    withServer(command, [name, `${name} city/`]);
-    return command;
-  };
-  verb(program.command("analyze"), "refresh the query planner's statistics on all nodes")
+export function defineAnalyze(command: Command, io: CliIo): void {
+  withPrefix(command)
     .action((prefix = "", options: KeyVerbOptions) => runAnalyze(io, prefix, options));
-  verb(program.command("stats"), "show key counts and the distribution of field values")
+}
+
+export function defineStats(command: Command, io: CliIo): void {
+  withPrefix(command)
     .action((prefix = "", options: KeyVerbOptions) => runStats(io, prefix, options));
+}
+
+function withPrefix(command: Command): Command {
+  command.argument("[prefix]", "only keys with this prefix").option(
+    "--key-base64",
+    prefixBase64Help,
+  );
+  return withServer(command, [command.name(), `${command.name()} city/`]);
 }
 
 async function runAnalyze(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {

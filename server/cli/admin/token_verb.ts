@@ -44,10 +44,8 @@ interface Token {
   readonly lastUsedAt?: string | null;
 }
 
-export function addToken(program: Command, io: CliIo): void {
-  const command = program
-    .command("token")
-    .description("create, list, rotate and revoke access tokens")
+export function defineToken(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["token", "token create shop --write shop/", "token revoke shop"]);
   const verb = (name: string, description: string, ...examples: string[]) => {

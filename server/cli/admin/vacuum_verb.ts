@@ -32,10 +32,8 @@ interface VacuumOptions extends KeyVerbOptions {
 const route = "/v1/admin/vacuum";
 const holdersRoute = "/v1/admin/holders";
 
-export function addVacuum(program: Command, io: CliIo): void {
-  const command = program
-    .command("vacuum")
-    .description("reclaim the space of old versions, or show what retains them")
+export function defineVacuum(command: Command, io: CliIo): void {
+  command
     .option("-p, --prefix <prefix>", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--io-limit <size>", "I/O limit in bytes per second", size)

@@ -5,35 +5,10 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { type ArchivedWrite, findWrites, type FoundWrites, prefixRange } from "../../node/mod.ts";
-import { SystemClock } from "../../../storage/env/mod.ts";
-import { timelineUrl } from "../../archive/open_store.ts";
-import { keyJson } from "../../wire/entries.ts";
-import { timeText, versionstampText } from "../../wire/times.ts";
-import { type PlacedTime, placeTime } from "./archive_clock.ts";
-import { surveyPasts } from "./archive_moment.ts";
-import {
-  type ArchiveOptions,
-  keyFileOptions,
-  openForReading,
-  withArchive,
-} from "./archive_options.ts";
-import { usageError } from "../support/cli_error.ts";
+import { withArchive } from "./archive_options.ts";
 import type { CliIo } from "../cli_io.ts";
-import { shownKey } from "../support/entry_text.ts";
-import { prefixText } from "../support/key_argument.ts";
-import { localTimeText, readMoment } from "../support/moment_argument.ts";
-import { printTable, Progress, shellOptions, visible, writerText } from "../support/output.ts";
-import { diskOf, wholeNumber, withExamples } from "../support/verb_options.ts";
-
-interface FindOptions extends ArchiveOptions {
-  readonly key?: string;
-  readonly prefix?: string;
-  readonly keyBase64?: boolean;
-  readonly op?: ArchivedWrite["kind"];
-  readonly since?: string;
-  readonly limit: number;
-}
+import { wholeNumber, withExamples } from "../support/verb_options.ts";
+import type { FindOptions } from "./archive_find_run.ts";
 
 const limitDefault = 20;
 
@@ -61,108 +36,8 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
     "archive find --prefix city/FR/ --op delete",
     'archive find --key user/1 --since "yesterday 08:00" --from file:///backup',
   ]);
-  command.action((options: FindOptions) => runFind(io, options));
-}
-
-async function runFind(io: CliIo, options: FindOptions): Promise<void> {
-  const { key, prefix, keyBase64, limit, op: kind } = options;
-  if ((key === undefined) === (prefix === undefined)) {
-    throw usageError("Specify exactly one of --key and --prefix");
-  }
-  const named = prefixText(key ?? prefix, keyBase64);
-  const range = key === undefined ? prefixRange(named) : { start: named, end: `${named}\0` };
-  const since = sinceOf(options.since);
-  const archive = await openForReading(io, options);
-  const pasts = await surveyPasts(archive);
-  const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
-  const progress = new Progress(io, { unit: "bytes", total: 1 });
-  const reading = {
-    store: archive.store,
-    disk: diskOf(io, options),
-    clock: new SystemClock(),
-    scratchDirectory,
-    onProgress: (done: { readBytes: number; totalBytes: number }) =>
-      progress.update(done.readBytes, done.totalBytes),
-  };
-  const writes: ArchivedWrite[] = [];
-  const gaps: FoundWrites["gaps"][number][] = [];
-  let timeline = "";
-  try {
-    for (const past of pasts.toReversed()) {
-      const { folder } = past;
-      // What is kept there is a copy.
-      if (folder.includes("/kept/") || writes.length >= limit) continue;
-      const { version: after, clockNote }: PlacedTime = options.since === undefined
-        ? { version: 0 }
-        : await placeTime(archive.store, past, { text: options.since, version: since });
-      if (clockNote !== undefined) io.writeError(`${clockNote}\n`);
-      const search = { range, kind, after, limit: limit - writes.length };
-      const found = await findWrites({ ...reading, folder }, search);
-      if (writes.length === 0) timeline = folder;
-      writes.push(...found.writes);
-      gaps.push(...found.gaps);
-    }
-  } finally {
-    progress.stop();
-  }
-  for (const { from, to } of gaps) {
-    io.writeError(
-      `the archived log has a gap from ${localTimeText(from)} to ` +
-        `${localTimeText(to)}: writes may be missing\n`,
-    );
-  }
-  if (options.output === "json") {
-    for (const { key, version, kind: op, node, token, label } of writes) {
-      const rest = {
-        versionstamp: versionstampText(version),
-        time: timeText(version),
-        op,
-        node,
-        token,
-        label,
-      };
-      await io.write(`{${keyJson(key)},${JSON.stringify(rest).slice(1)}\n`);
-    }
-    return;
-  }
-  await printTable(
-    io,
-    ["time", "op", "key", "by", "versionstamp"],
-    writes.map(({ key, version, kind, ...writer }) => [
-      localTimeText(version),
-      kind,
-      shownKey({ keyBase64: btoa(key) }),
-      writerText(writer),
-      versionstampText(version),
-    ]),
-  );
-  const [newest] = writes;
-  if (newest === undefined) {
-    return io.writeError("no matching writes in the archived log\n");
-  }
-  const hasOthers = pasts.some(({ folder }) => !folder.startsWith(timeline));
-  const source = hasOthers
-    ? { from: timelineUrl(archive.url, timeline) }
-    : { from: options.from, target: options.target };
-  const given = key ?? prefix ?? "";
-  // Control characters do not survive a terminal.
-  const isBase64 = keyBase64 === true || visible(given) !== given;
-  const flags = shellOptions({
-    url: options.url,
-    "tls-ca": options.tlsCa,
-    ...source,
-    to: versionstampText(newest.version - 1),
-    [key === undefined ? "prefix" : "key"]: isBase64 ? btoa(named) : given,
+  command.action(async (options: FindOptions) => {
+    const { runFind } = await import("./archive_find_run.ts");
+    await runFind(io, options);
   });
-  await io.write(
-    "to preview undoing the latest write: ankylo " +
-      `restore${keyFileOptions(options)}${flags}${isBase64 ? " --key-base64" : ""} --diff\n`,
-  );
-}
-
-function sinceOf(text: string | undefined): number {
-  if (text === undefined) return 0;
-  const asked = readMoment(text, Date.now());
-  if (asked.kind === "version") return asked.version;
-  throw usageError(`Invalid --since ${text}: expected a time or a versionstamp`);
 }

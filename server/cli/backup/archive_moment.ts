@@ -13,7 +13,7 @@ import {
   unrelatedTimelines,
   whyNotLatest,
 } from "../../node/mod.ts";
-import { timelineUrl } from "../../archive/open_store.ts";
+import { timelineUrl } from "../../config/archive_url.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { type PlacedTime, placeTime } from "./archive_clock.ts";
 import { CliError } from "../support/cli_error.ts";

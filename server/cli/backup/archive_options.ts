@@ -6,21 +6,15 @@
 import type { Command } from "commander";
 import { isAbsolute, resolve } from "node:path";
 import { archiveUrl } from "../../config/archive_url.ts";
-import { type ObjectStore, withSelectedLogs } from "../../node/mod.ts";
+import type { ObjectStore } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
-import { type OpenedStore, openStore } from "../../archive/open_store.ts";
+import type { OpenedStore } from "../../archive/open_store.ts";
 import { usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { ageText, shellOptions, shellWord } from "../support/output.ts";
-import {
-  clientOf,
-  keyFileOf,
-  type KeyOptions,
-  type ServerVerbOptions,
-  withKeys,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { keyFileOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 
 /** Options of a verb for the archive that the cluster has. */
 export interface TargetOptions extends ServerVerbOptions {
@@ -68,6 +62,7 @@ export async function openArchive(
 ): Promise<OpenedStore & { readonly own?: string }> {
   const keyFile = options.keyFile ?? io.environment("ANKYLO_ARCHIVE_KEY_FILE");
   const archive = options.from === undefined ? await archiveOf(io, options) : undefined;
+  const { openStore } = await import("../../archive/open_store.ts");
   const opened = openStore(archive?.url ?? archive?.target ?? options.from ?? "", {
     // The cluster's URL is complete: without an endpoint it means AWS, whatever this shell says.
     environment: (name) =>
@@ -96,6 +91,7 @@ export async function openForReading(
   options: ArchiveOptions,
 ): Promise<Omit<OpenedStore, "store"> & { readonly store: ObjectStore; readonly own?: string }> {
   const opened = await openArchive(io, options);
+  const { withSelectedLogs } = await import("../../node/mod.ts");
   return opened.own === undefined
     ? { ...opened, store: await withSelectedLogs(opened.store) }
     : opened;

@@ -51,10 +51,8 @@ interface ArchiveRow {
   } | null;
 }
 
-export function addArchive(program: Command, io: CliIo): void {
-  const command = program
-    .command("archive")
-    .description("show archive status, search archived writes, test connectivity")
+export function defineArchive(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["archive", "archive check", "archive check --from s3://shop/backup"]);
 

@@ -4,18 +4,12 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { openScratch } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { readQuery } from "../../wire/fields.ts";
 import { parseTime, parseVersionstamp, timeText } from "../../wire/times.ts";
-import { type ArchiveTask, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
-import {
-  type BackupsView,
-  type BackupView,
-  type PastView,
-  readBackups,
-} from "../../archive/backups_view.ts";
-import { timelineUrl } from "../../archive/open_store.ts";
+import type { ArchiveTask } from "../../archive/archive_tasks.ts";
+import type { BackupsView, BackupView, PastView } from "../../archive/backups_view.ts";
+import { timelineUrl } from "../../config/archive_url.ts";
 import {
   archiveOf,
   type ArchiveOptions,
@@ -41,11 +35,12 @@ import {
   printJson,
   printPairs,
   printTable,
-  Progress,
   shellWord,
   sizeText,
 } from "../support/output.ts";
-import { clientOf, diskOf, duration, wholeNumber, withExamples } from "../support/verb_options.ts";
+import { Progress } from "../support/progress.ts";
+import { clientOf, duration, wholeNumber, withExamples } from "../support/verb_options.ts";
+import { diskOf } from "../support/local_disk.ts";
 import { settingBounds } from "../../config/settings.ts";
 
 const route = "/v1/admin/backups";
@@ -58,10 +53,8 @@ const kinds = {
   drill: "restore into a temporary directory and compare the result with the cluster",
 } as const;
 
-export function addBackup(program: Command, io: CliIo): void {
-  const command = program
-    .command("backup")
-    .description("create, list, verify and expire backups")
+export function defineBackup(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, [
     "backup",
@@ -284,6 +277,8 @@ export async function runTask(
     const path = archivePath(route, options, { type, ...given });
     return await runJob(io, clientOf(io, options), { path, name: type });
   }
+  const { openScratch } = await import("../../node/mod.ts");
+  const { runArchiveTask, taskQuery } = await import("../../archive/archive_tasks.ts");
   const { store, past } = await openArchive(io, options);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
   const progress = new Progress(io, { unit: "bytes", total: 0 });
@@ -304,6 +299,7 @@ export async function runTask(
 /** Reads what the archive has: from its URL, or by the node that works for it. */
 async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsView> {
   if (options.from !== undefined) {
+    const { readBackups } = await import("../../archive/backups_view.ts");
     const view = await readBackups(await openForReading(io, options));
     if (view.past !== "") return view;
     throw new CliError("not_found", `No archive found at ${view.target}`);

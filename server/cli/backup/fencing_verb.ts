@@ -24,10 +24,8 @@ interface DivergedPage {
 
 const path = "/v1/admin/fencing";
 
-export function addFencing(program: Command, io: CliIo): void {
-  const command = program
-    .command("fencing")
-    .description("after a failover, show the fence, export lost writes, or override the fence")
+export function defineFencing(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["fencing", "fencing export > lost.ndjson", "fencing override"]);
 

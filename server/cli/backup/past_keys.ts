@@ -10,15 +10,14 @@ import { type CliIo, readLines } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { keyBehind, prefixText, queryOf } from "../support/key_argument.ts";
 import { localTimeText } from "../support/moment_argument.ts";
-import { Progress } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
   clientOf,
-  diskOf,
-  type KeyOptions,
   moment as serverMoment,
   type ServerVerbOptions,
 } from "../support/verb_options.ts";
+import { diskOf, type KeyOptions } from "../support/local_disk.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { exactEntries, type ExactEntry } from "./exact_entries.ts";
 

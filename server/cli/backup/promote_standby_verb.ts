@@ -30,13 +30,8 @@ interface PromotionCheck {
   readonly refusal: { readonly detail: string } | null;
 }
 
-export function addPromoteStandby(program: Command, io: CliIo): void {
-  const command = program
-    .command("promote-standby")
-    .description(
-      "promote a standby cluster so that it accepts writes. Refuses if archived writes would be " +
-        "lost, or the archive cannot be read. Stop the primary cluster first",
-    )
+export function definePromoteStandby(command: Command, io: CliIo): void {
+  command
     .option(
       "--to <time>",
       "replay up to this time or versionstamp, or `latest`, despite a delay or a pause",

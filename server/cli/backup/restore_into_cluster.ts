@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { endWarningsOf } from "../../node/mod.ts";
+import { endWarningsOf } from "../../node/definitions.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { ArchiveError } from "../../node/mod.ts";
+import { ArchiveError } from "../../node/definitions.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";

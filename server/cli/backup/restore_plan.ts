@@ -20,10 +20,10 @@ import {
   type OutputForm,
   printJson,
   printPairs,
-  Progress,
   sizeText,
 } from "../support/output.ts";
-import { diskOf, type KeyOptions } from "../support/verb_options.ts";
+import { Progress } from "../support/progress.ts";
+import { diskOf, type KeyOptions } from "../support/local_disk.ts";
 import type { PastKeys } from "./past_keys.ts";
 
 /** Bytes of the archive that are read at most. */

@@ -14,10 +14,8 @@ const route = "/v1/admin/restore-points";
 /** A node that has just started may ship its log a minute later. */
 const patience = { "ankylo-timeout": "5m" };
 
-export function addRestorePoint(program: Command, io: CliIo): void {
-  const command = program
-    .command("restore-point")
-    .description("manage named restore points")
+export function defineRestorePoint(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["restore-point create before-upgrade", "restore-point list"]);
 

@@ -20,9 +20,11 @@ import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
-import { counted, grouped, printJson, printTable, Progress, visible } from "../support/output.ts";
+import { counted, grouped, printJson, printTable, visible } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { type KeyOptions, rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
+import { rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
+import type { KeyOptions } from "../support/local_disk.ts";
 import {
   type ChangeKind,
   type Difference,

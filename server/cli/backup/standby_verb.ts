@@ -19,10 +19,8 @@ import {
 /** The route of a standby. */
 export const standbyPath = "/v1/admin/standby";
 
-export function addStandby(program: Command, io: CliIo): void {
-  const command = program
-    .command("standby")
-    .description("show, pause or resume the replay of a standby cluster")
+export function defineStandby(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, ["standby", "standby pause", "standby resume"]);
 

@@ -5,12 +5,8 @@
  */
 import { type Command, Option } from "commander";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
-import {
-  SwitchoverError,
-  type SwitchoverPeer,
-  SwitchoverProcedure,
-  type SwitchoverStatus,
-} from "../../node/mod.ts";
+import type { SwitchoverPeer, SwitchoverStatus } from "../../node/mod.ts";
+import { SwitchoverError, SwitchoverProcedure } from "../../node/definitions.ts";
 import { parseDurationMs } from "../../wire/durations.ts";
 import { timeText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -38,13 +34,8 @@ const timeoutMsMin = 1_000;
 const graceMs = 2_000;
 const signals = ["SIGINT", "SIGTERM"] as const;
 
-export function addSwitchover(program: Command, io: CliIo): void {
-  const command = program
-    .command("switchover")
-    .description(
-      "make a standby the primary without losing a write. The old primary becomes its standby. " +
-        "After an interruption, repeat the command or abort it",
-    )
+export function defineSwitchover(command: Command, io: CliIo): void {
+  command
     .option("--to <url>", "URL of the standby, or a comma-separated list")
     .option("--to-token <token>", "its access token (or ANKYLO_TO_TOKEN; default: as --token)")
     .option("--to-tls-ca <file>", "its CA certificate (default: as --tls-ca)")

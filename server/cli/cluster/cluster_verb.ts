@@ -37,12 +37,8 @@ interface LocalNode {
   readonly ready: Promise<void>;
 }
 
-export function addCluster(program: Command, io: CliIo): void {
-  const command = program
-    .command("cluster")
-    .description(
-      "run a local development cluster. Starts one process per node; Ctrl-C stops them all",
-    )
+export function defineCluster(command: Command, io: CliIo): void {
+  command
     .option("--nodes <n>", "number of nodes", wholeNumber(1, 9), 3)
     .option(
       "--shards <n>",

@@ -46,13 +46,8 @@ const loss = [
   "Unique indexes are rebuilt, which blocks new indexed values. Links pause until resumed.",
 ];
 
-export function addGiveUp(program: Command, io: CliIo): void {
-  const command = program
-    .command("give-up")
-    .description(
-      "remove permanently lost nodes and recover shards that lost quorum. Each such " +
-        "shard continues from a surviving replica, so acknowledged writes may be lost",
-    )
+export function defineGiveUp(command: Command, io: CliIo): void {
+  command
     .argument("<names...>", "names of all lost members")
     .option("--yes", "perform the recovery; without this flag the command is a dry run");
   withServer(command, ["give-up n4 n5", "give-up n4 n5 --yes"]);

@@ -34,10 +34,8 @@ interface HotAnswer {
   readonly prefixes: readonly (Prefixed & { readonly perSecond: number })[];
 }
 
-export function addHot(program: Command, io: CliIo): void {
-  const command = program
-    .command("hot")
-    .description("show the most frequently accessed keys and prefixes, and contended keys")
+export function defineHot(command: Command, io: CliIo): void {
+  command
     .option("--limit <n>", "maximum number of keys and of prefixes", wholeNumber(1, 100), 10);
   withServer(command, ["hot", "hot --limit 50"]);
   command.action((options: HotOptions) => runHot(io, options));

@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { leaderLayouts } from "../../node/mod.ts";
+import { leaderLayouts } from "../../node/definitions.ts";
 import { durationText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -97,14 +97,13 @@ const leaderLookMs = 100;
 const followMs = 500;
 const followedCountMax = 1_000;
 
-export function addMembers(program: Command, io: CliIo): void {
-  const members = program.command("members").description("list the members of the cluster");
+export function defineMembers(members: Command, io: CliIo): void {
   withServer(members, ["members", "members --output json"]);
   members.action((options: ServerVerbOptions) => runMembers(io, options));
+}
 
-  const events = program
-    .command("events")
-    .description("show cluster events such as elections and membership changes")
+export function defineEvents(events: Command, io: CliIo): void {
+  events
     .option("--limit <n>", "number of recent events to show", wholeNumber(1, 1_000), 50)
     .option("-f, --follow", "print new events as they occur");
   withServer(events, ["events", "events --follow"]);
@@ -219,10 +218,8 @@ interface AddOptions extends ServerVerbOptions {
   readonly zone?: string;
 }
 
-export function addMembershipVerbs(program: Command, io: CliIo): void {
-  const add = program
-    .command("add")
-    .description("register a new member before starting it with --join")
+export function defineAdd(add: Command, io: CliIo): void {
+  add
     .argument("<name=host:port>", "name and peer address of the node")
     .addOption(
       new Option("--role <role>", "role of the node").choices([
@@ -248,10 +245,10 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
     const { role, zone } = options;
     return run(io, options, { verb: "add", body: { name, peerAddress, role, zone } });
   });
+}
 
-  const remove = program
-    .command("remove")
-    .description("remove a member. It can rejoin only as a new member")
+export function defineRemove(remove: Command, io: CliIo): void {
+  remove
     .argument("<member>", "name of the member")
     .option("--force", "remove it even if the remaining live members have no quorum")
     .option("--dry-run", dryRunHelp);
@@ -263,19 +260,19 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
       mayLead: (member) => member.name !== name,
     })
   );
+}
 
-  const promote = program
-    .command("promote")
-    .description("promote a learner to a voting member")
+export function definePromote(promote: Command, io: CliIo): void {
+  promote
     .argument("<member>", "name of the member");
   withServer(promote, ["promote node4"]);
   promote.action((name: string, options: ServerVerbOptions) =>
     run(io, options, { verb: "promote", body: { name } })
   );
-  addLeadershipVerbs(program, io);
-  const settings = program
-    .command("cluster-settings")
-    .description("show or change cluster-wide settings")
+}
+
+export function defineClusterSettings(settings: Command, io: CliIo): void {
+  settings
     .option(
       "--auto-replace-after <duration>",
       "replace a data node with a learner or the other nodes after it is down this " +
@@ -341,10 +338,8 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
   ]);
 }
 
-function addLeadershipVerbs(program: Command, io: CliIo): void {
-  const transfer = program
-    .command("transfer")
-    .description("transfer leadership gracefully, without failing requests")
+export function defineTransfer(transfer: Command, io: CliIo): void {
+  transfer
     .option("--to <member>", "new leader (default: the most up-to-date member)");
   withServer(transfer, ["transfer", "transfer --to node2"]);
   transfer.action((options: ServerVerbOptions & { to?: string }) =>
@@ -354,12 +349,10 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
       mayLead: ({ nodeId }, answer) => nodeId === answer.nodeId,
     })
   );
+}
 
-  const failover = program
-    .command("failover")
-    .description(
-      "force a member to take over leadership. The current leader does not have to respond",
-    )
+export function defineFailover(failover: Command, io: CliIo): void {
+  failover
     .requiredOption("--to <member>", "new leader");
   withServer(failover, ["failover --to node2"]);
   failover.action((options: ServerVerbOptions & { to: string }) =>
@@ -369,10 +362,10 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
       mayLead: ({ name }) => name === options.to,
     })
   );
+}
 
-  const drain = program
-    .command("drain")
-    .description("move leadership off a member so that it can stop without downtime")
+export function defineDrain(drain: Command, io: CliIo): void {
+  drain
     .argument("<member>", "name of the member")
     .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
     .option("--undo", "allow the member to lead and receive shards again")

@@ -8,7 +8,8 @@
 import type { Command } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { printJson, printTable, Progress, sizeText } from "../support/output.ts";
+import { printJson, printTable, sizeText } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { ShardRow } from "./shards_verb.ts";
 import { order, shardsOf, withJobOptions } from "./split_verb.ts";
@@ -40,10 +41,8 @@ const lookCountMin = 10;
 const idleLookCountMax = 60;
 const safeReplicaCount = 3;
 
-export function addMove(program: Command, io: CliIo): void {
-  const rebalance = program
-    .command("rebalance")
-    .description("distribute shards evenly across nodes and zones, online")
+export function defineRebalance(rebalance: Command, io: CliIo): void {
+  rebalance
     .option(
       "--replicas <n>",
       "set the replication factor: the number of data nodes that store each shard",
@@ -60,9 +59,10 @@ export function addMove(program: Command, io: CliIo): void {
     if (replicas !== undefined && replicas < safeReplicaCount && !yes && !dryRun) confirmFew(io);
     return run(io, { verb: "rebalance", body: { replicas } }, options);
   });
-  const move = program
-    .command("move")
-    .description("move a shard replica to another node. It stays there until the next rebalance")
+}
+
+export function defineMove(move: Command, io: CliIo): void {
+  move
     .argument(
       "[shard]",
       "shard ID, as shown by `ankylo shards`",

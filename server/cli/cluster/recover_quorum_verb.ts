@@ -6,24 +6,12 @@
  * @module
  */
 import type { Command } from "commander";
-import {
-  groupTitle,
-  previewRecovery,
-  recoverQuorum,
-  type RecoverReport,
-  type RecoveryPreview,
-} from "../../node/mod.ts";
-import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
-import { seedFromHost } from "../../assemble.ts";
+import type { RecoverReport, RecoveryPreview } from "../../node/mod.ts";
+import { SeededRandom, seedFromHost, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
-import {
-  diskOf,
-  type KeyOptions,
-  withExamples,
-  withKeys,
-  withOutput,
-} from "../support/verb_options.ts";
+import { withExamples, withOutput } from "../support/verb_options.ts";
+import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 
 interface RecoverOptions extends KeyOptions {
   readonly dataDir: string;
@@ -32,13 +20,8 @@ interface RecoverOptions extends KeyOptions {
   readonly output: OutputForm;
 }
 
-export function addRecoverQuorum(program: Command, io: CliIo): void {
-  const command = program
-    .command("recover-quorum")
-    .description(
-      "rebuild a cluster from one surviving node after quorum is lost. Acknowledged " +
-        "writes that the node had not received are lost",
-    )
+export function defineRecoverQuorum(command: Command, io: CliIo): void {
+  command
     .requiredOption(
       "--data-dir <dir>",
       "data directory of the surviving node, which must be stopped",
@@ -54,6 +37,7 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
 }
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
+  const { groupTitle, previewRecovery, recoverQuorum } = await import("../../node/mod.ts");
   const request = {
     disk: diskOf(io, options),
     clock: new SystemClock(),

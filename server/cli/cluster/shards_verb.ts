@@ -47,18 +47,16 @@ export interface ShardRow {
 /** Lag of a copy that the table shows. */
 const lateMs = 1_000;
 
-export function addShards(program: Command, io: CliIo): void {
-  const shards = program
-    .command("shards")
-    .description("list shards with their hash ranges, leaders, size, load and replicas")
+export function defineShards(shards: Command, io: CliIo): void {
+  shards
     .option("--limit <n>", "maximum number of shards", wholeNumber(1, 1_000))
     .option("--worst", "list the least healthy shards first");
   withServer(shards, ["shards", "shards --worst --limit 10"]);
   shards.action((options: ShardsOptions) => runShards(io, options));
+}
 
-  const locate = program
-    .command("locate")
-    .description("show which shard stores a key, and its leader")
+export function defineLocate(locate: Command, io: CliIo): void {
+  locate
     .argument("<key>", "the key; it need not exist")
     .option("--key-base64", "the key is base64-encoded");
   withServer(locate, ["locate user/1", "locate 'cart/{ada}/1'"]);

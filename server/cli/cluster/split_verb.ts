@@ -6,10 +6,11 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { reshardOutcomeOf } from "../../node/mod.ts";
+import { reshardOutcomeOf } from "../../node/definitions.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { printJson, Progress, sizeText } from "../support/output.ts";
+import { printJson, sizeText } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { hashesText, type ShardRow } from "./shards_verb.ts";
 import {
@@ -41,10 +42,8 @@ type Range = Pick<ShardRow, "start" | "end">;
 const lookMs = 200;
 const shardNumber = wholeNumber(1, Number.MAX_SAFE_INTEGER);
 
-export function addSplit(program: Command, io: CliIo): void {
-  const split = program
-    .command("split")
-    .description("split a shard in two, online")
+export function defineSplit(split: Command, io: CliIo): void {
+  split
     .argument("[shard]", "shard ID, as shown by `ankylo shards`", shardNumber)
     .option(
       "--at <hash>",
@@ -55,10 +54,10 @@ export function addSplit(program: Command, io: CliIo): void {
   split.action((shard: number | undefined, options: JobOptions) =>
     run(io, { verb: "split", shards: [shard] }, options)
   );
+}
 
-  const merge = program
-    .command("merge")
-    .description("merge two adjacent shards, online")
+export function defineMerge(merge: Command, io: CliIo): void {
+  merge
     .argument("[shard]", "shard ID, as shown by `ankylo shards`", shardNumber)
     .argument("[neighbour]", "ID of the adjacent shard", shardNumber);
   withExamples(withJobOptions(merge), ["merge 2 3", "merge 2 3 --dry-run"]);

@@ -8,7 +8,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { type EncryptionView, type FailurePoint, failurePointText } from "../../node/mod.ts";
+import type { EncryptionView, FailurePoint } from "../../node/mod.ts";
+import { failurePointText } from "../../node/definitions.ts";
 import type { AdmissionStatus } from "../../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
@@ -64,10 +65,8 @@ interface Overview {
 /** Time in which another node has to answer. */
 const answerMsMax = 2_000;
 
-export function addStatus(program: Command, io: CliIo): void {
-  const command = program
-    .command("status")
-    .description("show the state of each node and any cluster problems")
+export function defineStatus(command: Command, io: CliIo): void {
+  command
     .option("-a, --all", "also show detailed statistics of the contacted node")
     .option("--strict", "exit with 1 if there is any problem or warning, or the state is unknown");
   withServer(command, [

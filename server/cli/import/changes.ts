@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../wire/tuples.js";
-import { documentForm, isInvalidJson, utf8Text } from "../../node/mod.ts";
+import { documentForm, isInvalidJson, utf8Text } from "../../node/values.ts";
 import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { valueSizeBytesDefault } from "../../node/mod.ts";
+import { valueSizeBytesDefault } from "../../node/defaults.ts";
 import { parseType } from "../../wire/entries.ts";
 import { ttl as ttlField } from "../../wire/fields.ts";
 import type { ImportOperation } from "./import_line.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { fieldsOfV8 } from "../../node/mod.ts";
+import { fieldsOfV8 } from "../../node/values.ts";
 
 export const distantDateNote: string =
   "values with a Date outside the years 0000 to 9999, which queries sort before all other dates " +

@@ -24,7 +24,7 @@ import {
 import { streamedWarningOf } from "../../wire/entries.ts";
 import { durationText, parseDurationMs, parseTime } from "../../wire/times.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { v8OfJson, valueForm } from "../../node/mod.ts";
+import { v8OfJson, valueForm } from "../../node/values.ts";
 import { checkJson } from "../../wire/entries.ts";
 
 /** The operation of a line. */

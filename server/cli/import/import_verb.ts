@@ -16,10 +16,8 @@ import {
 } from "./options.ts";
 import { size, wholeNumber, withServer } from "../support/verb_options.ts";
 
-export function addImport(program: Command, io: CliIo): void {
-  const command = program
-    .command("import")
-    .description("import keys and values from a file or another database")
+export function defineImport(command: Command, io: CliIo): void {
+  command
     .argument(
       "<source...>",
       "files (optionally gzipped), - for stdin, or an etcd://, redis:// or valkey:// URL",

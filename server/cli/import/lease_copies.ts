@@ -5,7 +5,7 @@
  * @module
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { leaseIdOfEtcd } from "../../node/mod.ts";
+import { leaseIdOfEtcd } from "../../node/definitions.ts";
 import { backoffMs } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";

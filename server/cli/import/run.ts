@@ -6,7 +6,8 @@
 import { CliError, exitCodes, oneLine, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes } from "../support/key_argument.ts";
-import { grouped, printJson, Progress, shellWord, visible } from "../support/output.ts";
+import { grouped, printJson, shellWord, visible } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import { countRange } from "../support/range_reads.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, rangeClientOf } from "../support/verb_options.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/mod.ts";
+import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/values.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
 import type { CliError } from "../support/cli_error.ts";
 import { grouped, shorten, visible } from "../support/output.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { utf8Text } from "../../node/mod.ts";
+import { utf8Text } from "../../node/values.ts";
 import type { ValueType } from "./options.ts";
 import { tryParseJson } from "../../../storage/env/mod.ts";
 

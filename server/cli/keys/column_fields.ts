@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { selectedIndex, type ValuePath, withPositions } from "../../node/mod.ts";
+import type { ValuePath } from "../../node/mod.ts";
+import { selectedIndex, withPositions } from "../../node/values.ts";
 import { headerOf, pathSegments } from "../../wire/column_cells.js";
 import { isObject } from "../import/json_wrappers.ts";
 import { fieldAt } from "../import/key_template.ts";

@@ -69,3 +69,8 @@ export async function writeWhere(
     : "the key's versionstamp does not match --if-match";
   throw new CliError("check_failed", `Nothing was written: ${reason}`);
 }
+
+/** Returns the entity tag of a versionstamp. `*` stays as it is. */
+export function quoted(versionstamp: string): string {
+  return versionstamp === "*" || versionstamp.startsWith('"') ? versionstamp : `"${versionstamp}"`;
+}

@@ -9,7 +9,7 @@
 import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { withWhere, writeWhere } from "./conditional_write.ts";
+import { quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import type { FenceOptions } from "./fence_option.ts";
 import type { CliIo } from "../cli_io.ts";
 import {
@@ -20,8 +20,8 @@ import {
   queryOf,
   tupleEnd,
 } from "../support/key_argument.ts";
-import { quoted } from "./key_verbs.ts";
-import { counted, printJson, Progress } from "../support/output.ts";
+import { counted, printJson } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import { countBriefly, countRange, readRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
@@ -37,10 +37,8 @@ interface DeleteOptions extends ServerVerbOptions, KeyFormOptions, FenceOptions 
 /** A step reads its values, which may be large. A retry must still find its idempotency record. */
 const stepHeaders = { "ankylo-timeout": "2m" };
 
-export function addDelete(program: Command, io: CliIo): void {
-  const command = program
-    .command("del")
-    .description("delete a key, or all keys with a prefix")
+export function defineDel(command: Command, io: CliIo): void {
+  command
     .argument("[key]", "the key, as text")
     .option("--key-base64", "the key or prefix is base64-encoded")
     .option(

@@ -21,17 +21,14 @@ const skewMsMax = 3_000;
 const exactMsMax = 999_999_999;
 
 /** Adds `ttl` and `touch`. */
-export function addExpiryVerbs(program: Command, io: CliIo): void {
-  const keyCommand = (name: string) =>
-    program.command(name).argument("<key>", "the key, as text").option(
-      "--key-base64",
-      "the key is base64-encoded",
-    );
-  const show = keyCommand("ttl").description("print the seconds until a key expires, or none");
-  withServer(show, ["ttl session/7", "ttl session/7 --output json"])
+export function defineTtl(command: Command, io: CliIo): void {
+  withKey(command);
+  withServer(command, ["ttl session/7", "ttl session/7 --output json"])
     .action((key: string, options: ExpiryOptions) => runTtl(io, key, options));
-  const touch = keyCommand("touch")
-    .description("set a new time to live without changing the value. Prints the new versionstamp")
+}
+
+export function defineTouch(touch: Command, io: CliIo): void {
+  withKey(touch)
     .argument("[ttl]", "time to live from now, such as 30m", ttlReader(io))
     .option("--ttl <duration>", "same as the ttl argument", ttlReader(io));
   withServer(touch, ["touch session/7 30m"])
@@ -41,6 +38,13 @@ export function addExpiryVerbs(program: Command, io: CliIo): void {
       }
       return runTouch(io, key, { ...options, ttl: given ?? options.ttl });
     });
+}
+
+function withKey(command: Command): Command {
+  return command.argument("<key>", "the key, as text").option(
+    "--key-base64",
+    "the key is base64-encoded",
+  );
 }
 
 /** Returns the time until the value in a response expires: 0 if it has, and undefined if it never does. */

@@ -19,7 +19,8 @@ import {
   tupleEnd,
 } from "../support/key_argument.ts";
 import { isLockLine } from "../support/lock_entry.ts";
-import { counted, Progress } from "../support/output.ts";
+import { counted } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import { countBriefly } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
@@ -43,10 +44,8 @@ interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
 const encoder = new TextEncoder();
 const pieceLengthMax = 262_144;
 
-export function addExport(program: Command, io: CliIo): void {
-  const command = program
-    .command("export")
-    .description("export keys and values as NDJSON, JSON, CSV or TSV from a consistent snapshot")
+export function defineExport(command: Command, io: CliIo): void {
+  command
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { historyVersionCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
-import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, wholeNumber, withServer } from "../support/verb_options.ts";
@@ -20,10 +20,8 @@ interface HistoryOptions extends KeyVerbOptions {
 
 const limitDefault = 100;
 
-export function addHistory(program: Command, io: CliIo): void {
-  const command = program
-    .command("history")
-    .description("list the retained versions of a key, newest first")
+export function defineHistory(command: Command, io: CliIo): void {
+  command
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded")
     .option("-l, --limit <n>", "maximum number of versions", wholeNumber(1), limitDefault)
@@ -88,13 +86,6 @@ interface HistoryRequest {
   readonly withValues: boolean;
   /** Versions in all; no limit if absent. */
   readonly limit?: number;
-}
-
-const historyRoute = "/v1/history/";
-
-/** Returns the path of a key's history. @throws {CliError} as `keyPath`. */
-export function historyPath(key: Uint8Array): string {
-  return keyPath(key, historyRoute);
 }
 
 /** Yields pages up to `limit` versions. */

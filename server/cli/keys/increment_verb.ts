@@ -7,7 +7,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { utf8Text } from "../../node/mod.ts";
+import { utf8Text } from "../../node/values.ts";
 import { exactNumber } from "../../wire/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -38,10 +38,8 @@ const attemptCountMax = 100;
 const integerPattern = /^(-?(?:0|[1-9]\d{0,999}))(\r?\n)?$/;
 
 /** Adds `incr`. */
-export function addIncrement(program: Command, io: CliIo): void {
-  const command = program
-    .command("incr")
-    .description("add to a number atomically and print the result. A missing key counts as 0")
+export function defineIncr(command: Command, io: CliIo): void {
+  command
     .argument("<key>", "the key, as text")
     .argument("[amount]", "number to add, which may be negative", amountOf, "1")
     .option("--key-base64", "the key is base64-encoded")

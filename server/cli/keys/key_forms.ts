@@ -11,8 +11,7 @@ import { type Command, Option } from "commander";
 import { formatTuple, parseTuple, tupleParts } from "../../wire/tuples.js";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { historyPath } from "./history_verb.ts";
-import { keyBytes, queryOf } from "../support/key_argument.ts";
+import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";
 import { visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf } from "../support/verb_options.ts";
@@ -30,24 +29,22 @@ const keyOptions: readonly string[] = [
 /** These work without a server or grant access, so their meaning must not depend on stored keys. */
 const explicitOnly: ReadonlySet<string> = new Set(["restore", "archive", "token", "link"]);
 
-/** Extends the commands that have `--key-base64`. Call it after they are added. */
-export function addKeyForms(parent: Command, io: CliIo): void {
-  for (const command of parent.commands) {
-    addKeyForms(command, io);
-    const has = (flag: string) => command.options.some(({ long }) => long === flag);
-    if (!has("--key-base64")) continue;
-    const [first, second] = command.registeredArguments;
-    if (first?.name() === "prefix" && !first.required && second === undefined && !has("--prefix")) {
-      command.option("--prefix [prefix]", "same as the prefix argument");
-      command.hook("preAction", () => {
-        command.processedArgs[0] = givenPrefix(command.processedArgs[0], command.opts().prefix);
-        command.setOptionValue("prefix", undefined);
-      });
-    }
-    const format = new Option("--key-format <format>", 'how to read a key such as ["user", 1]');
-    command.addOption(format.choices(["text", "tuple"]).conflicts("keyBase64"));
-    command.hook("preAction", () => encodeTuples(command, io));
+/** Extends a command and its subcommands, where they have `--key-base64`. */
+export function addKeyForms(command: Command, io: CliIo): void {
+  for (const subcommand of command.commands) addKeyForms(subcommand, io);
+  const has = (flag: string) => command.options.some(({ long }) => long === flag);
+  if (!has("--key-base64")) return;
+  const [first, second] = command.registeredArguments;
+  if (first?.name() === "prefix" && !first.required && second === undefined && !has("--prefix")) {
+    command.option("--prefix [prefix]", "same as the prefix argument");
+    command.hook("preAction", () => {
+      command.processedArgs[0] = givenPrefix(command.processedArgs[0], command.opts().prefix);
+      command.setOptionValue("prefix", undefined);
+    });
   }
+  const format = new Option("--key-format <format>", 'how to read a key such as ["user", 1]');
+  command.addOption(format.choices(["text", "tuple"]).conflicts("keyBase64"));
+  command.hook("preAction", () => encodeTuples(command, io));
 }
 
 /** Returns the prefix of `P`, `--prefix P` or, as in etcdctl, `P --prefix`. @throws {CliError} */

@@ -5,17 +5,15 @@
  */
 import type { Command } from "commander";
 import { latin1Decode } from "../../../storage/env/mod.ts";
-import { jsonOfV8, valueForm } from "../../node/mod.ts";
+import { jsonOfV8, valueForm } from "../../node/values.ts";
 import { storedTypeHeader } from "../../wire/charset.ts";
-import { entryJson } from "../../wire/entries.ts";
 import { parseTime, parseVersionstamp } from "../../wire/times.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
-import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
+import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import { givenPrefix } from "./key_forms.ts";
-import { givenLease } from "./lease_verb.ts";
-import { runList } from "./list_verb.ts";
+import { givenLease } from "./lease_argument.ts";
 import { type StalenessOptions, stalenessQuery, withStaleness } from "./staleness.ts";
 import { printJson, visible } from "../support/output.ts";
 import { givenValue, type ValueOptions, withValue } from "../support/value_argument.ts";
@@ -40,12 +38,8 @@ interface PutOptions extends KeyVerbOptions, ValueOptions, ConditionOptions {
   readonly ifAbsent?: boolean;
 }
 
-export function addKeyVerbs(program: Command, io: CliIo): void {
-  const get = program
-    .command("get")
-    .description(
-      "print the value of a key. The bytes are written unchanged, without a trailing newline",
-    )
+export function defineGet(get: Command, io: CliIo): void {
+  get
     .argument("[key]", "the key, as text")
     .option("--prefix [prefix]", "list the keys with this prefix instead, as `list` does")
     .option("--key-base64", "the key is base64-encoded")
@@ -55,17 +49,18 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     "get city/AT/Wien --output json",
     "get greeting --at 2026-11-23T08:00:00Z",
   ]);
-  get.action((key: string | undefined, options: GetOptions) => {
-    if (options.prefix !== undefined) return runList(io, givenPrefix(key, options.prefix), options);
+  get.action(async (key: string | undefined, options: GetOptions) => {
+    if (options.prefix !== undefined) {
+      const { runList } = await import("./list_verb.ts");
+      return await runList(io, givenPrefix(key, options.prefix), options);
+    }
     if (key === undefined) throw usageError("missing required argument 'key'");
-    return runGet(io, key, options);
+    await runGet(io, key, options);
   });
+}
 
-  const put = program
-    .command("put")
-    .description(
-      "set the value of a key from an argument, a file or stdin. Prints the new versionstamp",
-    )
+export function definePut(put: Command, io: CliIo): void {
+  put
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded");
   withWhere(withValue(put), io)
@@ -111,6 +106,7 @@ export async function printValue(
     const json = isDecoded ? jsonOfV8(bytes) : undefined;
     return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
   }
+  const { entryJson } = await import("../../wire/entries.ts");
   const versionstamp = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
   await io.write(
     entryJson(latin1Decode(key, 0, key.length), {
@@ -153,9 +149,4 @@ async function runPut(
     ).then(({ versionstamp }) => ({ versionstamp }));
   if (options.output === "json") return await printJson(io, answer);
   await io.write(`${answer.versionstamp}\n`);
-}
-
-/** Returns the entity tag of a versionstamp. `*` stays as it is. */
-export function quoted(versionstamp: string): string {
-  return versionstamp === "*" || versionstamp.startsWith('"') ? versionstamp : `"${versionstamp}"`;
 }

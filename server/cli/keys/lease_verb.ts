@@ -27,6 +27,7 @@ import {
   withStopTimeout,
 } from "./holding.ts";
 import { graceOf, runSupervised } from "./supervised_command.ts";
+import { givenLease } from "./lease_argument.ts";
 
 type Pair = readonly [key: string, value: string];
 
@@ -50,9 +51,8 @@ const leasesPath = "/v1/leases";
 const idHelp = "ID of the lease";
 
 /** Adds `lease` and its subcommands. */
-export function addLease(program: Command, io: CliIo): void {
-  const group = program.command("lease")
-    .description("manage leases, whose keys are deleted when renewals stop").helpCommand(false);
+export function defineLease(group: Command, io: CliIo): void {
+  group.helpCommand(false);
   withExamples(group, [
     "lease",
     "lease grant 30s",
@@ -120,12 +120,6 @@ function addPair(text: string, pairs: readonly Pair[] = []): readonly Pair[] {
 
 function pathOf(id: string): string {
   return `${leasesPath}/${encodeURIComponent(givenLease(id))}`;
-}
-
-/** Rejects an empty ID, which is what an unset shell variable gives. */
-export function givenLease(id: string): string {
-  if (id === "") throw usageError("The lease ID is empty");
-  return id;
 }
 
 async function runShow(io: CliIo, id: string, options: ServerVerbOptions): Promise<void> {

@@ -52,9 +52,8 @@ interface ListedEntry extends EntryFields {
 
 const encoder = new TextEncoder();
 
-export function addList(program: Command, io: CliIo): void {
-  const list = withListOptions(program.command("list"))
-    .description("list keys in byte order, or filter, sort and count them by field")
+export function defineList(list: Command, io: CliIo): void {
+  withListOptions(list)
     .option(
       "-a, --all",
       "stream all keys from one snapshot as NDJSON, or as one object with -o json",
@@ -80,8 +79,10 @@ export function addList(program: Command, io: CliIo): void {
     "list city/ --group country",
     "list order/ --group state,currency --sum total --max total",
   ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
-  const explain = withListOptions(program.command("explain"))
-    .description("run a list query and show its plan and cost");
+}
+
+export function defineExplain(explain: Command, io: CliIo): void {
+  withListOptions(explain);
   withServer(explain, ["explain city/ --where country=AT --order=-lat"])
     .action((prefix: string | undefined, options: ListOptions) => runExplain(io, prefix, options));
 }

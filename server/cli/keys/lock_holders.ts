@@ -6,8 +6,7 @@
 import type { Command } from "commander";
 import { awaitedLockOf } from "../../../client/mod.ts";
 import type { CliIo } from "../cli_io.ts";
-import { historyPath } from "./history_verb.ts";
-import { keyBytes, queryOf } from "../support/key_argument.ts";
+import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
 import { rangeClientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
@@ -26,10 +25,8 @@ interface ListedLock {
 }
 
 /** Adds `locks`. */
-export function addLocks(program: Command, io: CliIo): void {
-  const command = program
-    .command("locks")
-    .description("list locks and elections with their holders and waiters")
+export function defineLocks(command: Command, io: CliIo): void {
+  command
     .option("--prefix <prefix>", "key prefix under which locks are stored", "lock/");
   withServer(command, ["locks", "locks --output json"])
     .action((options: LocksOptions) => runLocks(io, options));

@@ -40,21 +40,8 @@ interface LockOptions extends ServerVerbOptions, StopOptions {
 const retryMs = 1_000;
 
 /** Adds `lock` and `elect`. */
-export function addLockVerbs(program: Command, io: CliIo): void {
-  const withLease = (command: Command) =>
-    withStopTimeout(withServer(command)).option(
-      "--lease <duration>",
-      "time until the lock is released if its holder stops renewing it",
-      duration,
-      "30s",
-    ).option("--prefix <prefix>", "key prefix under which locks are stored", "lock/")
-      .option("--holder <name>", "name that others see (default: user, host and process ID)");
-  const lock = program
-    .command("lock")
-    .description(
-      "run a command while holding a distributed lock. Exits with the command's exit " +
-        "code, and terminates the command and its children if the lock is lost",
-    )
+export function defineLock(lock: Command, io: CliIo): void {
+  lock
     .argument("<name>", "name of the lock")
     .argument(
       "<command...>",
@@ -72,18 +59,26 @@ export function addLockVerbs(program: Command, io: CliIo): void {
   lock.action((name: string, command: string[], options: LockOptions) =>
     runLock(io, { name, command, options })
   );
-  const elect = program
-    .command("elect")
-    .description(
-      "take part in a leader election. Prints leadership changes, or runs a command " +
-        "while this process is the leader",
-    )
+}
+
+export function defineElect(elect: Command, io: CliIo): void {
+  elect
     .argument("<name>", "name of the election, which uses the lock of that name")
     .argument("[command...]", "command to run, after --");
   withExamples(withLease(elect), ["elect scheduler", "elect scheduler -- ./scheduler.sh"]);
   elect.action((name: string, command: string[], options: LockOptions) =>
     runElect(io, { name, command, options })
   );
+}
+
+function withLease(command: Command): Command {
+  return withStopTimeout(withServer(command)).option(
+    "--lease <duration>",
+    "time until the lock is released if its holder stops renewing it",
+    duration,
+    "30s",
+  ).option("--prefix <prefix>", "key prefix under which locks are stored", "lock/")
+    .option("--holder <name>", "name that others see (default: user, host and process ID)");
 }
 
 interface LockRequest {

@@ -12,8 +12,8 @@ import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
-import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
-import { printValue, quoted } from "./key_verbs.ts";
+import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
+import { printValue } from "./key_verbs.ts";
 
 interface PatchOptions extends KeyVerbOptions, ConditionOptions {
   readonly file?: string;
@@ -30,12 +30,8 @@ interface Patch {
 }
 
 /** Adds `patch`. */
-export function addPatch(program: Command, io: CliIo): void {
-  const command = program
-    .command("patch")
-    .description(
-      "change part of a JSON document atomically. Prints the new versionstamp",
-    )
+export function definePatch(command: Command, io: CliIo): void {
+  command
     .argument("<key>", "the key, as text")
     .argument("[patch]", "a JSON Merge Patch object or a JSON Patch array; - reads stdin")
     .option("--key-base64", "the key is base64-encoded")

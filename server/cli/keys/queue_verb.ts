@@ -55,10 +55,8 @@ const idHelp = "item ID, as printed by the last take or extend";
 const jobIdHelp = "job ID, as printed by add or list";
 
 /** Adds `queue` and its subcommands. */
-export function addQueue(program: Command, io: CliIo): void {
-  const group = program.command("queue").description(
-    "add, take and acknowledge the items of a work queue",
-  ).helpCommand(false);
+export function defineQueue(group: Command, io: CliIo): void {
+  group.helpCommand(false);
   withExamples(group, ["queue add mail hello", "queue take mail --wait 10s", "queue ack mail ID"]);
   const subcommand = (name: string, example: string) =>
     withServer(group.command(name), [`queue ${name} ${example}`]).argument(

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { fieldText, measureKinds, parseGroupFields } from "../../node/mod.ts";
+import { fieldText, measureKinds, parseGroupFields } from "../../node/values.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
 import { printTable } from "../support/output.ts";

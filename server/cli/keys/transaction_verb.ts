@@ -16,10 +16,8 @@ interface TransactionOptions extends ServerVerbOptions, FenceOptions {
   readonly idempotencyKey?: string;
 }
 
-export function addTransaction(program: Command, io: CliIo): void {
-  const command = program
-    .command("txn")
-    .description("run an atomic transaction of checks, reads and mutations")
+export function defineTxn(command: Command, io: CliIo): void {
+  command
     .argument("<file>", "file containing the JSON body of POST /v1/txn, or - for stdin")
     .option(
       "--idempotency-key <text>",

@@ -22,8 +22,8 @@ import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
 import { replaceLeased } from "./leased_write.ts";
-import { historyPages, historyPath } from "./history_verb.ts";
-import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { historyPages } from "./history_verb.ts";
+import { historyPath, keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { isLockResult } from "../support/lock_entry.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -40,10 +40,8 @@ interface UndeleteOptions extends KeyVerbOptions {
   readonly ttl?: string | false;
 }
 
-export function addUndelete(program: Command, io: CliIo): void {
-  const command = program
-    .command("undelete")
-    .description("restore a deleted key, or revert a key to an earlier version")
+export function defineUndelete(command: Command, io: CliIo): void {
+  command
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded")
     .option(

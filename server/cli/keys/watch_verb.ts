@@ -63,10 +63,8 @@ interface EventData {
 
 const valueStyle = { isQuoted: true, lengthMax: 100 };
 
-export function addWatch(program: Command, io: CliIo): void {
-  const command = program
-    .command("watch")
-    .description("stream changes to keys. Reconnects and resumes after a lost connection")
+export function defineWatch(command: Command, io: CliIo): void {
+  command
     .argument("[key]", "only this key")
     .argument("[command...]", "the command for --exec, after --")
     .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))

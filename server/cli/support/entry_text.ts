@@ -4,7 +4,7 @@
  * @module
  */
 import { formatTuple } from "../../wire/tuples.js";
-import { utf8Text, valueForm } from "../../node/mod.ts";
+import { utf8Text, valueForm } from "../../node/values.ts";
 import { shorten } from "./output.ts";
 
 /** The fields of an entry in a JSON response. */

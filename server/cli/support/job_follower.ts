@@ -9,7 +9,7 @@ import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { backoffMs } from "./backoff.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { Progress } from "./output.ts";
+import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
 
 /** A job to start. */

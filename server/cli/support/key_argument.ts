@@ -113,3 +113,10 @@ export function keyBehind(key: Uint8Array): Uint8Array {
 export function prefixPath(route: string, prefix: string, options: KeyFormOptions): string {
   return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
 }
+
+const historyRoute = "/v1/history/";
+
+/** Returns the path of a key's history. @throws {CliError} as `keyPath`. */
+export function historyPath(key: Uint8Array): string {
+  return keyPath(key, historyRoute);
+}

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { SilenceError } from "../../../client/mod.ts";
+import { SilenceError } from "../../../client/transport.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import { readLines } from "../cli_io.ts";
 

@@ -7,7 +7,8 @@ import { pageEntryCountMax, timeoutMsMax } from "../../wire/limits.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "./key_argument.ts";
-import { counted, Progress } from "./output.ts";
+import { counted } from "./output.ts";
+import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
 
 /** The query parameters that select a range and its version. */

@@ -24,7 +24,7 @@ import {
   Liveness,
   type Problem,
   SilenceError,
-} from "../../../client/mod.ts";
+} from "../../../client/transport.ts";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { serverUrl } from "../../config/values.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";

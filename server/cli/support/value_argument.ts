@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { isInvalidJson } from "../../node/mod.ts";
+import { isInvalidJson } from "../../node/values.ts";
 import { usageError } from "./cli_error.ts";
 import { type CliIo, readInput } from "../cli_io.ts";
 

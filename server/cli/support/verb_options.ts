@@ -4,10 +4,8 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
-import { readKeyRing } from "../../config/key_file.ts";
 import { readTextFile } from "../../config/text_file.ts";
-import { parseSize, sizeHint } from "../../config/values.ts";
+import { defaultListenAddress, parseSize, sizeHint } from "../../config/values.ts";
 import {
   durationHint,
   durationText,
@@ -20,10 +18,9 @@ import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "./moment_argument.ts";
 import type { OutputForm } from "./output.ts";
 import { ServerCalls } from "./server_calls.ts";
-import { settingDefault } from "../../config/settings.ts";
 
 /** The default address of the server. */
-export const defaultUrl: string = `http://${settingDefault("listen")}`;
+export const defaultUrl: string = `http://${defaultListenAddress}`;
 
 /** Options of every verb that talks to a server. */
 export interface ServerVerbOptions {
@@ -45,28 +42,6 @@ export function withOutput(command: Command): Command {
       "table",
     ),
   );
-}
-
-/** Options of every verb that reads or writes data without a server. */
-export interface KeyOptions {
-  readonly encryptionKeyFile?: string;
-}
-
-/** Adds `--encryption-key-file`. */
-export function withKeys(command: Command): Command {
-  const description = "encryption key file (or ANKYLO_ENCRYPTION_KEY_FILE)";
-  return command.option("--encryption-key-file <file>", description);
-}
-
-/** Returns the key file in the options or the environment. */
-export function keyFileOf(io: CliIo, options: KeyOptions): string | undefined {
-  const path = options.encryptionKeyFile ?? io.environment("ANKYLO_ENCRYPTION_KEY_FILE");
-  return path === undefined ? undefined : givenPath(io, path);
-}
-
-/** Returns the disk of this machine, with the keys of that file. @throws {ConfigError} */
-export function diskOf(io: CliIo, options: KeyOptions): Disk {
-  return new DenoDisk(undefined, readKeyRing(keyFileOf(io, options)));
 }
 
 /** Adds `--url`, `--token`, `--tls-ca` and `--output`, and any examples. */

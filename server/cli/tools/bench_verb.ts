@@ -13,7 +13,8 @@ import { BenchNodes } from "./bench_nodes.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { deleteRange } from "../keys/delete_verb.ts";
-import { grouped, printJson, printPairs, Progress } from "../support/output.ts";
+import { grouped, printJson, printPairs } from "../support/output.ts";
+import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
   clientOf,
@@ -51,13 +52,8 @@ const secondsDefault = 5;
 const scanLimit = 100;
 const fillBatchSize = 1_000;
 
-export function addBench(program: Command, io: CliIo): void {
-  const command = program
-    .command("bench")
-    .description(
-      "measure throughput and latency. Writes temporary keys under bench/ and " +
-        "deletes them afterwards",
-    )
+export function defineBench(command: Command, io: CliIo): void {
+  command
     .addOption(
       new Option("-m, --mode <mode>", "workload; mixed is 20% puts and 80% gets")
         .choices(["put", "get", "mixed", "scan"]).default("put"),

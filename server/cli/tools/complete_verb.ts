@@ -13,8 +13,9 @@ import { configFields } from "../../config/fields.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
-import { wordsOf } from "./shell_verb.ts";
+import { wordsOf } from "./shell_words.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
+import type { CommandLine } from "../support/command_line.ts";
 
 /** The place of a value in a command line. */
 interface Slot {
@@ -28,15 +29,14 @@ interface Slot {
 /** Longest wait for a server: the user's shell stands still meanwhile. */
 const answerMsMax = 3_000;
 
-export function addComplete(program: Command, io: CliIo): void {
-  program
-    .command("complete", { hidden: true })
-    .description("print completions for a command line; exit with 1 if a file name is expected")
+export function defineComplete(command: Command, io: CliIo, { program, load }: CommandLine): void {
+  command
     .argument("<line>", "the command line up to the cursor")
     .action(async (line: string) => {
       // With a letter behind it, the last word is there even if it is empty.
       const words = wordsOf(`${line}x`)?.slice(1) ?? [];
       const start = words.pop()?.slice(0, -1) ?? "";
+      await load(words.find((word) => !word.startsWith("-")) ?? "");
       const slot = slotAfter(program, words);
       if (/^(file|source|path|dir|command|)$/.test(slot.kind)) {
         throw new CliError("file_wanted", "");

@@ -8,6 +8,7 @@
 import { Argument, type Command } from "commander";
 import type { CliIo } from "../cli_io.ts";
 import { withExamples } from "../support/verb_options.ts";
+import type { CommandLine } from "../support/command_line.ts";
 
 interface Verb {
   readonly name: string;
@@ -17,17 +18,15 @@ interface Verb {
   readonly parts: readonly string[];
 }
 
-export function addCompletions(program: Command, io: CliIo): void {
-  const command = program
-    .command("completions")
-    .description("print a shell completion script")
+export function defineCompletions(command: Command, io: CliIo, { loadAll }: CommandLine): void {
+  command
     .addArgument(new Argument("<shell>", "target shell").choices(["bash", "zsh", "fish"]));
   withExamples(command, [
     "completions bash > /etc/bash_completion.d/ankylo",
     "completions zsh > ~/.zfunc/_ankylo",
     "completions fish > ~/.config/fish/completions/ankylo.fish",
   ]);
-  command.action((shell: string) => io.write(completionScript(program, shell)));
+  command.action(async (shell: string) => await io.write(completionScript(await loadAll(), shell)));
 }
 
 /** Returns the script for a shell. */

@@ -22,10 +22,8 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 
-export function addGen(program: Command, io: CliIo): void {
-  const command = program
-    .command("gen")
-    .description("generate configuration for HAProxy, keepalived, DNS, Prometheus or Compose")
+export function defineGen(command: Command, io: CliIo): void {
+  command
     .helpCommand(false);
   withExamples(command, [
     "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",

@@ -13,21 +13,14 @@ import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
-
-/** Runs a command line and returns its exit code. */
-export type RunLine = (args: readonly string[], io: CliIo) => Promise<number>;
+import type { CommandLine } from "../support/command_line.ts";
+import { wordsOf } from "./shell_words.ts";
 
 const historyLineCountMax = 1_000;
 const historyFileMode = 0o600;
 const keyCountMax = 1_000;
 
-export function addShell(program: Command, io: CliIo, run: RunLine): void {
-  const command = program
-    .command("shell")
-    .description(
-      "run commands interactively or from stdin. Tab completes commands and keys, " +
-        "and Ctrl-D exits",
-    );
+export function defineShell(command: Command, io: CliIo, { program, run }: CommandLine): void {
   withServer(command, ["shell", "shell --url http://10.0.0.5:4512 < commands.txt"]);
   command.action((options: ServerVerbOptions) => runShell(io, { program, options, run }));
 }
@@ -37,7 +30,7 @@ async function runShell(
   { program, options, run }: {
     readonly program: Command;
     readonly options: ServerVerbOptions;
-    readonly run: RunLine;
+    readonly run: CommandLine["run"];
   },
 ): Promise<void> {
   const given: Readonly<Record<string, string | undefined>> = {
@@ -71,30 +64,6 @@ async function runShell(
   // A script tells of the last failure. A person has seen it.
   if (io.isInputTerminal || exitCode === exitCodes.done) return;
   throw new CliError("verb_failed", "", { exitCode });
-}
-
-/** Returns the words of a line, as a POSIX shell reads plain quotes; undefined if one is open. */
-export function wordsOf(line: string): string[] | undefined {
-  const word = /^\s*((?:[^\s"'\\]|\\.|"(?:[^"\\]|\\.)*"|'[^']*')+)/s;
-  const part = /\\(.)|"((?:[^"\\]|\\.)*)"|'([^']*)'/gs;
-  const words: string[] = [];
-  let rest = line.trim();
-  while (rest !== "") {
-    const match = word.exec(rest);
-    if (match === null) return undefined;
-    words.push(
-      match[1].replace(
-        part,
-        (_, escaped, double, single) =>
-          escaped ?? single ?? double.replaceAll(/\\(["\\$`])/g, "$1"),
-      ),
-    );
-    const next = rest.slice(match[0].length);
-    // A quote that begins inside a word and stays open.
-    if (next !== "" && !/^\s/.test(next)) return undefined;
-    rest = next.trim();
-  }
-  return words;
 }
 
 /** Returns the words that can stand in place of the last one of a line, and that word. */

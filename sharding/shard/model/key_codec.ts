@@ -24,7 +24,12 @@ import {
   invariant,
   MalformedBytesError,
 } from "../../../storage/env/mod.ts";
-import { keySizeBytesMax, linkedKeyOf, linkSpace, userSpace } from "../../../storage/mod.ts";
+import {
+  keySizeBytesMax,
+  linkedKeyOf,
+  linkSpace,
+  userSpace,
+} from "../../../storage/definitions.ts";
 
 const userTag = userSpace.charCodeAt(0);
 

@@ -17,7 +17,7 @@
  */
 import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
-import { endOfPrefix, leaseIdLength, linkSpaces } from "../../../storage/mod.ts";
+import { endOfPrefix, leaseIdLength, linkSpaces } from "../../../storage/definitions.ts";
 import type { TreeRange } from "./key_codec.ts";
 
 /** The stored part of a lease. Its deadline is only in the memory of the shard's leader. */

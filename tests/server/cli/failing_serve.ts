@@ -8,7 +8,7 @@
  */
 import { DenoDisk, DiskError, type DiskFile, type OpenMode } from "../../../storage/env/mod.ts";
 import { processIo } from "../../../server/cli/cli_io.ts";
-import { runServer } from "../../../server/cli/cluster/serve_verb.ts";
+import { runServer } from "../../../server/cli/cluster/serve_run.ts";
 import { readConfig } from "../../../server/mod.ts";
 import { smallNode } from "./harness.ts";
 

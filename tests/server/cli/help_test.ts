@@ -1,12 +1,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
-import { commandGroups } from "../../../server/cli/help.ts";
-import { buildProgram } from "../../../server/cli/program.ts";
+import { commandGroups } from "../../../server/cli/commands.ts";
 import { flagOf } from "../../../server/config/field.ts";
 import { configGroups } from "../../../server/config/fields.ts";
-import { cli, fakeIo, withNode } from "./harness.ts";
-
-const program = buildProgram(fakeIo().io, () => {});
+import { cli, withNode } from "./harness.ts";
+import { program } from "./loaded_program.ts";
 
 function pathsOf(command: Command, path: readonly string[] = []): (readonly string[])[] {
   return [path, ...command.commands.flatMap((sub) => pathsOf(sub, [...path, sub.name()]))];
@@ -38,7 +36,12 @@ Deno.test("every command and subcommand has help within 100 columns", async () =
 
 Deno.test("help lists every command under a heading, keys first", async () => {
   const sections = sectionsOf(await helpOf([]));
-  deepEqual(sections, Object.entries(commandGroups));
+  deepEqual(
+    sections,
+    Object.entries(commandGroups).map(([heading, commands]) =>
+      [heading, Object.keys(commands)] as const
+    ),
+  );
   equal(sections[0][0], "Keys");
 });
 

@@ -1,8 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { buildProgram } from "../../../server/cli/program.ts";
 import { cli, fakeIo, withNode } from "./harness.ts";
-
-const program = buildProgram(fakeIo().io, () => {});
+import { program } from "./loaded_program.ts";
 
 Deno.test("ankylo has the verbs that api.md promises", () => {
   const promised = "serve get put del list txn watch history import export bench status members " +

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { readServeConfig } from "../../../server/cli/cluster/serve_verb.ts";
+import { readServeConfig } from "../../../server/cli/cluster/serve_run.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { readCredentials } from "../../../server/config/credentials.ts";
 import { readKeyFile } from "../../../server/config/key_file.ts";

@@ -1,7 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
-import { keyIdOf, SealedStore } from "../../../storage/archive/sealed_store.ts";
+import { SealedStore } from "../../../storage/archive/sealed_store.ts";
+import { keyIdOf } from "../../../storage/archive/key_id.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";

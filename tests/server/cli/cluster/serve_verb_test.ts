@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { configFields } from "../../../../server/config/fields.ts";
-import { readServeConfig, runServer } from "../../../../server/cli/cluster/serve_verb.ts";
+import { readServeConfig, runServer } from "../../../../server/cli/cluster/serve_run.ts";
 import { StopPatience } from "../../../../server/cli/support/signals.ts";
 import { readConfig } from "../../../../server/config/config.ts";
 import type { CliIo } from "../../../../server/cli/cli_io.ts";

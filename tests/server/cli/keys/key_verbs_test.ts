@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { quoted } from "../../../../server/cli/keys/key_verbs.ts";
+import { quoted } from "../../../../server/cli/keys/conditional_write.ts";
 import { cli, withNode } from "../harness.ts";
 
 Deno.test("put and get carry bytes, media types and conditions", async () => {

@@ -5,7 +5,7 @@ import { keyvStore } from "../../../../client/keyv.ts";
 import { memory } from "../../../../client/memory.ts";
 import { connect } from "../../../../client/mod.ts";
 import { unstorageDriver } from "../../../../client/unstorage.ts";
-import { readServeConfig } from "../../../../server/cli/cluster/serve_verb.ts";
+import { readServeConfig } from "../../../../server/cli/cluster/serve_run.ts";
 import { readArchives } from "../../../../server/config/archive_settings.ts";
 import { readConfig } from "../../../../server/config/config.ts";
 import { environmentNameOf } from "../../../../server/config/field.ts";

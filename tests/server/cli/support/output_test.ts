@@ -7,11 +7,11 @@ import {
   printJson,
   printPairs,
   printTable,
-  Progress,
   shorten,
   sizeText,
   visible,
 } from "../../../../server/cli/support/output.ts";
+import { Progress } from "../../../../server/cli/support/progress.ts";
 import { fakeIo } from "../harness.ts";
 
 Deno.test("flatten() names leaves by their paths", () => {

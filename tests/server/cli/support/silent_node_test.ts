@@ -1,9 +1,9 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
-import { buildProgram } from "../../../../server/cli/program.ts";
 import { fastTicks, fastTimeouts, noResponse, stalledBody } from "../../../client/silent_nodes.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { cli, fakeIo, withNode } from "../harness.ts";
+import { cli, withNode } from "../harness.ts";
+import { program } from "../loaded_program.ts";
 
 type Mock = (url: URL, init: RequestInit) => Response | Promise<Response>;
 
@@ -72,7 +72,7 @@ async function mismatches(
   expected: RegExp,
   excluded: readonly string[] = [],
 ): Promise<string[]> {
-  const lines = linesOf(buildProgram(fakeIo().io, () => {}))
+  const lines = linesOf(program)
     .filter(([name]) => !excluded.includes(name));
   ok(lines.length > 90);
   const outcomes = await Promise.all(lines.map(async ([name, line]) => {

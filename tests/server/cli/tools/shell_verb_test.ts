@@ -1,5 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { completionsOf, wordsOf } from "../../../../server/cli/tools/shell_verb.ts";
+import { completionsOf } from "../../../../server/cli/tools/shell_verb.ts";
+import { wordsOf } from "../../../../server/cli/tools/shell_words.ts";
 import { cli, withNode } from "../harness.ts";
 import { locked } from "../../../support/lockfile.ts";
 

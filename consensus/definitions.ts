@@ -1,0 +1,9 @@
+/**
+ * Entry point for the consensus layer's defaults, bounds and clock offsets. Unlike `mod.ts`, it does not load Raft.
+ *
+ * @module
+ */
+export { raftGroupOptionsDefault } from "./group/options.ts";
+export { nodeLogOptionsDefault, segmentSizeBytesCeiling } from "./log/options.ts";
+export { protocolVersionMax, protocolVersionMin } from "./peers/protocol.ts";
+export { distinctVersions, likelyVersions, meaningsOf } from "./peers/time_offsets.ts";

@@ -1,0 +1,173 @@
+/**
+ * `ankylo serve`: runs a node until a signal stops it.
+ *
+ * 1. Reads the configuration. An error exits with 2.
+ * 2. Starts the node. An error, such as a locked folder or a used port, exits with 1.
+ * 3. Prints the line `ready URL` to stdout.
+ * 4. The first SIGTERM or SIGINT stops the node and exits with 0, also before it is ready. One that comes
+ *    more than a second later exits at once. An incomplete archive is logged and does not change the exit code:
+ *    a supervisor that restarts on failure would bring a primary back while its standby is promoted.
+ * 5. SIGHUP reads tokens and certificates anew, and stops the node if its terminal is gone.
+ * 6. A fatal error exits at once with 70: nothing may be acknowledged after it.
+ *
+ * @module
+ */
+import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
+import { type ConfigField, namesOf } from "../../config/field.ts";
+import { configFields } from "../../config/fields.ts";
+import { readTextFile } from "../../config/text_file.ts";
+import { servedPath } from "../support/caller_paths.ts";
+import { narrowestCommand } from "./permissions.ts";
+import { createServer, type HostParts, type Server } from "../../mod.ts";
+import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
+import type { CliIo } from "../cli_io.ts";
+import { type OutputForm, printJson, printTable } from "../support/output.ts";
+import { StopPatience } from "../support/signals.ts";
+
+/** Options of `runServer`. */
+export interface RunOptions {
+  readonly config: ServerConfig;
+  readonly io: CliIo;
+  /** Replaced parts of the host, for tests. */
+  readonly parts?: HostParts;
+}
+
+/** Runs a node, or prints its configuration or its command. */
+export async function runServe(io: CliIo, options: Record<string, unknown>): Promise<void> {
+  const config = readServeConfig(options, io);
+  if (options.printConfig === true) {
+    return await printConfig(config, io, options.output === "json" ? "json" : "table");
+  }
+  if (options.printCommand === true) {
+    const narrowest = narrowestCommand(config, io.environment, configPathOf(options, io));
+    if (options.output === "json") return await printJson(io, narrowest);
+    for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
+    return await io.write(`${narrowest.command}\n`);
+  }
+  const exitCode = await runServer({ config, io });
+  if (exitCode !== exitCodes.done) {
+    throw new CliError("stopped", "The node stopped after a failure", { exitCode });
+  }
+}
+
+/**
+ * Reads the configuration of a command line.
+ *
+ * @throws {ConfigError}
+ */
+export function readServeConfig(options: Readonly<Record<string, unknown>>, io: CliIo) {
+  const flags: Record<string, unknown> = {};
+  for (const name of configFields.flatMap(namesOf)) {
+    if (options[name] !== undefined) flags[name] = options[name];
+  }
+  const path = configPathOf(options, io);
+  if (path === undefined && io.environment("ANKYLO_CONFIG") === "") {
+    io.writeError("note: ANKYLO_CONFIG is empty, so no configuration file is read\n");
+  }
+  const file = path === undefined ? undefined : { path, text: readFile(path) };
+  const resolvePath = (given: string, { shape }: ConfigField) =>
+    servedPath(io, given, { isDataDirectory: shape === "DIR" });
+  const config = readConfig({ flags, environment: io.environment, file, resolvePath });
+  if (config.source("dataDir") === "default" && io.environment("ANKYLO_DATA_DIR") === "") {
+    io.writeError(
+      `note: ANKYLO_DATA_DIR is empty, so the data directory is ${config.word("dataDir")}\n`,
+    );
+  }
+  return config;
+}
+
+function configPathOf(options: Readonly<Record<string, unknown>>, io: CliIo): string | undefined {
+  const path = options.config ?? (io.environment("ANKYLO_CONFIG") || undefined);
+  return path === undefined ? undefined : servedPath(io, String(path));
+}
+
+function readFile(path: string): string {
+  try {
+    return readTextFile(path);
+  } catch (error) {
+    const found = oneLine(error instanceof Error ? error.message : String(error));
+    throw new ConfigError("invalid_config", `Cannot read the file ${path} (--config): ${found}`);
+  }
+}
+
+/**
+ * Runs a node until a signal comes.
+ *
+ * @returns The exit code.
+ * @throws {CliError} if it cannot start.
+ */
+export async function runServer(options: RunOptions): Promise<number> {
+  const { config, io, parts } = options;
+  const stopAsked = Promise.withResolvers<void>();
+  const onFatal = (error: unknown) => {
+    io.writeError(`ankylo: fatal: ${describeError(error)}\n`);
+    Deno.exit(exitCodes.fatal);
+  };
+  const onRejection = (event: PromiseRejectionEvent) => onFatal(event.reason);
+  const onError = (event: ErrorEvent) => onFatal(event.error);
+  globalThis.addEventListener("unhandledrejection", onRejection);
+  globalThis.addEventListener("error", onError);
+  const patience = new StopPatience();
+  const onSignal = () => {
+    if (!patience.lasts(performance.now())) Deno.exit(exitCodes.interrupted);
+    stopAsked.resolve();
+  };
+  const server = createServer({ config, parts, onFatal });
+  const hasTerminal = io.isInputTerminal;
+  const onHangUp = () => {
+    if (hasTerminal && !io.isInputTerminal) onSignal();
+    else server.reload().catch(onFatal);
+  };
+  const listeners = [["SIGTERM", onSignal], ["SIGINT", onSignal], ["SIGHUP", onHangUp]] as const;
+  try {
+    for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
+    const started = startServer(server);
+    // A founder may wait long for the others.
+    const isStarted = await Promise.race([
+      started.then(() => true),
+      stopAsked.promise.then(() => false),
+    ]);
+    if (isStarted) {
+      await io.write(`ready ${server.url}\n`);
+      await stopAsked.promise;
+      await server.stop();
+    } else {
+      started.catch(() => {});
+      await server.stop();
+    }
+    return exitCodes.done;
+  } finally {
+    for (const [signal, listener] of listeners) Deno.removeSignalListener(signal, listener);
+    globalThis.removeEventListener("unhandledrejection", onRejection);
+    globalThis.removeEventListener("error", onError);
+  }
+}
+
+async function startServer(server: Server): Promise<void> {
+  try {
+    await server.start();
+  } catch (error) {
+    if (error instanceof ConfigError) throw error;
+    throw new CliError("cannot_start", describeError(error), { cause: error });
+  }
+}
+
+function describeError(error: unknown): string {
+  if (!(error instanceof Error)) return oneLine(String(error));
+  return oneLine(error.message === "" ? error.name : error.message);
+}
+
+/** Prints each field with its value and the source of the value. */
+async function printConfig(config: ServerConfig, io: CliIo, output: OutputForm): Promise<void> {
+  const rows = config.settings.map(({ field, value, source }) => ({
+    name: field.name,
+    value: value === undefined ? null : formatValue(field, value),
+    source,
+  }));
+  if (output === "json") return await printJson(io, { settings: rows });
+  await printTable(
+    io,
+    ["field", "value", "source"],
+    rows.map(({ name, value, source }) => [name, value ?? "", source]),
+  );
+}

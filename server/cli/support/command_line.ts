@@ -1,0 +1,22 @@
+/**
+ * What the commands that describe or run other commands know of the command line.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../cli_io.ts";
+
+/** Columns that all help fits. */
+export const helpWidth = 100;
+
+/** The command line to which a command belongs. */
+export interface CommandLine {
+  /** Its top-level commands have only a name and a description until they are loaded. */
+  readonly program: Command;
+  /** Loads the arguments, options and subcommands of a top-level command. Ignores an unknown name. */
+  load(name: string): Promise<void>;
+  /** Loads every command, and returns the program. */
+  loadAll(): Promise<Command>;
+  /** Runs another command line, and returns its exit code. */
+  run(args: readonly string[], io: CliIo): Promise<number>;
+}
