@@ -55,7 +55,8 @@ import { bootstrapChecks } from "./config/bootstrap_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import type { CertificateHealth } from "./config/certificate_health.ts";
-import { type Credentials, withNames } from "./config/credentials.ts";
+import { TokenNaming } from "./access/token_naming.ts";
+import type { Credentials } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
 import { tableFileCountMax } from "./config/open_files.ts";
@@ -231,16 +232,21 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
   if (transport !== undefined && !isLone) warnOfJoiners(options, logger);
   const built: BuiltParts = { ...host, ...peers, ...data, archives };
-  const namingKey = tokenNamingKey(credentials, built);
+  let current = credentials;
+  const naming = new TokenNaming({
+    ...built,
+    ...namingSecrets(credentials, built),
+    onChange: () => assembly.renew(current),
+  });
   const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;
   const protection = archives.length === 0
     ? undefined
     : new ProtectionLog({ archives: node.archives, clock, logger, isEncrypted });
-  const tokens = withNames(credentials.tokens, namingKey);
+  const tokens = naming.name(credentials.tokens);
   const api = buildApi(appContext(options, { ...built, tokens }), { config, node });
   const { requests, frontHost } = api;
   const forThreads = (given: Credentials) => (
-    { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
+    { ...given, clusterSecret, tokens: naming.name(given.tokens) }
   );
   const stopGarbageChecks = startGarbageChecks(config, {
     clock,
@@ -252,7 +258,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     clock,
     threads,
     renew: (renewed) => {
-      const tokens = withNames(renewed.tokens, namingKey);
+      current = renewed;
+      const tokens = naming.name(renewed.tokens);
       requests.authenticator.renew(tokens);
       frontHost?.renew(tokens);
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
@@ -261,6 +268,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
     close: async (archiveMs) => {
       stopGarbageChecks();
+      naming.stop();
       protection?.close();
       data.meter.close();
       await requests.audit.close();
@@ -269,11 +277,13 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       data.executor.close();
     },
   };
-  if (transport === undefined) return assembly;
   try {
-    const address = setup.peerAdvertise ?? transport.address;
-    const apiUrl = options.advertisedUrl();
-    await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
+    if (transport !== undefined) {
+      const address = setup.peerAdvertise ?? transport.address;
+      const apiUrl = options.advertisedUrl();
+      await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
+    }
+    await naming.settle();
   } catch (error) {
     await assembly.close(0);
     throw error;
@@ -419,19 +429,24 @@ async function openData(options: AssembleOptions, built: Host & Peers & Archives
   return { node, threads, executor, caller, meter };
 }
 
-/** Returns the key from which the IDs of unnamed tokens are derived. */
-function tokenNamingKey(credentials: Credentials, { isLone, node, logger }: BuiltParts): string {
-  // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
-  const namingKey = isLone
-    ? node.nonce
-    : credentials.legacyClusterSecret ?? credentials.clusterSecret;
+/** Returns the secrets from which the IDs of unnamed tokens are first derived. */
+function namingSecrets(
+  credentials: Credentials,
+  { isLone, node, logger }: BuiltParts,
+): { readonly secret: string; readonly previousSecret?: string } {
   if (credentials.legacyClusterSecret !== undefined) {
     const advice =
       "the file is UTF-16 or has several CRLF lines; unless all members have an identical " +
       "file, they need peer protocol 14 and a name for each token in --access-token-file";
     logger.log("warn", "cluster_secret_encoding", { advice });
   }
-  return namingKey;
+  // A node that stays alone has no cluster secret, but a number of its own.
+  if (isLone) return { secret: node.nonce };
+  const { clusterSecret, legacyClusterSecret, previousClusterSecret: previous } = credentials;
+  return {
+    secret: legacyClusterSecret ?? clusterSecret,
+    previousSecret: previous?.legacySecret ?? previous?.secret,
+  };
 }
 
 /** Builds what routes use to reach the node. */

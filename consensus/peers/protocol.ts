@@ -153,6 +153,8 @@ export const protocolSince = {
   timelines: 17,
   /** A standby imports idempotency records, and the meta group records the retry scope. */
   retryScopes: 17,
+  /** The meta group records the key for the IDs of unnamed tokens (`server/access/token_naming.ts`). */
+  tokenNaming: 17,
 } as const;
 
 /** The name of a protocol feature. */

@@ -23,6 +23,7 @@ import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Caller, everybody } from "./caller.ts";
 import { Rights } from "./rights.ts";
+import { derivedIdPrefix } from "./token_ids.ts";
 import { TokenUses } from "./token_uses.ts";
 import type { AccessToken } from "../config/credentials.ts";
 
@@ -49,6 +50,8 @@ export class Authenticator {
   /** By digest. */
   #given = new Map<string, Holder>();
   #made = new Map<string, Holder>();
+  /** Callers under a former derived ID, with their digests. Their open requests last as long as the token. */
+  readonly #renamed = new Map<Holder, string>();
   /** Set while the API is open. */
   #anybody: Holder | undefined;
   #isShared = false;
@@ -98,6 +101,20 @@ export class Authenticator {
       const known = before.get(digest);
       return [digest, known?.id === id ? known : holder({ id, tenant: id, rights: rightsOf(id) })];
     }));
+    for (const [digest, caller] of before) {
+      const now = this.#given.get(digest);
+      if (now === caller || ![now, caller].every((one) => one?.id.startsWith(derivedIdPrefix))) {
+        continue;
+      }
+      this.#renamed.set(caller, digest);
+      before.delete(digest);
+    }
+    for (const [caller, digest] of this.#renamed) {
+      if (this.#given.get(digest)?.id.startsWith(derivedIdPrefix)) continue;
+      // Its successor ends below, which reports both.
+      caller.isEnded = true;
+      this.#renamed.delete(caller);
+    }
     this.#changed(before, this.#given);
     this.look();
   }

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import {
   type Chain,
   chainOf,
@@ -263,19 +263,6 @@ export function parseTokens(text: string, path: string): AccessToken[] {
     "invalid_config",
     `Cannot use ${path} (accessTokenFile): the file contains no tokens`,
   );
-}
-
-/**
- * Gives each token without a name one that depends on the token alone, and not on its line.
- *
- * @param key Unknown to clients, which see names in histories and could try weak tokens against them.
- */
-export function withNames(tokens: readonly AccessToken[], key: string): readonly AccessToken[] {
-  return tokens.map(({ name, token }) => {
-    if (name !== "") return { name, token };
-    const digest = createHmac("sha256", `token name ${key}`).update(token).digest("hex");
-    return { name: `file-${digest.slice(0, 12)}`, token };
-  });
 }
 
 /** Reads a certificate and its key. Two that do not fit would fail each handshake later. */

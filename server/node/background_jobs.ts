@@ -77,6 +77,7 @@ const table = {
   audit_seal: { title: "Replicating the audit seal" },
   audit_integrity: { title: "The audit log integrity check" },
   token_reload: { title: "Reloading the token file" },
+  token_naming: { title: "Recording the IDs of unnamed tokens" },
   secret_reload: { title: "Reading the cluster secret file" },
   certificate_reload: { title: "Reloading certificates", problem: "certificate_rejected" },
   http_workers: { title: "Restarting an HTTP worker" },

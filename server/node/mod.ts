@@ -18,7 +18,7 @@ export { archivedJournal } from "../backup/archived_journal.ts";
 export { pausedText } from "../backup/restore/restored_catalog.ts";
 export { type NodeId, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
 export { auditDirectory, groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
-export { readIdentity } from "../../sharding/cluster/directory/identity.ts";
+export { readIdentity, writeText } from "../../sharding/cluster/directory/identity.ts";
 export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";
 export type { ArchiveAdmin, ArchiveStatus } from "../backup/archiving/archive_admin.ts";
 export {
@@ -36,6 +36,7 @@ export {
   type AccessState,
   type AuditSeal,
   endedSealMicros,
+  isNamingKey,
   type MadeToken,
   type Quota,
   ratesOf,

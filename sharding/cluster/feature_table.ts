@@ -252,6 +252,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     policy: "all_then_none",
     ...recorded("which cannot import idempotency records"),
   },
+  // The command `naming_key` also records the feature.
+  tokenNaming: {
+    policy: "all_then_none",
+    ...recorded("which cannot read the IDs of this cluster's unnamed tokens"),
+  },
   standbyHistory: {
     policy: "all_then_none",
     ...recorded("which cannot maintain the history and indexes of a standby"),

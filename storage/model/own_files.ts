@@ -19,7 +19,7 @@ export interface FolderLayout {
 const fileNumber = String.raw`(?:\d{6}|[1-9]\d{6,14})`;
 const table = String.raw`${fileNumber}\.sst`;
 const nodeFiles = String
-  .raw`LOCK|DAMAGED|(?:NODE(?:\.damaged-[1-9]\d*)?|CLAIM|CLOCK|REMOVED|RESTORE|GATHERING)(?:\.new)?`;
+  .raw`LOCK|DAMAGED|(?:NODE(?:\.damaged-[1-9]\d*)?|CLAIM|CLOCK|NAMING|REMOVED|RESTORE|GATHERING)(?:\.new)?`;
 
 const log: FolderLayout = { files: /^[0-9a-f]{16}\.log(?:\.tmp)?$/ };
 const group: FolderLayout = {

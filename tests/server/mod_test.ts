@@ -407,3 +407,26 @@ Deno.test(
     deepEqual([...statuses, await readiness()], [503, 200]);
   },
 );
+
+Deno.test("an unnamed token keeps its ID when a node gets a cluster secret, and then another", async () => {
+  await withFolder(async (folder) => {
+    const base = { dataDir: `${folder}/data`, accessTokenFile: `${folder}/tokens`, ...smallNode };
+    const clusterSecretFile = `${folder}/secret`;
+    Deno.writeTextFileSync(base.accessTokenFile, "one");
+    const ids = new Set<string>();
+    for (const secret of ["", "the first cluster secret", "the second cluster secret"]) {
+      Deno.writeTextFileSync(clusterSecretFile, secret);
+      const flags = { ...base, logLevel: "error", ...secret !== "" && { clusterSecretFile } };
+      const server = createServer({ config: readConfig({ flags }), isAlone: true });
+      await server.start();
+      try {
+        const headers = { authorization: "Bearer one" };
+        const response = await server.fetch(new Request("http://localhost/v1/token", { headers }));
+        ids.add((await response.json()).id);
+      } finally {
+        await server.stop();
+      }
+    }
+    match([...ids].join(), /^file-\w{12}$/);
+  });
+});

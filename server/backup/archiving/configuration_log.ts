@@ -20,7 +20,7 @@ import {
 } from "../../../sharding/cluster/state/imported_configuration.ts";
 import type { MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 
-type ObservedState = Pick<MetaState, "settings" | "access" | "features">;
+type ObservedState = Pick<MetaState, "settings" | "access" | "features" | "namingKey">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
@@ -46,7 +46,7 @@ export class ConfigurationLog {
   observe(state: ObservedState, version: number): void {
     const before = this.#observed;
     const isSame = state.settings === before?.settings && state.access === before.access &&
-      state.features === before.features;
+      state.features === before.features && state.namingKey === before.namingKey;
     if (isSame) return;
     this.#observed = state;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
@@ -57,6 +57,7 @@ export class ConfigurationLog {
       quotas,
       tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
       ...features.length > 0 && { features },
+      ...state.namingKey !== undefined && { namingKey: state.namingKey },
     };
     const text = JSON.stringify(configuration);
     if (text === this.#text) return;

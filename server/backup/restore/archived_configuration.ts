@@ -17,7 +17,7 @@ import {
   pendingBase,
   timelineNames,
 } from "../../../storage/mod.ts";
-import type { MadeToken } from "../../../sharding/cluster/state/access_state.ts";
+import { isNamingKey, type MadeToken } from "../../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
   inheritedFeatures,
@@ -109,10 +109,12 @@ export async function readConfiguration(
   // A feature stays in use for good, so the newest snapshot has all of them.
   const used = (newest ?? then)?.features;
   const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
+  const namingKey = (newest ?? then)?.namingKey;
   return {
     settings,
     quotas,
     ...features.length > 0 && { features },
+    ...isNamingKey(namingKey) && { namingKey },
     tokens: refusal === undefined ? valid.flatMap(({ id }) => current.get(id) ?? []) : [],
     version: (then && target?.version) ?? 0,
     tokenVersion: (newest && last?.version) ?? 0,

@@ -77,7 +77,11 @@ export class StandbyMetadata {
     while (standby.until === undefined && !signal.aborted) {
       try {
         if (position() > 0 && this.#isUpgraded) {
-          await this.#import(await unlessAborted(signal, () => this.#read(position(), cache)));
+          const archived = await unlessAborted(signal, () => this.#read(position(), cache));
+          await this.#import(archived);
+          if (whyUnavailable(this.#config, "tokenNaming") === undefined) {
+            await this.#inheritNamingKey(archived);
+          }
         }
         onPoll(undefined);
       } catch (error) {
@@ -145,6 +149,7 @@ export class StandbyMetadata {
       : `${local}, or its issuer is gone and a member that may run an older version was down`;
     return [
       ...await this.#inheritFeatures(archived),
+      ...await this.#inheritNamingKey(archived),
       ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), refused),
       ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
@@ -165,6 +170,16 @@ export class StandbyMetadata {
       else omitted.push(`support for ${feature}: ${older} runs an older version`);
     }
     return omitted;
+  }
+
+  /** Gives unnamed tokens the IDs that own the archived leases and idempotency records. Returns why it cannot. */
+  async #inheritNamingKey({ namingKey: key }: ArchivedConfiguration): Promise<readonly string[]> {
+    const { machine, commit } = this.#config;
+    if (key === undefined || key === machine.state.namingKey) return [];
+    const older = knownOlderMember(this.#config, "tokenNaming");
+    if (older !== undefined) return [`the IDs of unnamed tokens: ${older} runs an older version`];
+    await commit({ kind: "naming_key", key, isInherited: true });
+    return [];
   }
 
   /** The first import waits for absent members, which may be older. Later ones carry revocations, and do not. */

@@ -47,7 +47,7 @@ import {
   proposeMeta,
   shardGroupsOf,
 } from "../../../sharding/cluster/parts.ts";
-import { FeatureGate } from "../../../sharding/cluster/feature_gate.ts";
+import { FeatureGate, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
@@ -191,6 +191,21 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
 
   refreshAccess(options: { readonly deadlineMs: number }): Promise<void> {
     return this.#access.refresh(options);
+  }
+
+  /** The recorded key for the IDs of unnamed tokens. `onAccess` reports a change. */
+  get namingKey(): string | undefined {
+    return this.#parts.machine.state.namingKey;
+  }
+
+  /** Records a naming key, unless there is one. Returns why that is not possible yet. @throws as `propose` does. */
+  async recordNamingKey(
+    key: string,
+    options: { readonly deadlineMs: number },
+  ): Promise<string | undefined> {
+    const reason = whyUnavailable(this.#parts, "tokenNaming");
+    if (reason === undefined) await this.propose({ kind: "naming_key", key }, options);
+    return reason;
   }
 
   /** Lost files come first: the advice for them keeps an operator from a harmful restart. */

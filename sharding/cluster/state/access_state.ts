@@ -126,6 +126,11 @@ export const accessLimits = { tokenCount: 1_000, madeCount: 100, quotaCount: 256
 /** The state of a cluster that has never changed it. */
 export const emptyAccess: AccessState = { isClosed: false, tokens: [], quotas: [], seals: [] };
 
+/** Tells whether a stored value has the form of a naming key. */
+export function isNamingKey(value: unknown): value is string {
+  return typeof value === "string" && /^[0-9a-f]{128}$/.test(value);
+}
+
 /** Tells whether a change makes or ends a secret. */
 export function isOfSecrets({ step }: AccessChange): boolean {
   return step === "create" || step === "rotate" || step === "revoke";

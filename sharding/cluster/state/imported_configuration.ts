@@ -16,6 +16,8 @@ export interface Configuration {
   readonly tokens: readonly MadeToken[];
   /** Those of {@linkcode inheritedFeatures} that were in use. Absent for none, and in archives of earlier releases. */
   readonly features?: readonly string[];
+  /** See `MetaState`. Absent in archives of earlier releases. */
+  readonly namingKey?: string;
 }
 
 /** The gated features that a cluster takes over with the data of an archive (`feature_table.ts`). */

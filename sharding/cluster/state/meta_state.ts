@@ -73,6 +73,8 @@ export interface MetaState extends RoleState {
   readonly windowEnd: number;
   /** Absent until the first token, quota or seal. */
   readonly access?: AccessState;
+  /** Gives unnamed root tokens their IDs (`server/access/token_ids.ts`). Absent until a member has had one. */
+  readonly namingKey?: string;
   /** Absent until a link has needed the log. */
   readonly links?: readonly LinkPosition[];
   /** Set by a promotion. Read it with `retryScopeOf`. */
@@ -171,6 +173,8 @@ export type MetaCommand =
   | { readonly kind: "feature"; readonly feature: string }
   /** Proposed by the worker of a standby before it releases the shards. Known since version 17. */
   | { readonly kind: "retry_scope"; readonly scope: RetryScope }
+  /** The first key stays, unless a standby inherits that of its archive. Known since version 17. */
+  | { readonly kind: "naming_key"; readonly key: string; readonly isInherited?: true }
   /** Proposed by the worker of a standby. Known since version 14. */
   | {
     readonly kind: "import";
@@ -234,7 +238,10 @@ export const emptyMetaState: MetaState = {
 export function restoredMetaState(
   reason: string,
   { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
-  { settings, quotas, tokens, features }: Configuration = { ...nothingImported, tokens: [] },
+  { settings, quotas, tokens, features, namingKey }: Configuration = {
+    ...nothingImported,
+    tokens: [],
+  },
 ): MetaState {
   const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
   const state: MetaState = {
@@ -244,6 +251,7 @@ export function restoredMetaState(
     settings,
     ...quotas.length + tokens.length > 0 && { access },
     ...features && { features },
+    ...namingKey !== undefined && { namingKey },
   };
   return withEvent(state, text("restored", "", reason), atMicros);
 }
@@ -325,6 +333,11 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "retry_scope":
       // The proposal of an earlier worker may arrive after the promotion.
       return done(roleOf(state).replays ? { ...state, retryScope: command.scope } : state);
+    case "naming_key": {
+      const isKept = state.namingKey !== undefined && !(command.isInherited && replays);
+      const features = [...new Set(state.features).add("tokenNaming")];
+      return done({ ...state, features, namingKey: isKept ? state.namingKey : command.key });
+    }
     case "feature":
       return done({ ...state, features: [...new Set(state.features).add(command.feature)] });
     case "links":

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { equal, match, ok, rejects } from "node:assert/strict";
 import {
   dialStream,
   listenStreams,
@@ -35,7 +35,7 @@ async function connects(dialer: Options, listener: Options): Promise<boolean> {
   await using nodes = await pair(dialer, listener);
   const { a, b, lines } = nodes;
   equal(new TextDecoder().decode(await nodes.ask()), "who!");
-  deepEqual(lines[0], []);
+  equal(lines[0].join(), "");
   introduce([a, b]);
   await until(() => a.handler.up.has(2) && b.handler.up.has(1));
   const text = "x".repeat(600_000);

@@ -166,3 +166,13 @@ Deno.test("uses of tokens are told together and once an hour, and an idle node t
   const [a = 0, b = 0] = h.cluster.access.tokens.map(({ usedAtMicros }) => usedAtMicros);
   deepEqual([a - b, a % (hourMs * 1_000)], [hourMs * 1_000, 0]);
 });
+
+Deno.test("a new derived ID keeps a token's requests open until the token is removed", () => {
+  const { authenticator } = harness({ tokens: [{ name: "file-1", token: "one" }] }).server;
+  const before = authenticator.callerOf("Bearer one");
+  authenticator.renew([{ name: "file-2", token: "one" }]);
+  const after = authenticator.callerOf("Bearer one");
+  deepEqual([before.isEnded, after.id, authenticator.isShared], [false, "file-2", false]);
+  authenticator.renew([{ name: "file-2", token: "two" }]);
+  deepEqual([before.isEnded, after.isEnded], [true, true]);
+});

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
-import { parseTokens, readCredentials, withNames } from "../../../server/config/credentials.ts";
+import { parseTokens, readCredentials } from "../../../server/config/credentials.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
@@ -11,14 +11,6 @@ Deno.test("parseTokens() reads tokens with and without a name", () => {
     { name: "", token: "plain" },
     { name: "b", token: "c:d" },
   ]);
-});
-
-Deno.test("withNames() names a token by itself and a key, wherever its line is", () => {
-  const names = (text: string, key = "k") =>
-    withNames(parseTokens(text, "f"), key).map(({ name }) => name);
-  const [one, two] = names("one\ntwo");
-  deepEqual(names("# new\nada:three\ntwo\none"), ["ada", two, one]);
-  equal(new Set([one, two, ...names("one", "other")]).size, 3);
 });
 
 const refused = [
@@ -118,4 +110,28 @@ Deno.test({
       const { tls } = readCredentials(readConfig({ flags: { tlsCert: cert, tlsKey: key } }));
       equal(tls?.cert, texts.cert);
     }),
+});
+
+Deno.test("the previous cluster secret may be missing or empty, but not unusable", async () => {
+  await withFolder((folder) => {
+    const flags = {
+      clusterSecretFile: `${folder}/new`,
+      previousClusterSecretFile: `${folder}/old`,
+    };
+    const read = (text?: string) => {
+      if (text !== undefined) Deno.writeTextFileSync(flags.previousClusterSecretFile, text);
+      return readCredentials(readConfig({ flags })).previousClusterSecret;
+    };
+    Deno.writeTextFileSync(flags.clusterSecretFile, "the new cluster secret");
+    deepEqual([read(), read("\n")], [undefined, undefined]);
+    deepEqual(read("the old cluster secret\n"), { secret: "the old cluster secret" });
+    throws(() => read("short"), /previousClusterSecretFile.* at least 16/);
+    flags.previousClusterSecretFile = folder;
+    throws(() => read(), /previousClusterSecretFile/);
+  });
+  throws(
+    () => readConfig({ flags: { previousClusterSecretFile: "f" } }),
+    /clusterSecretFile is missing/,
+  );
+  throws(() => readConfig({ flags: { peerTlsMode: "required" } }), /peerTlsCert is missing/);
 });

@@ -20,6 +20,7 @@ import {
   putText,
   transaction,
 } from "../../support/sharding/entry_building.ts";
+import { TokenNaming } from "../../../server/access/token_naming.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
 import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
@@ -320,6 +321,26 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     const repair = breakDisks(cluster, { kinds: ["create"], path: /CLOCK/ });
     cluster.member().clock.jump(-3_600_000);
     await expectProblem(cluster, "clock_history", { repair });
+  },
+
+  async token_naming() {
+    await using cluster = await openNodes("a", { protocolVersion: 16 });
+    const { node, clock, disk } = cluster.member();
+    const host = { node, clock, disk, dataDirectory: "/data", logger: { log() {} }, onChange() {} };
+    const naming = new TokenNaming({ ...host, secret: "new", previousSecret: "old" });
+    const repairDisk = breakDisks(cluster, { kinds: ["create"], path: /NAMING/ });
+    const named = naming.name([{ name: "", token: "root" }]);
+    const repair = () => naming.name(named);
+    match(
+      await expectProblem(cluster, "token_naming", { repair }),
+      /must keep the previous secret/,
+    );
+    repairDisk();
+    naming.name([{ name: "", token: "root" }]);
+    match(
+      await expectProblem(cluster, "token_naming", { repair }),
+      /older --peer-protocol; finalize/,
+    );
   },
 
   async scrub() {

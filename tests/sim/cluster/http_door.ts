@@ -26,6 +26,8 @@ export interface DoorParts {
   readonly logger: Logger;
   readonly readPolicy: ReadPolicy;
   readonly tokens?: readonly AccessToken[];
+  /** Gets the function that replaces the tokens. */
+  followTokens?(renew: (tokens: readonly AccessToken[]) => void): void;
   /** Lets go what the application has of the real process. */
   readonly closing: AbortSignal;
   onFatal(error: unknown): void;
@@ -36,7 +38,7 @@ export type HttpDoor = (request: Request) => Response | Promise<Response>;
 
 /** Builds the application over an open node. */
 export function openDoor(
-  { node, nodeName, readPolicy, tokens = [], ...parts }: DoorParts,
+  { node, nodeName, readPolicy, tokens = [], followTokens, ...parts }: DoorParts,
 ): HttpDoor {
   const server = new RequestServer({
     ...parts,
@@ -68,6 +70,7 @@ export function openDoor(
     },
     config: appConfig({ nodeName, readPolicy, tokens, slowRequestMs: Infinity }),
   });
+  followTokens?.((renewed) => server.authenticator.renew(renewed));
   const app = buildApp(server.context, server);
   return withEtcdPort(server, (request) => app.fetch(request));
 }

@@ -20,6 +20,7 @@ export interface PlainLayout extends
     | "options"
     | "protocolVersion"
     | "tokensOf"
+    | "secretsOf"
     | "isHeadless"
     | "usageOf"
     | "bootstrap"

@@ -26,6 +26,7 @@ import { type CommonOptions, drawOptions } from "./drawn_options.ts";
 import { MemberClock } from "./member_clock.ts";
 import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
+import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 
 /** State that all members share. */
@@ -54,6 +55,8 @@ export interface MemberWorld {
   readonly archive?: { target(): ArchiveTarget };
   /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
   tokensOf?(name: string): readonly AccessToken[];
+  /** Returns the cluster secrets of a member that starts. They only name tokens: this network has no handshake. */
+  secretsOf?(name: string): Pick<TokenNamingConfig, "secret" | "previousSecret">;
   /** Returns the CPU and request counters of a member. Left out, load moves no leader. */
   usageOf?(member: SimMember): NodeUsage;
   /** Gives a process its way to other clusters. */
@@ -361,9 +364,18 @@ export class SimMember {
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
     const { over: closing } = this.world;
-    const settings = { nodeName: name, readPolicy, tokens: this.world.tokensOf?.(name) };
+    const given = this.world.tokensOf?.(name) ?? [];
+    const secrets = this.world.secretsOf?.(name);
+    let renew = (_: readonly AccessToken[]): void => {};
+    const named = (): readonly AccessToken[] => naming?.name(given) ?? given;
+    const onChange = (): void => renew(named());
+    const naming = secrets &&
+      new TokenNaming({ ...secrets, node, clock, logger, disk, dataDirectory, onChange });
+    const followTokens = (replace: typeof renew): void => void (renew = replace);
+    const settings = { nodeName: name, readPolicy, tokens: named(), followTokens };
     const random = this.#random.fork(`requests ${this.startCount}`);
     const door = openDoor({ node, ...settings, clock, random, logger, closing, onFatal });
+    if (naming !== undefined) await naming.settle();
     const whenRunning = () => new Promise<void>((resolve) => clock.whenRunning(resolve));
     process.door = async (request) => {
       await whenRunning();

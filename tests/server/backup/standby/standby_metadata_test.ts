@@ -1,8 +1,13 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { neverArchived } from "../../../../server/backup/restore/archived_configuration.ts";
+import { namingKeyOf } from "../../../../server/access/token_ids.ts";
+import { restoredMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
+import {
+  neverArchived,
+  readConfiguration,
+} from "../../../../server/backup/restore/archived_configuration.ts";
 import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
 import { MetaMachine } from "../../../../sharding/cluster/directory/meta_machine.ts";
-import { versionMax } from "../../../../storage/mod.ts";
+import { timelineNames, versionMax } from "../../../../storage/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { MemoryHub } from "../../../consensus/memory_transport.ts";
 import { foundersOf, SimMember } from "../../../sharding/cluster/sim_members.ts";
@@ -255,3 +260,29 @@ Deno.test(
     equal(await standby.text("k"), "second");
   },
 );
+
+Deno.test("standbys and restored directories take the naming key of the archive", async () => {
+  await using primary = await openPrimary();
+  const record = ({ scheduler, node, soon }: SimMember, secret: string) =>
+    scheduler.until(node.cluster.recordNamingKey(namingKeyOf(secret), soon));
+  const standby = await openOther(primary, { delayMs: 0 });
+  const older = await openOther(primary, { delayMs: 0, protocolVersion: 16 });
+  await record(standby, "standby");
+  equal(standby.node.cluster.namingKey, namingKeyOf("standby"));
+  for (const secret of ["first", "second"]) await record(primary.member(), secret);
+  await primary.run(15_000);
+  await record(standby, "standby");
+  equal(standby.node.cluster.namingKey, namingKeyOf("first"));
+  equal(older.node.cluster.namingKey, undefined);
+
+  const { store, world: { scheduler } } = primary;
+  const [timeline] = await scheduler.until(timelineNames(store));
+  // Also for a target before the key was recorded, and without API-issued tokens.
+  const request = { store, folder: `${timeline}/`, to: 1, nowMicros: 0, withoutTokens: "no" };
+  const archived = await scheduler.until(readConfiguration(request));
+  equal(
+    restoredMetaState("", { windowEnd: 0, atMicros: 0 }, archived).namingKey,
+    namingKeyOf("first"),
+  );
+  match(await promote(older, { force: true }), /the IDs of unnamed tokens: .* older version/);
+});
