@@ -76,6 +76,13 @@ export const accessBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/peers/greeter_deno_test.ts"],
   },
   {
+    name: "a dialer falls back to plaintext although TLS is required",
+    file: "consensus/peers/dialer_deno.ts",
+    find: "this.#config.isTlsOptional !== true || ",
+    replace: "",
+    tests: ["tests/consensus/peers/rotation_test.ts"],
+  },
+  {
     name: "a dialer takes its own proof for the listener's",
     file: "consensus/peers/handshake.ts",
     find: "  out.latin1Prefixed(who);",

@@ -85,6 +85,7 @@ Deno.test("optional peer TLS uses plaintext only where TLS fails", withOpenssl, 
   await refuses({ ...optional, ...newOnly }, oldOnly, /does not know the cluster secret/);
 });
 
+// Guarantee: SEC-7
 Deno.test(
   "required peer TLS never uses plaintext, and names the missing step",
   withOpenssl,

@@ -72,7 +72,7 @@ async function rotate(protocolVersion: number, steps: readonly Step[]): Promise<
   await start(members[1]);
 }
 
-// Guarantee: GID
+// Guarantee: SEC-6
 Deno.test("an unnamed token keeps its ID, lease and idempotency records when the secret is rotated", async () => {
   await rotate(protocolVersionMax, [toB, { secret: "b" }]);
 });
