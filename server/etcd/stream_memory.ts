@@ -64,6 +64,9 @@ export class EncodingPermits {
     string,
     { readonly client: StreamClient; readonly sizeBytes: number; grant(): void }[]
   >();
+  /** The last turn that was queued in each line. */
+  readonly #lastTurns = new Map<string, Promise<void>>();
+  readonly #clock: Clock;
   readonly #rounds: PeriodicTask;
   readonly #roundSizeBytes: number;
   /** Negative after a response that is larger than a round. */
@@ -74,6 +77,7 @@ export class EncodingPermits {
     memoryLimitBytes: number,
     { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
   ) {
+    this.#clock = clock;
     this.#leftBytes = this.#roundSizeBytes = Math.min(
       roundSizeBytesMax,
       roundRatio * memoryLimitBytes,
@@ -86,11 +90,15 @@ export class EncodingPermits {
     });
   }
 
+  isStalled({ buffers }: StreamClient): boolean {
+    return (buffers?.heldBytes ?? 0) > this.#roundSizeBytes;
+  }
+
   /** Takes a permit if the current round has one left. */
-  take({ buffers }: StreamClient, sizeBytes: number): boolean {
+  take(client: StreamClient, sizeBytes: number): boolean {
     this.#rounds.start();
     if (this.#leftBytes <= 0) return false;
-    if ((buffers?.heldBytes ?? 0) > this.#roundSizeBytes) {
+    if (this.isStalled(client)) {
       if (this.#stalledLeftBytes <= 0) return false;
       this.#stalledLeftBytes -= sizeBytes;
     }
@@ -111,6 +119,27 @@ export class EncodingPermits {
     const queue = this.#waiting.get(connection) ?? [];
     this.#waiting.set(connection, queue);
     return new Promise((grant) => queue.push({ client, sizeBytes, grant }));
+  }
+
+  /**
+   * Waits for a permit to encode one piece of a large response. A connection gets one per turn of the event loop,
+   * however many responses it has, and so do all stalled connections and busy streams together.
+   */
+  acquirePiece(client: StreamClient, sizeBytes: number, isBusy: boolean): Promise<void> {
+    // In a queue of its own: the connection's other responses may be waiting for this one to end.
+    const pieces = { tenant: client.tenant, connection: `${client.connection} pieces` };
+    const wait = () => this.acquire(pieces, sizeBytes).then(() => this.#clock.yield());
+    return this.#inLine(
+      pieces.connection,
+      () => isBusy || this.isStalled(client) ? this.#inLine("shared", wait) : wait(),
+    );
+  }
+
+  async #inLine(line: string, wait: () => Promise<void>): Promise<void> {
+    const turn = this.#lastTurns.get(line)?.then(wait) ?? wait();
+    this.#lastTurns.set(line, turn);
+    await turn;
+    if (this.#lastTurns.get(line) === turn) this.#lastTurns.delete(line);
   }
 
   #runRound(): "idle" | undefined {
@@ -149,11 +178,26 @@ export class StreamAccount {
     this.#client = client;
   }
 
-  /** Tells whether a response may be sent now. If so, the caller must send it. */
-  admit(sizeBytes: number): boolean {
+  get isStalled(): boolean {
+    return this.#memory.permits.isStalled(this.#client);
+  }
+
+  /** Identifies the connection of the stream. */
+  get connection(): string {
+    return this.#client.connection;
+  }
+
+  /**
+   * Tells whether a response may be sent now. If so, the caller must send it.
+   *
+   * @param isInPieces Its pieces get permits of their own, so only a stalled connection needs one for the whole.
+   */
+  admit(sizeBytes: number, isInPieces = false): boolean {
+    const { permits } = this.#memory;
     if (this.#stream.isCongested) return false;
     if (sizeBytes <= smallSizeBytesMax) return true;
-    const isAdmitted = this.#hasPermit || this.#memory.permits.take(this.#client, sizeBytes);
+    const isAdmitted = this.#hasPermit || (isInPieces && !this.isStalled) ||
+      permits.take(this.#client, sizeBytes);
     this.#hasPermit = false;
     return isAdmitted;
   }
@@ -175,10 +219,8 @@ export class StreamAccount {
   }
 
   /** Waits until the next piece of a large response may be encoded. Its client has read the one before. */
-  pace(sizeBytes: number): Promise<void> {
-    // In a queue of its own: the connection's other responses may be waiting for this one to end.
-    const { tenant, connection } = this.#client;
-    return this.#memory.permits.acquire({ tenant, connection: `${connection} pieces` }, sizeBytes);
+  pace(sizeBytes: number, isBusy: boolean): Promise<void> {
+    return this.#memory.permits.acquirePiece(this.#client, sizeBytes, isBusy);
   }
 
   /** Counts events that were read in vain, which delays further replays. */

@@ -70,6 +70,8 @@ const reportMsMax = 1_000;
 /** The period of `progress_notify`, slightly below that of the database's own reports. */
 const notifyMs = 4_500;
 const retryMs = 200;
+/** The large responses of all streams with more watches share one turn at encoding. */
+const busyWatchCount = 16;
 /** A response takes further commits while it is smaller. With `fragment`, a larger commit is split. */
 const responseSizeBytes = 1_048_576;
 /** A response with more events or bytes is encoded in pieces. */
@@ -103,6 +105,7 @@ class WatchStream {
   readonly #watches = new Map<bigint, OpenWatch>();
   readonly #limits: StreamLimits;
   readonly #account: StreamAccount;
+  readonly #isCongested = (): boolean => this.#stream.isCongested || this.#account.isStalled;
   /** Each ends the count of one watch. The stream itself counts as the first. */
   readonly #releases: (() => void)[] = [];
   /** A creation that waits for the watches of other streams to end. Cancellations may overtake it. */
@@ -211,7 +214,16 @@ class WatchStream {
 
   #watcherOf({ range, options }: Pick<OpenWatch, "range" | "options">, from: number): Watcher {
     const { context, owner } = this.#call.exchange;
-    return new Watcher(context, { range, from, withPrevious: options.prevKv, owner });
+    const { connection } = this.#account;
+    const isCongested = this.#isCongested;
+    return new Watcher(context, {
+      range,
+      from,
+      withPrevious: options.prevKv,
+      owner,
+      connection,
+      isCongested,
+    });
   }
 
   /** Returns the keys of a new watch. @throws if it is refused. */
@@ -294,7 +306,8 @@ class WatchStream {
         const limit = report?.revision ?? Infinity;
         const next = events.slice(0, responseLengthOf(events, limit));
         const sizeBytes = totalSizeOf(next);
-        const isSent = next.length > 0 && this.#account.admit(sizeBytes);
+        const isSent = next.length > 0 &&
+          this.#account.admit(sizeBytes, next.length > wholeCountMax);
         if (isSent) {
           this.#sendEvents(watch, next);
           events = events.slice(next.length);
@@ -358,7 +371,7 @@ class WatchStream {
     const fields = { header: headers.of(version), watchId };
     if (isSmall) return this.#stream.sendEncoded(encodeResponse(fields, events, isJson));
     const pace = (sizeBytes: number): Promise<void> =>
-      this.#account.pace(sizeBytes).then(() => context.clock.yield());
+      this.#account.pace(sizeBytes, this.#watches.size > busyWatchCount);
     const { deletedKeys } = this.#limits;
     const options = { fields, isJson, fragment, previousValues, deletedKeys, pace };
     this.#stream.sendEncoded(new LargeWatchResponse(events, options));

@@ -24,15 +24,11 @@ import { resharding, toShardError } from "../shard/model/failures.ts";
 import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
-import {
-  ChangeEvents,
-  CommitBudget,
-  isWithin,
-  prefetchEvent,
-  type SharedEvent,
-} from "../shard/watch/event.ts";
+import { CommitBudget } from "../shard/watch/commit_budget.ts";
+import { ChangeEvents, isWithin, prefetchEvent, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
+import { Turns } from "../shard/watch/turns.ts";
 import type { CallContext } from "../shard/reads/dispatcher.ts";
 import type { HolderKind } from "./holder_calls.ts";
 import type { PlacedShard } from "./placed_shard.ts";
@@ -74,6 +70,8 @@ interface Member {
   readonly request: CatchUpRequest;
   /** Nothing has happened to its keys between the position of its watch and this version. */
   position: number;
+  /** Set while it waits for its turn at a large commit. It counts as far behind then. */
+  isPostponed?: boolean;
 }
 
 /** Bytes of events after which a holder ends its answer with the commit. */
@@ -120,6 +118,7 @@ export class PulledChanges implements PulledWatches {
   readonly #config: PulledChangesConfig;
   /** Those that wait for a round. */
   readonly #waiting = new Set<Member>();
+  readonly #turns: Turns;
   readonly #stopping = new AbortController();
   /** Of the rounds for watches near the newest version, and of those for the others. */
   readonly #lanes = [false, true].map((isFar) => ({
@@ -133,6 +132,7 @@ export class PulledChanges implements PulledWatches {
 
   constructor(config: PulledChangesConfig) {
     this.#config = config;
+    this.#turns = new Turns(config.clock);
   }
 
   /** True while somebody watches, and a little longer. */
@@ -183,9 +183,13 @@ export class PulledChanges implements PulledWatches {
       }
       if (this.#waiting.size === 0) break;
       const newest = this.#config.newestVersion();
-      const members = [...this.#waiting].filter(({ position }) =>
-        position < Math.min(this.#head, newest) - farMicros === lane.isFar
+      const members = [...this.#waiting].filter(({ position, isPostponed }) =>
+        isPostponed !== true && position < Math.min(this.#head, newest) - farMicros === lane.isFar
       );
+      if (lane.isFar) {
+        const postponed = [...this.#waiting].filter(({ isPostponed }) => isPostponed);
+        members.push(...this.#turns.next(postponed, ({ request }) => request));
+      }
       const isDue = members.some(({ position, request }) =>
         position < newest || request.isProgressDue()
       );
@@ -313,7 +317,7 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
   if (events.length > 0) { for (const member of members) index.add(member.request.range, member); }
   const pieces = new Map<Member, SharedEvent[]>();
   const found: Watchers<Member>[] = [];
-  const budget = new CommitBudget();
+  const budget = new CommitBudget(events.length);
   /** They get their events in a later round. */
   const postponed = new Set<Member>();
   for (const event of events) {
@@ -322,20 +326,26 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
     const plain = event.previous === undefined && event.isPreviousDeferred !== true
       ? event
       : { ...event, previous: undefined, isPreviousDeferred: undefined };
+    budget.accrue();
+    let isOverBudget = false;
     for (const watchers of found) {
       for (const member of watchers) {
-        if (event.version <= member.position || postponed.has(member)) continue;
+        if (event.version <= member.position) continue;
         if (event.kind === "conflict" && member.request.withConflicts !== true) continue;
         const { within } = member.request;
         if (within !== undefined && !isWithin(within, event.key, event.kind)) continue;
         const piece = pieces.get(member) ?? [];
         pieces.set(member, piece);
         piece.push(member.request.withPrevious ? event : plain);
-        if (budget.admits(piece.length) || pieces.size === 1) continue;
-        budget.referenceCount -= piece.length;
-        pieces.delete(member);
-        postponed.add(member);
+        if (!budget.admits(piece.length)) isOverBudget = true;
       }
+    }
+    if (!isOverBudget) continue;
+    for (const member of budget.evict(pieces.keys(), (one) => pieces.get(one)?.length ?? 0)) {
+      index.delete(member.request.range, member);
+      pieces.delete(member);
+      postponed.add(member);
+      member.isPostponed = true;
     }
   }
   for (const member of members) {
@@ -393,7 +403,7 @@ async function readChanges(
     if (commit === undefined) await task.pause();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
-    const budget = mayDeferPrevious && new CommitBudget();
+    const budget = mayDeferPrevious && new CommitBudget(changes.length);
     for (const [slot, change] of changes.entries()) {
       if (++count % stepCount === 0) await task.pause();
       if (!isWatched({ change })) continue;

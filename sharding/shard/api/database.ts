@@ -429,6 +429,10 @@ export interface WatchRequest {
   readonly progressMs?: number;
   /** Owner of the watch, for operators. */
   readonly owner: string;
+  /** Identifies a connection that may carry many watches, so that others get their turn at a large commit. */
+  readonly connection?: string;
+  /** Tells whether its client has unread output, so that a large commit would be read in vain. */
+  readonly isCongested?: () => boolean;
 }
 
 /** An open watch. Must be closed. */

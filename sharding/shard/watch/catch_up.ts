@@ -9,7 +9,8 @@
  * commit, the remaining watches have caught up and become live in the same step, so they neither miss
  * the next commit nor see it twice.
  *
- * A sweep lets other work run every two milliseconds, and while it waits for the disk.
+ * A sweep lets other work run every two milliseconds, and while it waits for the disk. Watches with
+ * very many events of one commit move to a second reader, where they take turns without delaying the others.
  *
  * Invariants:
  *
@@ -42,9 +43,11 @@ import { toShardError } from "../model/failures.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { PeekingCommits, type VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { ChangeEvents, CommitBudget, prefetchEvent, type SharedEvent } from "./event.ts";
+import { CommitBudget } from "./commit_budget.ts";
+import { ChangeEvents, prefetchEvent, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import type { WatchOptions } from "./queue.ts";
+import { Turns, type WatchClient } from "./turns.ts";
 
 /** Dependencies of `CatchUp`. */
 export interface CatchUpConfig {
@@ -59,7 +62,7 @@ export interface CatchUpConfig {
 }
 
 /** A request for the next piece of one watch. */
-export interface CatchUpRequest {
+export interface CatchUpRequest extends WatchClient {
   readonly range: KeyRange;
   readonly within?: readonly KeyRange[];
   readonly withPrevious: boolean;
@@ -96,6 +99,7 @@ interface Member {
 
 /** Time after which members of a sweep get the events found so far. */
 const pieceMsMax = 50;
+const turnCheckMs = 100;
 const changesPerLook = 16;
 
 /** Reads for all lagging watches of a hub. */
@@ -111,13 +115,18 @@ export class CatchUp {
   #position = 0;
   /** Those of the tree, as of the commits that are being read. */
   #drops: readonly Drop[] = [];
-  #budget = new CommitBudget();
+  #budget = new CommitBudget(1);
   #sweepStartMs = 0;
   /** Set when members joined or left since `#skip` ran. */
   #hasChanged = false;
   #running: Promise<void> | undefined;
+  /** The reader for large commits; undefined in that reader itself. */
+  readonly #bulk: CatchUp | undefined;
+  readonly #turns: Turns | undefined;
 
-  constructor(config: CatchUpConfig) {
+  constructor(config: CatchUpConfig, lane: "prompt" | "bulk" = "prompt") {
+    this.#bulk = lane === "prompt" ? new CatchUp(config, "bulk") : undefined;
+    this.#turns = lane === "bulk" ? new Turns(config.clock) : undefined;
     this.#config = config;
     this.#slices = new Slices(config.clock);
   }
@@ -131,6 +140,7 @@ export class CatchUp {
   /** Resolves once no read is running. */
   async settled(): Promise<void> {
     await this.#running;
+    await this.#bulk?.settled();
   }
 
   /** Never rejects. */
@@ -149,7 +159,11 @@ export class CatchUp {
   async #sweep(): Promise<void> {
     this.#position = -1;
     this.#sweepStartMs = this.#config.clock.monotonicMs();
-    this.#admit();
+    for (const request of this.#waiting) if (!request.isWanted()) this.#waiting.delete(request);
+    this.#admit(this.#turns?.next([...this.#waiting], (request) => request));
+    if (this.#members.size === 0 && this.#waiting.size > 0) {
+      await this.#config.clock.sleep(turnCheckMs);
+    }
     while (this.#members.size > 0) {
       this.#skip();
       const newest = this.#config.replica.lastVersion;
@@ -176,9 +190,10 @@ export class CatchUp {
     for (const commit of commits) {
       if (commit === undefined) await task.pause();
       else if (commit.version > this.#position) {
-        this.#budget = new CommitBudget();
-        for (let slot = 0; slot < commit.changes.length; slot++) {
+        this.#budget = new CommitBudget(commit.changes.length);
+        for (let slot = 0; slot < commit.changes.length && this.#members.size > 0; slot++) {
           if (slot > 0 && slot % changesPerLook === 0 && this.#slices.isOver) await this.#giveWay();
+          this.#budget.accrue();
           const take = () => this.#takeChange(commit.changes[slot], commit.version);
           const waiting = task.lookup(take, this.#upcoming(commits, slot));
           if (waiting !== undefined) await waiting;
@@ -215,16 +230,21 @@ export class CatchUp {
         return undefined;
       }
     });
+    const countMax = this.#bulk ? CommitBudget.limits.largeChangeCount : Infinity;
+    let isOverBudget = false;
     members.forEach((member, slot) => {
       const event = found[slot];
       if (event === undefined) return;
-      // The first one always continues, so every sweep completes a watch.
-      if (!this.#budget.admits(member.events.length) && slot > 0) return this.#postpone(member);
+      if (member.events.length >= countMax) return this.#postpone(member);
+      if (!this.#budget.admits(member.events.length)) isOverBudget = true;
       member.events.push(event);
       member.sizeBytes += event.sizeBytes;
       this.#touched.add(member);
     });
     for (const [member, error] of failures) this.#fail(member, error);
+    if (!isOverBudget) return;
+    const evicted = this.#budget.evict(this.#touched, (member) => member.events.length);
+    for (const member of evicted) this.#postpone(member);
   }
 
   #membersOf(change: Change, version: number): Member[] {
@@ -276,11 +296,11 @@ export class CatchUp {
       const isDue = events.length > 0 ? isLong : request.isProgressDue();
       if (isDue) this.#handOver(member, false);
     }
-    this.#admit();
+    if (this.#turns === undefined) this.#admit();
   }
 
-  #admit(): void {
-    for (const request of [...this.#waiting]) {
+  #admit(requests: readonly CatchUpRequest[] = [...this.#waiting]): void {
+    for (const request of requests) {
       if (request.after < this.#position) continue;
       this.#waiting.delete(request);
       if (!request.isWanted()) continue;
@@ -310,10 +330,8 @@ export class CatchUp {
 
   /** Drops the events of a member, which reads them again in a later sweep. */
   #postpone(member: Member): void {
-    this.#budget.referenceCount -= member.events.length;
-    this.#touched.delete(member);
     this.#leave(member);
-    this.#waiting.add(member.request);
+    (this.#bulk ?? this).want(member.request);
   }
 
   #fail(member: Member, error: unknown): void {
@@ -323,6 +341,7 @@ export class CatchUp {
 
   #leave(member: Member): void {
     this.#members.delete(member);
+    this.#touched.delete(member);
     this.#index.delete(member.request.range, member);
     this.#hasChanged = true;
   }

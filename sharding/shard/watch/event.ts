@@ -14,6 +14,7 @@ import { decodeMarker } from "../conflicts/record.ts";
 import type { VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
+import type { CommitBudget } from "./commit_budget.ts";
 
 /** Memory of an event beside its key and values, roughly. */
 const eventSizeBytes = 128;
@@ -22,20 +23,8 @@ const eventSizeBytes = 128;
 const previousSizeBytesMax = 4 * 1_048_576;
 /** Memory of a previous value beside its bytes, roughly. */
 const valueOverheadBytes = 256;
-/** References to events that watches may gain from one commit, before those with many have to take turns. */
-const referenceCountMax = 1_048_576;
-const smallEventCountMax = 256;
 
-/** Bounds the memory of the events of one commit, or of one log entry. */
-export class CommitBudget {
-  previousBytes = 0;
-  referenceCount = 0;
-
-  /** Tells whether a watch that has some events may get another, and counts it. */
-  admits(eventCount: number): boolean {
-    return ++this.referenceCount <= referenceCountMax || eventCount < smallEventCountMax;
-  }
-}
+const deferred = { isPreviousDeferred: true } as const;
 
 const kinds = {
   [ChangeKind.delete]: "delete",
@@ -154,7 +143,7 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     sizeBytes += previous?.bytes.length ?? 0;
     if (budget && previous) budget.previousBytes += valueOverheadBytes + previous.bytes.length;
   }
-  const event: SharedEvent = {
+  return {
     kind: kinds[kind],
     key,
     version,
@@ -164,8 +153,8 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     queuedCount: 0,
     shown: undefined,
     ...cluster !== undefined && { cluster },
+    ...isDeferred && deferred,
   };
-  return isDeferred ? { ...event, isPreviousDeferred: true } : event;
 }
 
 /** Tells whether a read just before a change returns the previous value of its event. */

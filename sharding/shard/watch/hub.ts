@@ -48,7 +48,8 @@ import { toShardError } from "../model/failures.ts";
 import { Refresher } from "../model/refresher.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
-import { ChangeEvents, CommitBudget, type EventSource, type SharedEvent } from "./event.ts";
+import { CommitBudget } from "./commit_budget.ts";
+import { ChangeEvents, type EventSource, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import {
   type WatchHome,
@@ -231,7 +232,7 @@ export class WatchHub {
     if (all.length === 0) return;
     const firstVersion = all[0].version;
     const drops = expired.length === 0 ? undefined : dropsOf(this.#config.replica.horizons);
-    const source = { drops, budget: new CommitBudget() };
+    const source = { drops, budget: new CommitBudget(all.length) };
     for (const change of all) this.#queueChange(change, source, firstVersion);
     if (this.#touched.size === 0) return;
     for (const watch of this.#touched) {
@@ -327,21 +328,24 @@ export class WatchHub {
     { drops, budget }: Pick<EventSource, "drops"> & { readonly budget: CommitBudget },
     firstVersion: number,
   ): void {
+    budget.accrue();
     this.#live.findFor(change, this.#found);
     if (this.#found.length === 0) return;
     const { version, envelope } = change;
     const { store } = this.#config;
     const events = new ChangeEvents(change, { store, version, envelope, drops, budget });
+    let isOverBudget = false;
     for (const watchers of this.#found) {
       for (const watch of watchers) {
         // A watch may begin between the last entry and an expiry before this one.
         if (change.version <= watch.version) continue;
-        if (watch.isFull) continue;
-        this.#touched.add(watch);
-        if (!budget.admits(watch.queuedCount) && this.#canCatchUp(watch, firstVersion)) {
-          watch.isFull = true;
+        if (watch.isFull) {
+          // Each further change of the entry would visit it again.
+          this.#live.delete(watch.request.range, watch);
           continue;
         }
+        this.#touched.add(watch);
+        if (!budget.admits(watch.queuedCount)) isOverBudget = true;
         try {
           const event = envelope !== undefined && !watch.request.withPrevious
             ? events.of(watch.request)
@@ -354,6 +358,10 @@ export class WatchHub {
           watch.isFull = true;
         }
       }
+    }
+    if (!isOverBudget) return;
+    for (const watch of budget.evict(this.#touched, (one) => one.isFull ? 0 : one.queuedCount)) {
+      watch.isFull = this.#canCatchUp(watch, firstVersion);
     }
   }
 
@@ -468,6 +476,9 @@ export class WatchHub {
       within: watch.request.within,
       withPrevious: watch.request.withPrevious,
       withConflicts: watch.request.withConflicts,
+      owner: watch.request.owner,
+      connection: watch.request.connection,
+      isCongested: watch.request.isCongested,
       after: watch.version,
       isWanted: () => watch.state === "lagging",
       isProgressDue: () =>

@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { framed } from "../../../server/etcd/call.ts";
 import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
-import { CommitBudget } from "../../../sharding/shard/watch/event.ts";
+import { CommitBudget } from "../../../sharding/shard/watch/commit_budget.ts";
 import { type Json, rootToken } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { numbersTo } from "../../support/share.ts";
@@ -102,10 +102,15 @@ Deno.test("watches that take turns at a large commit each get it whole", async (
   await using nodes = new Nodes();
   const node = await nodes.start({ etcdListen: "127.0.0.1:0" });
   const etcd = new Gateway(node.etcdUrl, rootToken);
-  const { admits } = CommitBudget.prototype;
+  const limits = { ...CommitBudget.limits };
   using restore = new DisposableStack();
-  restore.defer(() => void (CommitBudget.prototype.admits = admits));
-  CommitBudget.prototype.admits = (eventCount) => eventCount < 3;
+  restore.defer(() => void Object.assign(CommitBudget.limits, limits));
+  Object.assign(CommitBudget.limits, {
+    referenceCountMax: 8,
+    advanceCount: 0,
+    fewEventCounts: [3, 3],
+    largeChangeCount: 6,
+  });
   const ids = numbersTo(4);
   await using stream = await etcd.stream(
     "watch",

@@ -173,7 +173,7 @@ for (
       createRequest: { key: bytesOf("k/"), rangeEnd: bytesOf("k0"), prevKv: true },
     });
     const stalled = stack.use(await RawClient.http2(port));
-    const ids = numbersTo(40).map((at) => 2 * at - 1);
+    const ids = numbersTo(500).map((at) => 2 * at - 1);
     for (const stream of ids) {
       stalled.send({ ...call(stream, watchPath), flags: END_HEADERS }, {
         type: DATA,
