@@ -31,6 +31,8 @@ export interface ClusterOptions {
   readonly environment?: Readonly<Record<string, string>>;
   /** More for one node, by its place from 0. */
   readonly argumentsOf?: (index: number) => readonly string[];
+  /** The prefix of the command of a node on loopback. */
+  readonly wrapperOf?: (index: number) => readonly string[];
   /** Without relays nodes speak to each other directly: for measuring. */
   readonly isDirect?: boolean;
   /** With `isDirect`, returns the port at which other nodes reach a peer port. */
@@ -220,6 +222,7 @@ export class ClusterProcesses {
       token: this.#options.token,
       sourceDirectory: this.#options.sourceDirectory,
       environment: this.#options.environment,
+      wrapper: this.#options.wrapperOf?.(index),
       ...(machines && {
         token: secret,
         machine: {

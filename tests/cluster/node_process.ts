@@ -25,6 +25,8 @@ export interface NodeSetting {
   /** Another checkout of the project, whose server is started. */
   readonly sourceDirectory?: string;
   readonly environment?: Readonly<Record<string, string>>;
+  /** The prefix of its command. */
+  readonly wrapper?: readonly string[];
   /** A machine of its own, if it does not run on loopback. */
   readonly machine?: {
     readonly host: string;
@@ -122,6 +124,7 @@ export class NodeProcess {
       dataDirectory,
       sourceDirectory,
       environment,
+      wrapper: this.setting.wrapper,
       lines: this.lines,
       listen: `${host}:${apiPort}`,
       denoFlags: ["-A", ...hasShim ? ["--preload", shim] : []],

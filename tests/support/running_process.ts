@@ -11,6 +11,8 @@ const root = new URL("../../", import.meta.url);
 export interface ProcessOptions {
   /** Deno, if left out. */
   readonly program?: string;
+  /** A command that is given the program and its arguments, and executes them. */
+  readonly wrapper?: readonly string[];
   /** Added to the environment of the test. */
   readonly environment?: Readonly<Record<string, string>>;
   /** The working directory; the root of the project by default. */
@@ -38,15 +40,17 @@ export class RunningProcess {
 
   constructor(
     args: readonly string[],
-    { program, lines = [], pass, environment, directory, lineCountMax = 400 }: ProcessOptions = {},
+    options: ProcessOptions = {},
   ) {
+    const { program, lines = [], pass, environment, directory, lineCountMax = 400 } = options;
+    const [first, ...rest] = [...options.wrapper ?? [], program ?? Deno.execPath(), ...args];
     this.#pass = pass;
     this.#lineCountMax = lineCountMax;
     this.lines = lines;
     this.ready = this.#ready.promise;
     // Not through `node:child_process`, which forgets the exit code after a signal.
-    this.#child = new Deno.Command(program ?? Deno.execPath(), {
-      args: [...args],
+    this.#child = new Deno.Command(first, {
+      args: rest,
       cwd: directory ?? root,
       stdin: "null",
       stdout: "piped",

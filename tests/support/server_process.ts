@@ -12,7 +12,7 @@ import { type ProcessOptions, RunningProcess } from "./running_process.ts";
 
 /** Options of a server. */
 export interface ServerProcessOptions
-  extends Pick<ProcessOptions, "environment" | "lines" | "lineCountMax"> {
+  extends Pick<ProcessOptions, "environment" | "lines" | "lineCountMax" | "wrapper"> {
   readonly dataDirectory: string;
   /** The address of the API; a free loopback port by default. */
   readonly listen?: string;
