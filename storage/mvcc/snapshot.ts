@@ -14,6 +14,7 @@
  */
 import { invariant } from "../env/mod.ts";
 import { touchesPrefix, type TreeRange } from "./retention.ts";
+import { type VersionLink, VersionList } from "./version_list.ts";
 
 /** The description of a snapshot. */
 export interface SnapshotHolder {
@@ -56,7 +57,9 @@ interface Held {
 
 /** All snapshots of one tree. */
 export class SnapshotRegistry {
-  readonly #held = new Map<number, Held>();
+  readonly #held = new Map<number, VersionLink<Held>>();
+  /** A follower reports its oldest snapshot in every heartbeat response, and each page cursor holds one. */
+  readonly #byVersion = new VersionList<Held>();
   #lastId = 0;
   /** The oldest version of all snapshots that are not narrow; undefined if it is not known. */
   #oldest: number | undefined = Infinity;
@@ -84,7 +87,7 @@ export class SnapshotRegistry {
       isEnded: false,
       release,
     };
-    this.#held.set(id, { holder, onEnded, snapshot });
+    this.#held.set(id, this.#byVersion.add({ holder, onEnded, snapshot }, version));
     if (!isNarrow && this.#oldest !== undefined) this.#oldest = Math.min(this.#oldest, version);
     return snapshot;
   }
@@ -106,7 +109,7 @@ export class SnapshotRegistry {
     horizonOver(range: TreeRange): number;
     isCovered(range: TreeRange): boolean;
   }): void {
-    for (const held of [...this.#held.values()]) {
+    for (const { item: held } of [...this.#held.values()]) {
       const { id, version, range, isNarrow } = held.holder;
       if (!isNarrow || range === undefined) continue;
       if (version < now.horizonOver(range)) {
@@ -120,13 +123,13 @@ export class SnapshotRegistry {
 
   /** Returns the oldest version that holds back the watermark, or undefined. */
   oldestVersion(): number | undefined {
-    this.#oldest ??= this.#oldestOf(({ holder }) => !holder.isNarrow);
+    this.#oldest ??= this.#byVersion.oldestVersionOf(({ holder }) => !holder.isNarrow);
     return this.#oldest === Infinity ? undefined : this.#oldest;
   }
 
   /** Returns the oldest version that is held of a tree key with a prefix, or undefined. */
   oldestVersionIn(prefix: string): number | undefined {
-    const oldest = this.#oldestOf(({ holder: { range } }) =>
+    const oldest = this.#byVersion.oldestVersionOf(({ holder: { range } }) =>
       range === undefined || touchesPrefix(range, prefix)
     );
     return oldest === Infinity ? undefined : oldest;
@@ -134,23 +137,17 @@ export class SnapshotRegistry {
 
   /** Returns all snapshots, oldest version first. */
   holders(): SnapshotHolder[] {
-    return [...this.#held.values()].map(({ holder }) => holder).sort((left, right) =>
+    return [...this.#held.values()].map(({ item }) => item.holder).sort((left, right) =>
       left.version - right.version || left.id - right.id
     );
   }
 
-  #oldestOf(counts: (held: Held) => boolean): number {
-    let oldest = Infinity;
-    for (const held of this.#held.values()) {
-      if (held.holder.version < oldest && counts(held)) oldest = held.holder.version;
-    }
-    return oldest;
-  }
-
   #remove(id: number): Held | undefined {
-    const held = this.#held.get(id);
+    const link = this.#held.get(id);
+    if (link === undefined) return undefined;
     this.#held.delete(id);
-    if (held !== undefined && this.#oldest === held.holder.version) this.#oldest = undefined;
-    return held;
+    this.#byVersion.remove(link);
+    if (this.#oldest === link.version) this.#oldest = undefined;
+    return link.item;
   }
 }

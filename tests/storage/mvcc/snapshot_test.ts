@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { TreeRange } from "../../../storage/mvcc/retention.ts";
-import { SnapshotRegistry } from "../../../storage/mvcc/snapshot.ts";
+import { type Snapshot, SnapshotRegistry } from "../../../storage/mvcc/snapshot.ts";
 
 function held(registry: SnapshotRegistry, version: number, range?: TreeRange, isNarrow = false) {
   const request = { version, kind: "cursor", owner: "test", range };
@@ -102,4 +103,39 @@ Deno.test("SnapshotRegistry.review() ends vacuumed snapshots, and widens the oth
   deepEqual([kept, lost, widened, wide].map(({ isEnded }) => isEnded), [false, true, false, false]);
   wide.release();
   equal(registry.oldestVersion(), 7, "only what no rule covers keeps the watermark back");
+});
+
+Deno.test("SnapshotRegistry finds the oldest versions after holds and releases in any order", () => {
+  const random = new SeededRandom(1);
+  const registry = new SnapshotRegistry();
+  const open: Snapshot[] = [];
+  const oldestOf = (snapshots: readonly Snapshot[]): number | undefined =>
+    snapshots.length === 0 ? undefined : Math.min(...snapshots.map(({ version }) => version));
+  for (let step = 0; step < 2_000; step++) {
+    if (random.below(8) >= open.length) {
+      const range = random.below(2) === 0 ? { start: "a", end: "b" } : { start: "b", end: "c" };
+      open.push(held(registry, random.below(10), range, random.below(2) === 0));
+    } else open.splice(random.below(open.length), 1)[0].release();
+    equal(registry.oldestVersion(), oldestOf(open.filter(({ isNarrow }) => !isNarrow)));
+    equal(registry.oldestVersionIn(""), oldestOf(open));
+    equal(
+      registry.oldestVersionIn("b"),
+      oldestOf(open.filter(({ range }) => range?.start === "b")),
+    );
+  }
+});
+
+Deno.test("SnapshotRegistry.oldestVersionIn() examines no snapshot beyond the oldest match", () => {
+  const registry = new SnapshotRegistry();
+  let examinedCount = 0;
+  const range = {
+    get start() {
+      examinedCount++;
+      return "a";
+    },
+    end: "b",
+  };
+  for (let version = 1_000; version > 0; version--) held(registry, version, range);
+  equal(registry.oldestVersionIn(""), 1);
+  equal(examinedCount, 1);
 });
