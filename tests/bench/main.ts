@@ -22,6 +22,7 @@ import { runFailoverPart } from "./failover_part.ts";
 import { runIdleShardsPart } from "./idle_shards_part.ts";
 import { runImportPart } from "./import_part.ts";
 import { runLeasesPart } from "./leases_part.ts";
+import { runLightPart } from "./light_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runContentionPart, runNetworkPart } from "./network_part.ts";
@@ -57,6 +58,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     switchover: runSwitchoverPart,
     leases: runLeasesPart,
     overload: runOverloadPart,
+    light: runLightPart,
     "idle-shards": runIdleShardsPart,
     rebuild: runRebuildPart,
     import: runImportPart,
