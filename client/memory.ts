@@ -88,9 +88,10 @@ class MemoryStore {
     remove: (keys) => this.#commit(() => keys.map((key) => [key, "delete"])),
     refusal,
   });
-  readonly queues = new MemoryQueues({
+  readonly queues: MemoryQueues = new MemoryQueues({
     values: this.#values,
     commit: (make) => this.#commit(make),
+    delete: (key) => this.#operate({ op: "delete", key }),
   });
   /** Those of the current request. */
   #warnings = new MemoryWarnings();

@@ -16,6 +16,8 @@ type Fields = Readonly<Record<string, unknown>>;
 export interface QueueStore {
   readonly values: ReadonlyMap<string, Stored>;
   commit(make: (version: string) => readonly Change[]): string;
+  /** Runs the `delete` of a batch, and returns its result. */
+  delete(key: string): Fields;
 }
 
 interface Item {
@@ -146,6 +148,10 @@ export class MemoryQueues {
     const prefix = `${decodeURIComponent(name)}/`;
     if (method === "PUT") return this.#extend(prefix, decodeURIComponent(rest), query);
     if (rest === "release") return this.#release(prefix, JSON.parse(body));
+    // An expired delivery can still be acknowledged.
+    const acks = rest === "take" && query.ack !== undefined
+      ? String(query.ack).split(",").map((id) => this.#store.delete(prefix + id))
+      : undefined;
     this.#expireLastAttempts(prefix);
     if (rest.startsWith("jobs/")) {
       const { item, state } = this.#job(prefix, decodeURIComponent(rest.slice("jobs/".length)));
@@ -165,7 +171,7 @@ export class MemoryQueues {
       };
     }
     if (method === "GET") return this.#stats(prefix, query);
-    if (rest === "take") return this.#take(prefix, query);
+    if (rest === "take") return { ...this.#take(prefix, query), acks };
     // Nothing links to a database in memory.
     if (rest === "adopt") return { adopted: 0, more: false, after: null };
     if (rest === "purge") return this.#purge(prefix, query);

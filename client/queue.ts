@@ -59,8 +59,10 @@ export function queueOf(
       return await call();
     });
   const take = async (options: Taking & { readonly limit?: number }) => {
+    const { limit, lease, wait, signal, timeout } = options;
+    const { items } = await requests.take(limit ?? 1, { lease, wait, signal, timeout });
     const valid: LeasedItem[] = [];
-    for (const item of await requests.take(options.limit ?? 1, options)) {
+    for (const item of items) {
       await parse(key, item.value).then(
         (value) => {
           const parsed = { ...item, value };
@@ -71,7 +73,7 @@ export function queueOf(
         (error) => requests.release(item.id, { reason: reasonOf(error) }).catch(() => {}),
       );
     }
-    return options.limit === undefined ? valid[0] : valid;
+    return limit === undefined ? valid[0] : valid;
   };
   const add = (method: string, value: unknown, options: Enqueuing & Call = {}) =>
     during([method, ...enqueueOptions], options, () => {

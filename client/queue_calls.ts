@@ -39,6 +39,12 @@ export interface Enqueued {
   readonly outcomes?: readonly (AddedJob["outcome"] | null)[];
 }
 
+/** The response to a take. An acknowledgment that has failed lacks `deleted`. */
+export interface Taken<Item = LeasedItem> {
+  readonly items: readonly Item[];
+  readonly acks: readonly { readonly deleted?: boolean }[];
+}
+
 interface ShownItem extends Partial<Shown> {
   readonly id: string;
   readonly jobId: string;
@@ -119,14 +125,17 @@ export class QueueCalls {
   async take(
     limit: number,
     options: Taking & {
+      /** The IDs of items to acknowledge. Servers before 0.4.0 reject a take that has some. */
+      readonly acks?: readonly string[];
       readonly series?: TakeSeries;
       readonly failed?: (error: AnkyloError) => void;
     },
-  ): Promise<LeasedItem[]> {
+  ): Promise<Taken> {
     const { lease, wait, series = new TakeSeries() } = options;
     const waitMs = wait ? millisecondsOf(wait) : 0;
-    const items = await this.connection.send<ShownItem[]>({
-      path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit }),
+    const ack = options.acks?.join() || undefined;
+    const { items = [], acks = [] } = await this.connection.send<Partial<Taken<ShownItem>>>({
+      path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit, ack }),
       method: "POST",
       key: this.#key,
       waitMs: waitMs + takePatienceMs,
@@ -136,12 +145,9 @@ export class QueueCalls {
         options.failed?.(error);
       },
       options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
-      read: async (answer) =>
-        answer.status === 204
-          ? []
-          : (await this.connection.json.read<{ items: ShownItem[] }>(answer)).items,
+      read: (answer) => answer.status === 204 ? {} : this.connection.json.read(answer),
     });
-    return items.map((item) => ({ ...itemOf(item), until: new Date(item.until) }));
+    return { items: items.map((item) => ({ ...itemOf(item), until: new Date(item.until) })), acks };
   }
 
   /** Acknowledgments are deletes, so that they share batches. */

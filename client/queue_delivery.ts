@@ -108,9 +108,9 @@ export class Delivery {
   }
 
   /** Returns false if the delivery had already ended. */
-  ack(options: Timed): Promise<boolean> {
+  ack(options: Timed, sender: Pick<QueueCalls, "ack"> = this.calls): Promise<boolean> {
     // A worker's usual case.
-    if (!this.#last && !this.#extension) return this.calls.ack(this.id, options);
+    if (!this.#last && !this.#extension) return sender.ack(this.id, options);
     return Delivery.#exclusively(
       [this],
       options,

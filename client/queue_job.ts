@@ -20,11 +20,13 @@ import { Renewal } from "./renewal.ts";
 import { elapsedMs, type Instant, instant, now, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, Releasing } from "./types.ts";
 import { parse } from "./schemas.ts";
+import type { SharedTakes } from "./shared_takes.ts";
 import { checkOnly } from "./warnings.ts";
 
 /** What the jobs of one worker share. */
 export interface JobContext {
   readonly calls: QueueCalls;
+  readonly takes: SharedTakes;
   /** The queue's name and schema. */
   readonly key: Key;
   readonly handler: (job: Job) => unknown;
@@ -203,7 +205,10 @@ export class JobRun implements DeliveryObserver {
     if (delivery.isAcknowledged) return undefined;
     if (this.#release) return void await delivery.release({ ...this.#release, endsAt });
     if (delivery.hasUnresolvedCommit) return await this.#releaseUncommitted(endsAt);
-    if (await delivery.ack({ endsAt }) || isRepeated) return undefined;
+    const { calls, takes, stopping } = this.#context;
+    // A stop does not wait for the takes of other workers.
+    const sender = isRepeated || stopping.aborted ? calls : takes;
+    if (await delivery.ack({ endsAt }, sender) || isRepeated) return undefined;
     const message = "Cannot acknowledge the item: it was redelivered or cancelled";
     return new AnkyloError("gone", message, { code: "not_found" });
   }

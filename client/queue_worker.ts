@@ -1,20 +1,19 @@
 /**
  * The worker loop of a queue.
  *
- * One take is in flight at a time, for as many items as there are free slots. A take is never abandoned, because it
- * may have leased items. It waits only briefly instead, which bounds the time that a stop needs.
+ * It has one take at a time, for as many items as there are free slots. `shared_takes.ts` sends it.
  *
  * @module
  */
 import { onAbort } from "./abort_listeners.ts";
 import type { Connection } from "./connection.ts";
-import { AnkyloError, isFinal } from "./errors.ts";
+import { AnkyloError } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import { Backoff } from "./queue_backoff.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
 import { type JobContext, JobRun, reasonOf } from "./queue_job.ts";
-import { TakeSeries } from "./take_series.ts";
-import { alarm, type Instant, instant, millisecondsOf, sleep } from "./time.ts";
+import { SharedTakes, type Taker } from "./shared_takes.ts";
+import { alarm, type Instant, millisecondsOf, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, QueueWorker, WorkOptions } from "./types.ts";
 import { checkOnly, warn } from "./warnings.ts";
 import { nameOf } from "./wire.ts";
@@ -27,7 +26,6 @@ export interface Work {
   readonly options: WorkOptions;
 }
 
-const waitMsMax = 1_000;
 const leaseMsMin = 100;
 const retryMsMax = 1_000;
 /** After an abort, a stop waits this long for releases and the last take. They then continue in the background. */
@@ -65,7 +63,7 @@ export function abortWorkers(connection: Connection, reason: unknown): void {
   if (hasJobs) void connection.during(() => Promise.all(all.map((loop) => loop.stopped)));
 }
 
-class WorkLoop {
+class WorkLoop implements Taker {
   /** Resolves once every job is settled, and at most `overrunMsMax` after an abort. */
   readonly stopped: Promise<void>;
   #resolveStopped = () => {};
@@ -78,8 +76,6 @@ class WorkLoop {
   /** Jobs that are not yet acknowledged or released. */
   #openCount = 0;
   readonly #stopping = new AbortController();
-  /** Follows the client's signal, on which each take would otherwise add a listener. */
-  readonly #closing = new AbortController();
   #aborted: { readonly reason: unknown } | undefined;
   #overrunTimer: Timer | undefined;
   #wake = () => {};
@@ -91,8 +87,15 @@ class WorkLoop {
     this.#concurrency = concurrency;
     this.stopped = new Promise((resolve) => this.#resolveStopped = resolve);
     const leaseMs = millisecondsOf(lease);
+    const rule = typeof work.handler !== "function"
+      ? "the handler must be a function"
+      : !Number.isInteger(concurrency) || concurrency < 1
+      ? "concurrency must be a positive integer"
+      : leaseMs < leaseMsMin && `the lease must be at least ${leaseMsMin}ms`;
+    if (rule) throw new AnkyloError("invalid", `Cannot start a worker: ${rule}`);
     this.#context = {
       calls,
+      takes: SharedTakes.join(calls, lease),
       key: work.key,
       handler: work.handler,
       lease,
@@ -106,20 +109,30 @@ class WorkLoop {
         this.#wake();
       },
     };
-    const rule = typeof work.handler !== "function"
-      ? "the handler must be a function"
-      : !Number.isInteger(concurrency) || concurrency < 1
-      ? "concurrency must be a positive integer"
-      : leaseMs < leaseMsMin && `the lease must be at least ${leaseMsMin}ms`;
-    if (rule) throw new AnkyloError("invalid", `Cannot start a worker: ${rule}`);
   }
 
   get hasJobs(): boolean {
     return this.#openCount > 0;
   }
 
+  get wantedCount(): number {
+    if (!this.mayRetry || this.#context.backoff.remainingMs > 0) return 0;
+    // A slot is free while its item is acknowledged, unless acknowledgments fall behind.
+    return Math.min(
+      this.#concurrency - this.#running.size,
+      3 * this.#concurrency - this.#openCount,
+      itemCountMax,
+    );
+  }
+
+  /** False once it is stopping or has a job to give back. */
+  get mayRetry(): boolean {
+    return !this.#stopping.signal.aborted && this.#context.unsettled.size === 0;
+  }
+
   stop(): void {
     this.#stopping.abort();
+    this.#context.takes.update();
     this.#wake();
   }
 
@@ -138,18 +151,19 @@ class WorkLoop {
     loops.set(connection, siblings.add(this));
     const removers = [
       onAbort(this.#work.options.signal, (reason) => this.abort(reason)),
-      onAbort(connection.closing.signal, (reason) => {
-        this.abort(reason);
-        this.#closing.abort(reason);
-      }),
+      onAbort(connection.closing.signal, (reason) => this.abort(reason)),
     ];
     try {
-      await this.#takeUntilStopped();
+      const taking = this.#takeUntilStopped();
+      // A worker that is stopped at once still runs the jobs of its first take.
+      this.#context.takes.flush();
+      await taking;
     } finally {
       while (this.#openCount > 0) await this.#change();
       host.clearTimeout(this.#overrunTimer);
       this.#resolveStopped();
       siblings.delete(this);
+      this.#context.takes.leave();
       for (const remove of removers) remove();
       // Handlers that ignore their signals.
       while (this.#running.size > 0) await this.#change();
@@ -158,36 +172,17 @@ class WorkLoop {
 
   async #takeUntilStopped(): Promise<void> {
     const { signal: stopping } = this.#stopping;
-    const { signal } = this.#closing;
-    const { lease, leaseMs, backoff, unsettled } = this.#context;
-    const wait = `${Math.ceil(Math.min(waitMsMax, leaseMs / 4))}ms` as const;
-    let series = new TakeSeries();
+    const { backoff, takes } = this.#context;
     for (let failureCount = 0; !stopping.aborted;) {
-      // A slot is free while its item is acknowledged, unless acknowledgments fall behind.
-      const freeCount = Math.min(
-        this.#concurrency - this.#running.size,
-        3 * this.#concurrency - this.#openCount,
-        itemCountMax,
-      );
-      if (freeCount <= 0 || unsettled.size > 0) {
-        await this.#change();
-        continue;
-      }
-      if (backoff.remainingMs > 0) {
-        const timer = host.setTimeout(() => this.#wake(), Math.ceil(backoff.remainingMs));
+      const pauseMs = Math.ceil(backoff.remainingMs);
+      if (this.wantedCount === 0) {
+        const timer = pauseMs > 0 ? host.setTimeout(() => this.#wake(), pauseMs) : undefined;
         await this.#change();
         host.clearTimeout(timer);
         continue;
       }
-      const since = instant();
       try {
-        // Once it is stopping or has a job to give back, a failed attempt is the last.
-        const failed = (error: AnkyloError): void => {
-          stopping.throwIfAborted();
-          if (unsettled.size > 0 && !isFinal(error)) throw error;
-        };
-        const items = await this.#calls.take(freeCount, { lease, wait, signal, failed, series });
-        series = new TakeSeries();
+        const { items, since } = await takes.take(this);
         for (const item of items) this.#process(item, since).catch((error) => this.#report(error));
         failureCount = 0;
       } catch (error) {

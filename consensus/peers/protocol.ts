@@ -147,6 +147,8 @@ export const protocolSince = {
   cpuShares: 17,
   /** A node asks the others to vacuum the items of a queue (`server/routes/keys/queue_reclaimer.ts`). */
   queueVacuum: 17,
+  /** The idempotency record of a bulk enqueue holds a hash range (`server/queues/colocation.ts`). */
+  bulkColocation: 17,
   /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */
   standbyHistory: 17,
   /** A promotion continues its parent timeline, and clusters change roles (`sharding/cluster/state/cluster_role.ts`). */

@@ -129,7 +129,7 @@ export {
   patchOperationCountMax,
   patchWorkBytesMax,
 } from "../../sharding/shard/patches/limits.ts";
-export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
+export { hashCount, hashOf, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export { compactedRevisionIn, compactionField, compactionKey } from "./compaction_record.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export {

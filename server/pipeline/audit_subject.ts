@@ -74,6 +74,9 @@ export function subjectOf(
   for (const [, term, value] of query.matchAll(/(?:^|&)([^&=]+)=?([^&]*)/g)) {
     if (keyNames.includes(decoded(term))) keys[decoded(term)] ??= decoded(value);
     else if (isOrder && status !== 400) addTerm(decoded(term), decoded(value));
+    else if (name === "queue" && status !== 400 && decoded(term) === "ack") {
+      about.ack = [about.ack ?? [], decoded(value).split(",")].flat();
+    }
   }
   const answered = exchange.answered as Record<string, unknown> | undefined;
   if (isOrder && status !== 400) {

@@ -56,6 +56,8 @@ export interface QueueStore {
   readonly owner: string;
   /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
   enableJobIds(): boolean | Promise<boolean>;
+  /** Returns whether every member can answer the retry of a bulk enqueue into one shard (`colocation.ts`). */
+  mayColocateBulk(): boolean;
   mayWrite(key: string): boolean;
   submit(transaction: Transaction, options: CommitOptions): Promise<CommandResult>;
   /** Returns the error for a transaction that was not applied. */

@@ -17,12 +17,12 @@ import {
   type CommandResult,
   hasNumber,
   type Mutation,
-  prefixRange,
   type RequestIdentity,
 } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { versionNever } from "../wire/times.ts";
 import { readItem } from "./acknowledgement.ts";
+import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";
 import {
   type Enqueued,
   type EnqueueOutcome,
@@ -37,7 +37,6 @@ import {
 import { IdChanges } from "./id_changes.ts";
 import type { Job, JobState } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
-import { firstInShard } from "./moves.ts";
 import { type Cancellation, isCancellable, stateCodes } from "./removal.ts";
 import { completionOf, hasRerun } from "./reruns.ts";
 import {
@@ -83,9 +82,11 @@ export type QueueResult =
 interface Insertions {
   /**
    * The time of the enqueues, and for each given ID 0 if it is taken, or else the shift of its serial plus 1. If
-   * no ID is given, every job may have such a shift. A replacing job adds its outcome in multiples of `outcomeUnit`.
+   * no ID is given, the codes of `colocation.ts` follow. A replacing job adds its outcome in multiples of `outcomeUnit`.
    */
   readonly numbers: readonly number[];
+  /** By job, if no ID is given. */
+  readonly shifts: readonly number[];
   /** By job: the item of another job that has its ID. */
   readonly holderIds: readonly (string | undefined)[];
 }
@@ -93,8 +94,6 @@ interface Insertions {
 /** Remembered with requests: never reorder. */
 const outcomeCodes: readonly EnqueueOutcome[] = ["added", "replaced", "rerun"];
 const outcomeUnit = 65_536;
-/** More jobs than this spread over the shards: that costs little per job, and their shifts would all be remembered. */
-const colocatedCountMax = 16;
 
 /** Runs a transaction that changes jobs. */
 export async function runWithJobs(
@@ -153,11 +152,12 @@ export async function runWithJobs(
       const cancelled = own.length === 0
         ? states
         : own.splice(0, cancels.length).map((code) => stateCodes[code]);
-      const enqueued = enqueuedOf(
-        given,
-        { ...plan, ...own.length > 0 && { numbers: own } },
-        serials,
-      );
+      const isOfEarlierPlan = own.length > 0 && String(own) !== String(plan.numbers);
+      const earlier = isOfEarlierPlan && {
+        numbers: own,
+        shifts: hasGivenIds ? [] : shiftsOf({ jobs, now: own[0], serials }, own.slice(1)),
+      };
+      const enqueued = enqueuedOf(given, { ...plan, ...earlier }, serials);
       return {
         ...result,
         numbers: numbers.length > 0 ? numbers : undefined,
@@ -203,8 +203,8 @@ function planInsertions(
     readonly serials: readonly number[];
   },
 ): Insertions {
-  const shifts = colocatingShifts(store, given, { now, serials });
-  const numbers = [now, ...shifts.map((shift) => shift + 1)];
+  const { shifts, codes } = colocationOf(store, given, { now, serials });
+  const numbers = [now, ...codes];
   const holderIds = given.jobs.map((job, at) => {
     const due = now + job.delayMicros;
     const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
@@ -220,48 +220,33 @@ function planInsertions(
     }
     return holderId;
   });
-  return { numbers, holderIds };
+  return { numbers, shifts, holderIds };
 }
 
-/**
- * Returns what to add to the serials of the jobs, so that their items lie in the shard of the first key that the caller
- * writes. A transaction within one shard then needs no two-phase commit. Empty if the jobs stay where they are.
- */
-function colocatingShifts(
+/** Places the jobs in the shard of the transaction's first key. */
+function colocationOf(
   store: QueueStore,
-  { transaction, acks, jobs, hasIds }: QueueTransaction,
+  { transaction, acks, jobs, hasIds, request }: QueueTransaction,
   { now, serials }: { readonly now: number; readonly serials: readonly number[] },
-): number[] {
-  const neighbor = transaction.mutations.at(0)?.key ?? acks.at(0);
-  if (neighbor === undefined || store.shardMap.count === 1 || jobs.length > colocatedCountMax) {
-    return [];
-  }
+): Colocation {
+  if (jobs.length === 0 || store.shardMap.count === 1) return scattered;
   // A given ID selects its own shard. An older member would answer a retry without the shifts.
-  if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasIds(prefix))) return [];
-  // No serial moves an item of a queue that is confined to one shard.
-  if (jobs.every(({ prefix }) => store.shardMap.onlyShardOf(prefixRange(prefix)) !== undefined)) {
-    return [];
-  }
-  // Shifts accumulate, so the serials keep the order of the jobs.
-  let shift = 0;
-  return jobs.map(({ prefix, delayMicros }, at) => {
-    const first = serials[at] + shift;
-    const keyOf = (choice: number): string =>
-      prefix + newItemName(now + delayMicros, first + choice);
-    return shift += firstInShard(store, neighbor, keyOf);
-  });
+  if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasIds(prefix))) return scattered;
+  const neighbor = transaction.mutations.at(0)?.key ?? acks.at(0) ??
+    (request && anchorOf(jobs[0].prefix, request));
+  return colocate(store, { jobs, now, serials }, neighbor);
 }
 
 function enqueuedOf(
   { jobs, hasIds }: QueueTransaction,
-  { numbers: [now, ...codes], holderIds }: Insertions,
+  { numbers: [now, ...codes], shifts, holderIds }: Insertions,
   serials: readonly number[],
 ): Enqueued[] {
   const rest = codes.values();
   const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
   return jobs.map(({ prefix, jobId, delayMicros, isReplacing }, at) => {
     const givenCode = jobId === undefined ? 1 : rest.next().value ?? 0;
-    const code = hasGivenIds ? givenCode % outcomeUnit : codes.at(at) ?? 1;
+    const code = hasGivenIds ? givenCode % outcomeUnit : (shifts.at(at) ?? 0) + 1;
     const id = newItemName(now + delayMicros, serials[at] + Math.max(0, code - 1));
     if (isReplacing) {
       const outcome = outcomeCodes[Math.floor(givenCode / outcomeUnit)];

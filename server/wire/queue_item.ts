@@ -107,6 +107,15 @@ export function parseItemName(text: string): ItemName | undefined {
   return { due: parseInt(match[1], 16), serial: match[2], tryCount: Number(match[3]) };
 }
 
+/** As `parseItemName`, for an `id` that a take or an extension can have returned. */
+export function parseDeliveryId(id: string): ItemName | undefined {
+  const isFiled = id.startsWith(deadFolder);
+  const name = parseItemName(isFiled ? id.slice(deadFolder.length) : id);
+  return name !== undefined && name.due % 2 === 0 && isFiled !== name.tryCount > 0
+    ? name
+    : undefined;
+}
+
 /** Tells whether a prefix is that of a dead-letter queue. */
 export function isDeadQueue(prefix: string): boolean {
   return prefix.endsWith("/dead/");

@@ -199,6 +199,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     message: untilSupported("replace jobs"),
   },
   queueVacuum: { policy: "reachable", uses: [] },
+  bulkColocation: { policy: "all", uses: [] },
   holderChecks: {
     policy: "all_then_none",
     ...recorded("which does not support fenced writes"),

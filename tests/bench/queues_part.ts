@@ -1,5 +1,6 @@
 /**
- * Jobs per second of a queue with a small and a large backlog, beside BullMQ on Redis with a sync per write.
+ * Jobs per second of a queue with a small and a large backlog, and on four shards, beside BullMQ on Redis with a sync
+ * per write.
  *
  * The handlers do nothing, and a producer replaces each job, so the backlog stays constant while deleted items pile
  * up before it. The systems take turns on the same data, so that other work on the machine hits all alike.
@@ -13,7 +14,7 @@ import { AnkyloNode } from "./ankylo_node.ts";
 import { isInstalled, startPeer } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
 import { valueText } from "./protocols.ts";
-import { type RunSettings, type Samples, smallBacklog } from "./samples.ts";
+import { type RunSettings, type Samples, shardedBacklog, smallBacklog } from "./samples.ts";
 
 const handlerCount = 32;
 const smallBacklogCount = 10_000;
@@ -42,7 +43,12 @@ export async function runQueuesPart(settings: RunSettings, samples: Samples): Pr
   settings.onStep(`enqueuing ${manyKeyCount} items`);
   const large = await ankylo(place, { name: "ankylo", backlogCount: manyKeyCount });
   const small = await ankylo(place, { name: smallBacklog, backlogCount: smallBacklogCount });
-  const systems = [large, small, ...isInstalled("redis") ? [await bullMq(place)] : []];
+  const sharded = await ankylo(place, {
+    name: shardedBacklog,
+    backlogCount: smallBacklogCount,
+    shardCount: 4,
+  });
+  const systems = [large, small, sharded, ...isInstalled("redis") ? [await bullMq(place)] : []];
   for (const workerCount of [1, handlerCount]) {
     const subject = `${workerCount} x ${handlerCount / workerCount} handlers`;
     settings.onStep(subject);
@@ -55,7 +61,7 @@ export async function runQueuesPart(settings: RunSettings, samples: Samples): Pr
       }
     }
   }
-  for (const { name: system, queue } of [large, small]) {
+  for (const { name: system, queue } of [large, small, sharded]) {
     for (const fresh of [true, false]) {
       const startMs = performance.now();
       await queue.stats({ fresh });
@@ -67,9 +73,16 @@ export async function runQueuesPart(settings: RunSettings, samples: Samples): Pr
 
 async function ankylo(
   { directory, stack }: Place,
-  { name, backlogCount }: { readonly name: string; readonly backlogCount: number },
+  { name, backlogCount, shardCount = 1 }: {
+    readonly name: string;
+    readonly backlogCount: number;
+    readonly shardCount?: number;
+  },
 ) {
-  const node = await AnkyloNode.start(`${directory}/queue_${backlogCount}`, []);
+  const node = await AnkyloNode.start(`${directory}/queue_${backlogCount}_${shardCount}`, [
+    "--shards",
+    `${shardCount}`,
+  ]);
   stack.defer(() => node.remove());
   const db = stack.use(connect(`http://127.0.0.1:${node.peer.port}`, { timeout: "2m" }));
   const queue = db.queue("jobs");

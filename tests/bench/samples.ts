@@ -13,6 +13,9 @@ export const oneShard = "one shard";
 /** A queue of ours with ten thousand items, beside one with a million. */
 export const smallBacklog = "small backlog";
 
+/** The same queue on four shards. */
+export const shardedBacklog = "small backlog, 4 shards";
+
 /** Ours, replacing the whole document. */
 export const plainPuts = "plain puts";
 

@@ -55,7 +55,7 @@ import {
   queueDelayMsMax,
   queuePauseCountMax,
 } from "../../wire/limits.ts";
-import { deadFolder, isDeadQueue, parseItemName, termsDefault } from "../../wire/queue_item.ts";
+import { isDeadQueue, parseDeliveryId, termsDefault } from "../../wire/queue_item.ts";
 import { committedOf, refusalOf, runCommand } from "./commands.ts";
 import { explainOutage } from "./queue_outage.ts";
 import { jobIdText, prefixOf } from "./queue_requests.ts";
@@ -217,10 +217,8 @@ export function readEnqueue(
 export function readAck(exchange: Exchange, given: unknown, where: string): Ack | undefined {
   if ((given as { op?: unknown } | null)?.op !== "ack") return undefined;
   const { queue, id } = readFields(ackFields, given, where);
-  const isFiled = id.startsWith(deadFolder);
-  const name = parseItemName(isFiled ? id.slice(deadFolder.length) : id);
   // The name of a waiting job would commit the effects of a job that nobody has taken.
-  if (name === undefined || name.due % 2 === 1 || isFiled === name.tryCount > 0) {
+  if (parseDeliveryId(id) === undefined) {
     const reason = "it must be the id from the last take or extension, not the jobId";
     throw unreadable({ field: `${where}.id` }, reason);
   }

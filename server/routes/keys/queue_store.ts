@@ -35,6 +35,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     caller,
     owner: exchange.owner,
     enableJobIds: () => tryJobIds(context),
+    mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
     mayWrite: (key) => caller.rights.has("write", key),
     submit(command, { purpose, request, label }) {
       if (purpose === "write") return submit(exchange, command, { request, label });

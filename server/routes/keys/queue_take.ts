@@ -31,6 +31,7 @@ import {
   prefixInPath,
 } from "./queue_requests.ts";
 import { storeOf } from "./queue_store.ts";
+import { ackIds, acknowledgeAndTake, ackResults } from "./queue_take_acks.ts";
 import type { QueueReclaimer } from "./queue_reclaimer.ts";
 
 interface Take {
@@ -40,6 +41,7 @@ interface Take {
   readonly holdMs: number;
   readonly waitMs: number;
   readonly countMax: number;
+  readonly tag: string | undefined;
 }
 
 const lineCountMax = 1_000;
@@ -90,31 +92,47 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
     parameters: {
       wait: "Long-poll up to this long for an item",
       limit: "Most items to lease; the response is then a list",
+      ack: "IDs of items to acknowledge; the response is then a list, even an empty one",
     },
     query: {
       for: time(1, queueHoldMsMax),
       wait: time(0, waitMsMax),
       limit: integerText(1, queueItemCountMax),
+      ack: ackIds,
       exact: flag,
     },
-    answer: { anyOf: [taken, objectSchema("TakenItems", { items: listSchema(taken) })] },
+    answer: {
+      anyOf: [taken, objectSchema("TakenItems", { items: listSchema(taken), "acks?": ackResults })],
+    },
     others: { 204: "No item is available" },
     problems: [...keyWriteProblems, "key_too_large"],
     async handle(exchange, query) {
-      const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, exact: isExact } = query;
+      const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, ack: ids, exact: isExact } =
+        query;
       exchange.resources.admitAnswer();
       const prefix = prefixInPath(exchange, { ending: "/take" });
       const countMax = limit ?? 1;
       const store = storeOf(exchange);
+      const [, tag, lostMs] = tagPattern.exec(exchange.header("prefer") ?? "") ?? [];
+      if (tag !== undefined && lostMs !== undefined) {
+        const releasing = releaseLost(store, { prefix, tag, holdMs, elapsedMs: Number(lostMs) });
+        await reclaimer.observe(prefix, releasing).catch(explainOutage(exchange, prefix));
+      }
       const line = lines.of(store, prefix);
-      const taking = takeInLine(exchange, { line, store, prefix, holdMs, waitMs, countMax });
-      const items = await reclaimer.observe(prefix, taking, ({ length }) => length > 0).catch(
-        explainOutage(exchange, prefix),
-      );
-      exchange.resources.chargeOperations(items.length);
+      const take = (): Promise<readonly Delivery[]> =>
+        reclaimer.observe(
+          prefix,
+          takeInLine(exchange, { line, store, prefix, holdMs, waitMs, countMax, tag }),
+          ({ length }) => length > 0,
+        ).catch(explainOutage(exchange, prefix));
+      const isLongPoll = waitMs > 0;
+      const { items, acks } = ids === undefined
+        ? { items: await take(), acks: undefined }
+        : await acknowledgeAndTake(exchange, { store, reclaimer, prefix, ids, isLongPoll, take });
+      exchange.resources.chargeOperations(items.length + (ids?.length ?? 0));
       if (items.length === 0) {
         warnOfRemoteJobs(exchange, prefix, line.remoteOwner);
-        return exchange.response.empty(204);
+        if (acks === undefined) return exchange.response.empty(204);
       }
       const shown = items.map(({ id, jobId, value, version, tryCount, until, reason }) => {
         exchange.sawVersion(version, prefix + id);
@@ -126,21 +144,17 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
         };
         return { id, value, fields };
       });
-      return limit === undefined
+      return limit === undefined && acks === undefined
         ? answerItem(exchange, shown[0], { isExact })
-        : answerItems(exchange, shown, { isExact });
+        : answerItems(exchange, shown, { isExact, head: acks && { acks } });
     },
   });
 }
 
 async function takeInLine(
   exchange: Exchange,
-  { line, store, prefix, holdMs, waitMs, countMax }: Take,
+  { line, store, prefix, holdMs, waitMs, countMax, tag }: Take,
 ): Promise<readonly Delivery[]> {
-  const [, tag, lostMs] = tagPattern.exec(exchange.header("prefer") ?? "") ?? [];
-  if (tag !== undefined && lostMs !== undefined) {
-    await releaseLost(store, { prefix, tag, holdMs, elapsedMs: Number(lostMs) });
-  }
   const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();
   const heldMicros = holdMs * 1_000;
   const isPatient = waitMs > 0;
