@@ -134,17 +134,21 @@ export class SharedTakes {
       if (take.count === 0) take.resolve({ items: [], since: instant() });
       return take.count > 0;
     });
-    while (this.#takes.length > 0 && this.#inFlightCount < inFlightCountMax) void this.#sendNext();
+    while (this.#takes.length > 0 && this.#inFlightCount < inFlightCountMax) {
+      const failedSeries = this.#failedSeries.shift();
+      const takes = this.#nextTakes();
+      this.#send(takes, failedSeries).catch((error) =>
+        takes.forEach(({ reject }) => reject(error))
+      );
+    }
     // Acknowledgments may wait for the next take, but never behind a long poll.
     const keptCount = this.#takes.length > 0 && this.#carried.size > 0 ? ackCountMax : 0;
     for (const { resolve } of this.#acks.splice(keptCount)) resolve("unsent");
   }
 
-  /** Sends one request for the first workers. Never rejects. */
-  async #sendNext(): Promise<void> {
-    const failedSeries = this.#failedSeries.shift();
+  /** Sends one request for some workers. */
+  async #send(takes: PendingTake[], failedSeries: TakeSeries | undefined): Promise<void> {
     const series = failedSeries ?? new TakeSeries();
-    const takes = this.#nextTakes();
     const mayCarry = failedSeries === undefined && now() >= this.#rejectedUntil;
     const acks = this.#acks.splice(0, mayCarry ? ackCountMax : 0);
     const since = instant();
@@ -172,9 +176,10 @@ export class SharedTakes {
         else if (acks.length > 0) take.resolve({ items: [], since });
         else take.reject(error);
       }
+    } finally {
+      this.#inFlightCount--;
+      this.update();
     }
-    this.#inFlightCount--;
-    this.update();
   }
 
   #nextTakes(): PendingTake[] {

@@ -11,6 +11,7 @@ import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { keyDetails, keyText } from "../wire/keys.ts";
+import { parseDeliveryId } from "../wire/queue_item.ts";
 import { percentDecode } from "../wire/url.ts";
 import { refusals, type Subject, type Touched } from "../access/audit_notes.ts";
 
@@ -75,7 +76,7 @@ export function subjectOf(
     if (keyNames.includes(decoded(term))) keys[decoded(term)] ??= decoded(value);
     else if (isOrder && status !== 400) addTerm(decoded(term), decoded(value));
     else if (name === "queue" && status !== 400 && decoded(term) === "ack") {
-      about.ack = [about.ack ?? [], decoded(value).split(",")].flat();
+      about.ack = [about.ack ?? [], decoded(value).split(",").filter(parseDeliveryId)].flat();
     }
   }
   const answered = exchange.answered as Record<string, unknown> | undefined;

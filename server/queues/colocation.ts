@@ -9,7 +9,6 @@
  *
  * @module
  */
-import { coverageMark } from "../../storage/env/mod.ts";
 import { hashCount, hashOf, prefixRange } from "../node/mod.ts";
 import { newItemName, type NewJob } from "./enqueue.ts";
 import { firstInShard } from "./moves.ts";
@@ -59,7 +58,6 @@ export function colocate(
   const { start, end } = shardMap.hashesOf(shardMap.shardOf(neighbor));
   const isTooCostly = jobs.length * hashCount / (end - start) > shiftMax / 2;
   if (isTooCostly || prefixes.some(isConfined) || !store.mayColocateBulk()) return scattered;
-  coverageMark("bulk enqueue in one shard");
   return { shifts: shiftsOf(unplaced, [start, end]), codes: [start, end] };
 }
 

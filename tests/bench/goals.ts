@@ -36,6 +36,7 @@ export const goals: readonly Goal[] = [
     return [
       { ...atLeast(name, metric, smallBacklog, 0.7), required: 0.7 },
       atLeast(name, metric, "BullMQ", 1),
+      atLeast(`${name}, 4 shards by 1`, `queue, ${shape} handlers: 4 shards by 1`, undefined, 1),
     ];
   }),
   ...["sum", "grouped total", "filtered total"].map((what) => ({

@@ -54,11 +54,20 @@ export async function runQueuesPart(settings: RunSettings, samples: Samples): Pr
     settings.onStep(subject);
     for (const system of systems) await load(system, { workerCount, loadMs: warmUpMs });
     for (let repetition = 0; repetition < repetitionCount; repetition++) {
+      const rates = new Map<System, number>();
       for (const system of systems) {
         for (const [figure, value, unit] of await load(system, { workerCount, loadMs })) {
           samples.add({ metric: `queue, ${subject}: ${figure}`, system: system.name, value, unit });
+          if (figure === "rate") rates.set(system, value);
         }
       }
+      const value = Number(rates.get(sharded)) / Number(rates.get(small));
+      samples.add({
+        metric: `queue, ${subject}: 4 shards by 1`,
+        system: "ankylo",
+        value,
+        unit: "x",
+      });
     }
   }
   for (const { name: system, queue } of [large, small, sharded]) {

@@ -86,6 +86,8 @@ for (const cause of ["stop", "abort", "stop in an outage", "refusal", "endless h
         await fill(queue, 10);
         await sleep(400);
         ok(tries.length >= 7, `${tries.length} jobs`);
+        // They might receive the jobs that they have released again and again.
+        if (cause === "refusal") aborter.abort();
         await until(() => tries.length + otherCount === 10);
         deepEqual([new Set(tries), errors], [new Set([1]), []]);
         aborter.abort();

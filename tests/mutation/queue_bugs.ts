@@ -10,6 +10,20 @@ const jobs = ["tests/server/routes/keys/queue_jobs_test.ts"];
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
   {
+    name: "queues: a take redelivers the expired job that it acknowledges",
+    file: "server/routes/keys/queue_take_acks.ts",
+    find: "?? 0) < soon",
+    replace: "?? 0) < 0",
+    tests: ["tests/server/routes/keys/queue_take_acks_test.ts"],
+  },
+  {
+    name: "queues: a worker that stops ends the retries of a shared take",
+    file: "client/shared_takes.ts",
+    find: "if (isCutShort && take.taker.mayRetry)",
+    replace: "if (false)",
+    tests: ["tests/client/shared_takes_test.ts"],
+  },
+  {
     name: "queues: an acknowledgement drops the job that was to run once more",
     file: "server/queues/reruns.ts",
     find: "if (!hasRerun(job)) return removalOf(job);",

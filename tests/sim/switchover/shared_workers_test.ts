@@ -16,7 +16,8 @@ import { Sites } from "./sites.ts";
 async function enqueue(db: Client, count: number): Promise<string[]> {
   const commit = db.atomic();
   for (const value of numbersTo(count)) commit.enqueue("q", value, { attempts: 1 });
-  return (await commit.execute()).jobs.map(({ jobId }) => jobId);
+  const { jobs = [] } = await commit.execute();
+  return jobs.map(({ jobId }) => jobId);
 }
 
 async function split(sites: Sites, { fetch }: SiteClients, place: number): Promise<void> {
