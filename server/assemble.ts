@@ -73,6 +73,7 @@ import { FrontHost } from "./threads/front_host.ts";
 import type { Port } from "./wire/port.ts";
 import { serveDatabase, type ServedDatabase } from "./threads/served_database.ts";
 import { HttpLinkCaller } from "./link_caller.ts";
+import { permissionAdvice } from "./config/permission_advice.ts";
 
 /** Adapters that replace those of the host. */
 export interface HostParts {
@@ -206,6 +207,8 @@ export interface Assembly {
   serve(port: Port): ServedDatabase;
   /** Uses other tokens and certificates from now on. */
   renew(credentials: Credentials): void;
+  /** Resolves once no quorum depends on this node, or after `stopQuorumWait`. */
+  untilSafeToStop(): Promise<void>;
   /** Tells whether closing needs time to complete an archive. */
   hasArchives(): boolean;
   /** Closes the node. Called once, when no request is in work any more. @param archiveMs The time for the archives. */
@@ -265,6 +268,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       threads.renew(forThreads(renewed));
     },
+    untilSafeToStop: () => node.cluster.stopGuard.wait(config.number("stopQuorumWait")),
     hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
     close: async (archiveMs) => {
       stopGarbageChecks();
@@ -644,7 +648,7 @@ function openArchive(setup: ArchiveSetup, config: ServerConfig): ArchiveTarget &
   const path = target.startsWith("file://") ? target.slice("file://".length) : undefined;
   for (const name of path === undefined ? [] : ["read", "write"] as const) {
     if (Deno.permissions.querySync({ name, path }).state === "granted") continue;
-    const advice = `use \`deno task ankylo serve\`, or give deno --allow-${name}=${path}`;
+    const advice = permissionAdvice(`--allow-${name}=${path}`);
     const message =
       `Cannot use archive=${target}: the process lacks ${name} permission for it; ${advice}`;
     throw new ConfigError("invalid_config", message);

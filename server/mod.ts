@@ -334,6 +334,11 @@ class NodeServer implements Server {
   }
 
   async #stop(): Promise<void> {
+    if (this.#handle !== undefined && !this.#isFatal) {
+      // Even a node that does not wait tells the others that it stops.
+      const safe = this.#assembly?.untilSafeToStop();
+      if (this.#options.config.number("stopQuorumWait") > 0) await safe;
+    }
     this.#closing.abort();
     // The caller of `start` is told why it failed.
     await this.#starting?.catch(() => {});

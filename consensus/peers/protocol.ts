@@ -149,6 +149,8 @@ export const protocolSince = {
   queueVacuum: 17,
   /** The idempotency record of a bulk enqueue holds a hash range (`server/queues/colocation.ts`). */
   bulkColocation: 17,
+  /** A node tells whether it is about to stop (`server/node/admin/stop_guard.ts`). */
+  stopStates: 17,
   /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */
   standbyHistory: 17,
   /** A promotion continues its parent timeline, and clusters change roles (`sharding/cluster/state/cluster_role.ts`). */

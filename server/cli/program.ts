@@ -13,6 +13,7 @@ import { CliError, exitCodes, oneLine } from "./support/cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { type CommandLine, helpWidth } from "./support/command_line.ts";
 import { type CommandEntry, commandGroups, hiddenCommands } from "./commands.ts";
+import { permissionAdvice } from "../config/permission_advice.ts";
 
 /** Runs a command line and returns the exit code. Never rejects. */
 export async function runCli(args: readonly string[], io: CliIo): Promise<number> {
@@ -138,7 +139,7 @@ function withAdvice(code: string, message: string): string {
   if (advice !== undefined) return `${message}; ${advice[1]}`;
   return message.replace(
     /, run again with the (--allow-\w+) flag/,
-    ": use `deno task ankylo serve`, or run deno with $1",
+    (_, flag) => `: ${permissionAdvice(flag)}`,
   );
 }
 

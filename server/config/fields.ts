@@ -726,6 +726,13 @@ const limitFields = [
     bounds: [secondMs, 30 * dayMs],
   },
   {
+    name: "stopQuorumWait",
+    kind: "duration",
+    description: "maximum time to keep serving after SIGTERM while a quorum depends on this node",
+    default: 0,
+    bounds: [0, 24 * 60 * minuteMs],
+  },
+  {
     name: "stopTimeout",
     kind: "duration",
     description: "maximum time to finish requests and complete the archives at shutdown",

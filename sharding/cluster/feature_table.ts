@@ -84,6 +84,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   endorsements: betweenPeers,
   abandonedInAnswers: betweenPeers,
   cleanStop: betweenPeers,
+  stopStates: betweenPeers,
   handoverNotes: betweenPeers,
   snapshotCalls: betweenPeers,
   writeSequences: betweenPeers,

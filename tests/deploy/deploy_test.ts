@@ -190,6 +190,20 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
           ...env,
         },
       });
+    const misplaced = await new Deno.Command(Deno.execPath(), {
+      args: [
+        "run",
+        "--no-prompt",
+        "--allow-env",
+        "--allow-sys",
+        `--allow-read=/backup,/etc/ankylo,${root}`,
+        `${root}server/main.ts`,
+        "serve",
+        "--tls-cert=/etc/tls/tls.crt",
+        "--tls-key=/etc/tls/tls.key",
+      ],
+    }).output();
+    match(new TextDecoder().decode(misplaced.stderr), /tls\.crt.*certificates from \/etc\/ankylo/);
     const etcdAddress = `127.0.0.1:${freePorts(1)[0]}`;
     const node = start(["serve"], { ANKYLO_LISTEN: "127.0.0.1:0", ANKYLO_ETCD_LISTEN: etcdAddress })
       .spawn();

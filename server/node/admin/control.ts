@@ -59,6 +59,7 @@ import { serveJoins } from "./joins.ts";
 import { EventRecorder } from "./events.ts";
 import { preview } from "./preview.ts";
 import { ClusterStatus } from "./status.ts";
+import { StopGuard } from "./stop_guard.ts";
 
 /** An older program answers null to an order that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
@@ -73,6 +74,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
   created: Promise<void> = Promise.resolve();
   readonly features: FeatureGate;
+  readonly stopGuard: StopGuard;
   readonly #events: EventRecorder;
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
@@ -93,6 +95,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     super(parts);
     this.#parts = parts;
     this.features = new FeatureGate(parts, this);
+    this.stopGuard = new StopGuard(parts, this);
     const balancer = new Balancer(parts, (options) => this.shards(options));
     this.#keeper = new ClusterKeeper(parts, balancer);
     this.#planner = new LayoutPlanner(parts);
@@ -356,6 +359,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
       metaGroup,
       (command, { deadlineMs }) => this.#propose(command, deadlineMs),
     );
+    this.stopGuard.serve();
     serveRoom(parts);
     serveAdmission(parts);
     serveRecovery(parts);

@@ -1,0 +1,159 @@
+/**
+ * Delays a graceful stop while a quorum depends on this node.
+ *
+ * A node declares itself `stopping` before its final survey of the others, and counts only those that have not. Of two
+ * nodes that decide at once, at least one therefore sees the other's declaration, and withdraws its own if necessary.
+ *
+ * A node does not wait for a group that has no quorum even with it, or that could never do without it. Nor does it
+ * wait once every reachable voter wants to stop, because that is a shutdown of the whole cluster.
+ *
+ * @module
+ */
+import {
+  ConsensusError,
+  type Membership,
+  type NodeId,
+  PeerCallError,
+  peerSupports,
+} from "../../../consensus/mod.ts";
+import { type ClusterParts, knownGroupsOf } from "../../../sharding/cluster/parts.ts";
+import { machineOf } from "../../../sharding/cluster/state/machines.ts";
+import { memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
+import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+
+/** Sent on the wire. A node is `unready` while it catches up, cannot store, or is connected but does not respond. */
+type StopState = "running" | "unready" | "waiting" | "stopping";
+/** The states of the other connected nodes, by the ID of their first thread. */
+type Survey = ReadonlyMap<NodeId, StopState>;
+
+interface NodeStatus {
+  readonly whyJoining: string | undefined;
+  readonly removal: string | undefined;
+  readonly cannotStore: boolean;
+}
+
+const stateKind = jsonKind<null, StopState>("stop_state", { isForMembers: true });
+const responseMsMax = 1_000;
+const retryMs = 250;
+const logEveryMs = 10_000;
+
+/** The guard of one node. It also responds to the guards of the others. */
+export class StopGuard {
+  readonly #parts: ClusterParts;
+  readonly #status: NodeStatus;
+  #state: StopState = "running";
+
+  constructor(parts: ClusterParts, status: NodeStatus) {
+    this.#parts = parts;
+    this.#status = status;
+  }
+
+  /** Responds to other nodes from now on. */
+  serve(): void {
+    this.#parts.calls.handle(stateKind, this.#parts.metaGroup, () => {
+      const { whyJoining, cannotStore } = this.#status;
+      const isUnready = this.#state === "running" && (whyJoining !== undefined || cannotStore);
+      return Promise.resolve<StopState>(isUnready ? "unready" : this.#state);
+    });
+  }
+
+  /** Resolves once this node may stop, or after `waitMs`. The other nodes then no longer count on it. */
+  async wait(waitMs: number): Promise<void> {
+    const { clock, logger, identity } = this.#parts;
+    const deadlineMs = clock.monotonicMs() + waitMs;
+    for (let nextLogMs = -Infinity; waitMs > 0 && this.#status.removal === undefined;) {
+      const missing = (await this.#attempt()).join(", ");
+      if (missing === "") break;
+      this.#state = "waiting";
+      const nowMs = clock.monotonicMs();
+      if (nowMs >= deadlineMs) {
+        logger.log("error", "stop_loses_quorum", { missing });
+        break;
+      }
+      if (nowMs >= nextLogMs) {
+        nextLogMs = nowMs + logEveryMs;
+        const reason = `Stopping now would lose a quorum: bring back ${missing}`;
+        logger.log("warn", "stop_waits", { reason, leftMs: Math.round(deadlineMs - nowMs) });
+      }
+      // Different pauses keep two nodes from blocking each other again.
+      await clock.sleep(retryMs + identity.nodeId * 37 % retryMs);
+    }
+    this.#state = "stopping";
+  }
+
+  /** Returns the names of the voters to wait for. The first survey keeps a hopeless attempt from blocking others. */
+  async #attempt(): Promise<string[]> {
+    this.#state = "waiting";
+    const first = await this.#survey();
+    const missing = this.#missingVoters(first);
+    if (missing.length > 0) return missing;
+    this.#state = "stopping";
+    return this.#missingVoters(await this.#survey(first));
+  }
+
+  /** @param previous Its unready nodes are not asked again, because that could take long. */
+  async #survey(previous?: Survey): Promise<Survey> {
+    const { identity, channel } = this.#parts;
+    const voters = knownGroupsOf(this.#parts).flatMap(({ membership }) => votersOf(membership));
+    const others = [...new Set(voters.map((voter) => this.#firstThreadOf(voter)))]
+      .filter((nodeId) => nodeId !== identity.nodeId && channel.isConnected(nodeId));
+    return new Map(
+      await Promise.all(
+        others.map(async (
+          nodeId,
+        ): Promise<[NodeId, StopState]> => [
+          nodeId,
+          previous?.get(nodeId) === "unready" ? "unready" : await this.#stateOf(nodeId),
+        ]),
+      ),
+    );
+  }
+
+  async #stateOf(nodeId: NodeId): Promise<StopState> {
+    const { channel, calls, clock, metaGroup: group } = this.#parts;
+    if (!peerSupports(channel, nodeId, "stopStates")) return "running";
+    try {
+      const call = { kind: stateKind, group, question: null, isUrgent: true };
+      return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax });
+    } catch (error) {
+      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      return "unready";
+    }
+  }
+
+  #missingVoters(survey: Survey): string[] {
+    if (survey.values().every((state) => state === "waiting" || state === "stopping")) return [];
+    const { identity, channel, machine } = this.#parts;
+    const isOwn = (voter: NodeId): boolean => this.#firstThreadOf(voter) === identity.nodeId;
+    const stays = (voter: NodeId): boolean => {
+      const state = survey.get(this.#firstThreadOf(voter));
+      return channel.isConnected(voter) && (state === "running" || state === "waiting");
+    };
+    const missing = knownGroupsOf(this.#parts).flatMap(({ membership }) => {
+      const isNeeded = votersOf(membership).some(isOwn) && !hasQuorum(membership, stays) &&
+        hasQuorum(membership, (voter) => isOwn(voter) || channel.isConnected(voter)) &&
+        hasQuorum(membership, (voter) => !isOwn(voter));
+      return isNeeded ? votersOf(membership).filter((voter) => !isOwn(voter) && !stays(voter)) : [];
+    });
+    return [...new Set(missing)].map((id) => memberOfId(machine.state, id)?.name ?? `node ${id}`);
+  }
+
+  /** The threads of a process stop together, and the first one responds for them. */
+  #firstThreadOf(nodeId: NodeId): NodeId {
+    const { state } = this.#parts.machine;
+    const member = memberOfId(state, nodeId);
+    return (member && memberOfName(state, machineOf(member))?.nodeId) ?? nodeId;
+  }
+}
+
+function votersOf({ voters, votersOutgoing }: Membership): NodeId[] {
+  return [...voters, ...votersOutgoing];
+}
+
+function hasQuorum(membership: Membership, isUp: (voter: NodeId) => boolean): boolean {
+  return [membership.voters, membership.votersOutgoing].every((voters) => {
+    const up = voters.filter(isUp);
+    return voters.length === 0 ||
+      (2 * up.length > voters.length && up.some((voter) => !membership.witnesses.includes(voter)));
+  });
+}

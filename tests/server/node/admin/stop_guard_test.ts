@@ -1,0 +1,95 @@
+/**
+ * Graceful stops that wait for the quorum.
+ */
+import { deepEqual, equal } from "node:assert/strict";
+import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
+import { setAll } from "../../../sharding/resharding/resharded_cluster.ts";
+import {
+  holdersOf,
+  join,
+  placedCluster,
+  settle,
+  unplacedCluster,
+} from "../../../sharding/router/placed_cluster.ts";
+
+/** Asks nodes to stop, and returns a list to which each is added once it may. */
+function askToStop(cluster: ArchivedCluster, names: readonly string[], waitMs = 20_000): string[] {
+  const released: string[] = [];
+  for (const name of names) {
+    cluster.member(name).node.cluster.stopGuard.wait(waitMs).then(() => released.push(name));
+  }
+  return released;
+}
+
+async function fiveNodes(): Promise<ArchivedCluster> {
+  const cluster = await unplacedCluster();
+  for (const name of ["d", "e"]) await join(cluster, name, "data");
+  await cluster.run(3_000);
+  return cluster;
+}
+
+for (const protocolVersion of [16, undefined]) {
+  Deno.test(`a stop waits until a missing voter is back, with protocol ${protocolVersion ?? "unpinned"}`, async () => {
+    await using cluster = await unplacedCluster({ protocolVersion });
+    const image = cluster.kill("b");
+    // With the older protocol, a node knows only its connections.
+    if (protocolVersion !== undefined) await cluster.run(5_000);
+    const released = askToStop(cluster, ["c"]);
+    await cluster.run(5_000);
+    await setAll(cluster, "0");
+    deepEqual(released, []);
+    await cluster.start([["b", image]], { isArchiving: false });
+    await cluster.until(() => released.length === 1, 5_000);
+    cluster.kill("c");
+    await cluster.run(3_000);
+    await setAll(cluster, "1");
+  });
+}
+
+Deno.test("of nodes that stop at once, only as many proceed as the quorum allows, until the time limit", async () => {
+  for (const [open, spareCount] of [[unplacedCluster, 1], [fiveNodes, 2]] as const) {
+    await using cluster = await open();
+    const names = [...cluster.members.keys()].slice(1);
+    const released = askToStop(cluster, names, 8_000);
+    await cluster.run(3_000);
+    equal(released.length, spareCount);
+    for (const name of released) cluster.kill(name);
+    await cluster.run(3_000);
+    await setAll(cluster, "0");
+    equal(released.length, spareCount);
+    await cluster.until(() => released.length === names.length, 5_000);
+  }
+});
+
+Deno.test("a node that stops without waiting is not counted on, and a whole cluster can stop", async () => {
+  await using cluster = await unplacedCluster();
+  askToStop(cluster, ["a"], 0);
+  const second = askToStop(cluster, ["b"]);
+  await cluster.run(2_000);
+  deepEqual(second, []);
+  const third = askToStop(cluster, ["c"]);
+  await cluster.until(() => second.length + third.length === 2, 2_000);
+});
+
+Deno.test("a stop waits for a placed shard only on the nodes that hold it", async () => {
+  await using cluster = await fiveNodes();
+  await settle(cluster, { kind: "rebalance", replicaCount: 3 });
+  const holders = holdersOf(cluster, 1);
+  const [lost, needed] = holders.filter((name) => !holdersOf(cluster, 2).includes(name));
+  const others = [...cluster.members.keys()].filter((name) => !holders.includes(name));
+  cluster.kill(lost);
+  const released = askToStop(cluster, [needed, others[0]], 5_000);
+  await cluster.run(4_000);
+  deepEqual(released, [others[0]]);
+  await cluster.until(() => released.length === 2, 5_000);
+});
+
+Deno.test("a stop does not wait for a quorum that is lost, or for a shard with one replica", async () => {
+  await using lost = await fiveNodes();
+  for (const name of ["c", "d", "e"]) lost.kill(name);
+  await using unreplicated = await placedCluster();
+  for (const cluster of [lost, unreplicated]) {
+    const released = askToStop(cluster, ["b"]);
+    await cluster.until(() => released.length === 1, 10_000);
+  }
+});
