@@ -7,6 +7,7 @@ import { hash } from "node:crypto";
 import { basename } from "node:path";
 import { packBoth } from "../pack.ts";
 import { billOfMaterials } from "../sbom.ts";
+import { packChart } from "./chart.ts";
 import type { Plan } from "./plan.ts";
 import { type Programs, ReleaseError } from "./programs.ts";
 
@@ -14,13 +15,14 @@ import { type Programs, ReleaseError } from "./programs.ts";
 export interface ReleaseFiles {
   /** The tarballs, by package name. */
   readonly packages: Readonly<Record<string, string>>;
-  /** The tarballs, the SBOM and their checksums. */
+  /** The tarballs, the chart, the SBOM and their checksums. */
   readonly assets: readonly string[];
   readonly notes: string;
 }
 
 /** What the files depend on, and the directory for them. */
-export interface FileOptions extends Pick<Plan, "version" | "commit" | "notes" | "repositoryUrl"> {
+export interface FileOptions
+  extends Pick<Plan, "version" | "commit" | "notes" | "repositoryUrl" | "image"> {
   readonly folder: string;
 }
 
@@ -31,17 +33,18 @@ export async function buildFiles(programs: Programs, options: FileOptions): Prom
   const repository = repositoryUrl && { type: "git", url: `git+${repositoryUrl}.git` };
   const { full, client } = await packBoth(folder, { repository, gitHead: commit });
   await checkPackages(programs, { full, client, version });
+  const chart = await packChart(programs, options);
 
   const sbom = `${folder}/ankylo-${version}.cdx.json`;
   Deno.writeTextFileSync(sbom, billOfMaterials());
   const checksums = `${folder}/SHA256SUMS`;
-  const lines = [full, client, sbom]
+  const lines = [full, client, chart, sbom]
     .map((path) => `${hash("sha256", Deno.readFileSync(path))}  ${basename(path)}\n`);
   Deno.writeTextFileSync(checksums, lines.join(""));
   const notes = `${folder}/notes.md`;
   Deno.writeTextFileSync(notes, `${options.notes}\n`);
   const packages = { "ankylo": full, "ankylo-client": client };
-  return { packages, assets: [full, client, sbom, checksums], notes };
+  return { packages, assets: [full, client, chart, sbom, checksums], notes };
 }
 
 /** Checks that an `ankylo` command reports the version, and can run a node. */

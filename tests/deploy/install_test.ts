@@ -27,6 +27,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       folder: home,
       version: project.version,
       commit: "abc123",
+      image: `ankylo:${project.version}`,
       notes: "",
       repositoryUrl: "https://git.example/owner/ankylo",
     });

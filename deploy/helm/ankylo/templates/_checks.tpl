@@ -65,6 +65,9 @@
       {{- range .spec.containers }}
         {{- range .env }}{{ $_ := set $env .name .value }}{{ end }}
       {{- end }}
+      {{- if and $isReady $.Values.standby.follow (not (hasKey $env "ANKYLO_FOLLOW")) }}
+        {{- fail "standby.follow needs a new release. A primary becomes a standby only through `ankylo switchover`" }}
+      {{- end }}
       {{- $modes := list $peerMode (hasKey $env "ANKYLO_PEER_TLS_CERT" | ternary ($env.ANKYLO_PEER_TLS_MODE | default "required") "off") }}
       {{- if and $live $isReady (has "off" $modes) (has "required" $modes) }}
         {{- fail (printf "Peer TLS is %s on %s, so new pods could not reach it. To turn TLS on or off, first complete a rollout with tls.secretName and tls.peerMode=optional" (last $modes) $pod) }}
