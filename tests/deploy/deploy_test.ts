@@ -20,6 +20,7 @@ import { program } from "../server/cli/loaded_program.ts";
 const root = new URL("../../", import.meta.url).pathname;
 const manual: readonly string[] = [
   "operations",
+  "kubernetes",
   "scaling",
   "backup",
   "replication",

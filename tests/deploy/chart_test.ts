@@ -1,0 +1,211 @@
+/**
+ * Lints and renders the Helm chart. `deno task trial kubernetes` runs it on a cluster.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { parseAllDocuments } from "npm:yaml@2.9.1";
+import project from "../../deno.json" with { type: "json" };
+import { chartPath, manifestUrl, renderManifest } from "../../deploy/helm/manifest.ts";
+import { packChart } from "../../deploy/release/chart.ts";
+import { Programs } from "../../deploy/release/programs.ts";
+import { readConfig } from "../../server/config/config.ts";
+import { findProgram } from "../support/programs.ts";
+import { isLongRun } from "../support/share.ts";
+
+/** Untyped objects, by `KIND/NAME`. */
+type Objects = Record<string, ReturnType<typeof JSON.parse>>;
+
+const withHelm = { ignore: !isLongRun || findProgram("helm") === undefined };
+const everything = {
+  replicas: 5,
+  tls: { secretName: "certificate" },
+  archive: { url: "file:///backup/shop", claimName: "shared", secretName: "aws" },
+  restore: { from: "s3://old/shop", to: "yesterday 18:00", withTokens: true },
+  etcd: { enabled: true },
+  serviceMonitor: { enabled: true, labels: { release: "prometheus" } },
+  networkPolicy: { enabled: true },
+  image: { pullSecrets: ["registry"] },
+  nodeSelector: { pool: "data" },
+  tolerations: [{ operator: "Exists" }],
+  serviceAccountName: "backups",
+};
+
+function helm(args: readonly string[], values: object = {}): string {
+  const options = { input: JSON.stringify(values), encoding: "utf8", stdio: "pipe" } as const;
+  return execFileSync(
+    "helm",
+    [...args, "--kube-version=1.30.0", "--namespace=prod", "--values=-"],
+    options,
+  );
+}
+
+function parse(text: string): Objects {
+  return Object.fromEntries(
+    parseAllDocuments(text).map((document) => {
+      deepEqual(document.errors, []);
+      const object = document.toJS();
+      return [`${object.kind}/${object.metadata.name}`, object];
+    }),
+  );
+}
+
+function render(values: object, chart = chartPath): Objects {
+  return parse(helm(["template", "shop", chart], values));
+}
+
+function containerOf(objects: Objects, key = "StatefulSet/shop-ankylo"): Objects {
+  return objects[key].spec.template.spec.containers[0];
+}
+
+/** Expands the second pod's variables in order, as the kubelet does. */
+function environmentOf(objects: Objects): Record<string, string> {
+  const fields: Record<string, string> = {
+    "metadata.name": "shop-ankylo-1",
+    "metadata.namespace": "prod",
+  };
+  const env: Record<string, string> = {};
+  for (const { name, value, valueFrom } of containerOf(objects).env) {
+    env[name] = value?.replaceAll(/\$\$|\$\((\w+)\)/g, (text: string, other: string) =>
+      text === "$$" ? "$" : env[other] ?? text) ?? fields[valueFrom.fieldRef?.fieldPath] ?? "";
+  }
+  return env;
+}
+
+Deno.test("the chart passes Helm's lint", withHelm, () => {
+  for (const values of [{}, everything]) {
+    match(helm(["lint", "--strict", chartPath], values), / 0 chart\(s\) failed/);
+  }
+});
+
+Deno.test("the plain manifest is generated from the chart", withHelm, () => {
+  equal(Deno.readTextFileSync(manifestUrl), renderManifest(), "Run deno task manifest");
+});
+
+Deno.test("the manifest keeps the immutable fields of existing installations", () => {
+  const { spec } = parse(Deno.readTextFileSync(manifestUrl))["StatefulSet/ankylo"];
+  deepEqual(
+    [spec.serviceName, spec.podManagementPolicy, spec.selector, spec.volumeClaimTemplates],
+    [
+      "ankylo-peers",
+      "Parallel",
+      { matchLabels: { "app.kubernetes.io/name": "ankylo" } },
+      [{
+        metadata: { name: "data" },
+        spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "20Gi" } } },
+      }],
+    ],
+  );
+});
+
+Deno.test("the chart's features reach the settings, probes and other objects", withHelm, () => {
+  const objects = render(everything);
+  for (const { metadata: { name, namespace } } of Object.values(objects)) {
+    ok(name.includes("shop-ankylo") && (namespace === "prod" || name.endsWith(".prod")), name);
+  }
+  const env = environmentOf(objects);
+  const config = readConfig({ environment: (name) => env[name] });
+  const host = "shop-ankylo-1.shop-ankylo-peers.prod.svc";
+  equal(config.text("advertise"), `https://${host}:4512`);
+  equal(config.text("etcdAdvertise"), `https://${host}:2379`);
+  equal(config.text("peerTlsCa"), env.ANKYLO_TLS_CA);
+  equal(config.text("archive"), everything.archive.url);
+  ok(env.ANKYLO_URL.startsWith(`https://${host}:4512,`));
+  for (const probe of ["startupProbe", "livenessProbe", "readinessProbe"]) {
+    equal(containerOf(objects)[probe].httpGet.scheme, "HTTPS");
+  }
+  const { terminationGracePeriodSeconds } = objects["StatefulSet/shop-ankylo"].spec.template.spec;
+  ok(
+    config.number("stopQuorumWait") + config.number("stopTimeout") <
+      1_000 * (terminationGracePeriodSeconds - 5),
+  );
+  equal(
+    objects["ServiceMonitor/shop-ankylo"].spec.endpoints[0].tlsConfig.serverName,
+    "shop-ankylo.prod.svc",
+  );
+  deepEqual(objects["NetworkPolicy/shop-ankylo"].spec.ingress[1].ports, [{ port: 4512 }, {
+    port: 2379,
+  }]);
+  deepEqual(containerOf(objects, "Job/shop-ankylo-restore").args.slice(2), [
+    "--from=s3://old/shop",
+    "--to=yesterday 18:00",
+    "--with-tokens",
+  ]);
+  equal(env.FIRST_MEMBERS, "", "a restored release must never create an empty cluster");
+});
+
+Deno.test(
+  "scaling leaves the pod template unchanged, and no rollout runs without the policies",
+  withHelm,
+  () => {
+    const [three, five] = [{}, { replicas: 5, admissionPolicy: false }].map((values) =>
+      render(values)
+    );
+    const key = "StatefulSet/shop-ankylo";
+    deepEqual(five[key].spec.template, three[key].spec.template);
+    deepEqual(five[key].spec.updateStrategy, { type: "OnDelete" });
+    deepEqual(Object.keys(five).filter((name) => name.startsWith("Validating")), []);
+  },
+);
+
+Deno.test("values reach the node as they were written", withHelm, () => {
+  const text = 'a: "b" #c $(NAMESPACE) $$ {{ .Release.Name }} \\ é\n---\n\'';
+  const follow = "s3://bucket/a b?endpoint=http://s3&x=$(NAMESPACE)";
+  const objects = render({
+    env: { NO: text, N: 10_000_000, ON: false },
+    standby: { follow },
+    secretName: "123",
+  });
+  const env = environmentOf(objects);
+  deepEqual([env.NO, env.N, env.ON, env.ANKYLO_FOLLOW], [text, "10000000", "false", follow]);
+  match(JSON.stringify(objects), /"secret":\{"name":"123"\}/);
+});
+
+Deno.test(
+  "unknown, invalid and contradictory values are errors that name the value",
+  withHelm,
+  () => {
+    const cases: readonly [object, RegExp][] = [
+      [{ replicaCount: 5 }, /replicaCount/],
+      [{ tls: { enabled: true } }, /tls.*enabled/],
+      [{ replicas: 2 }, /replicas/],
+      [{ etcd: { enabled: "false" } }, /etcd.enabled/],
+      [{ image: { repository: "ankylo:1" } }, /image.repository/],
+      [{ networkPolicy: { enabled: true, clients: [] } }, /networkPolicy.clients/],
+      [{ archive: { url: "file:///data/archive" } }, /archive.url/],
+      [{ archive: { url: "file:///backup" } }, /needs archive.claimName/],
+      [{ archive: { secretName: "aws" } }, /need archive.url/],
+      [{ restore: { to: "14:05" } }, /need restore.from/],
+      [{ restore: { from: "s3://a" }, standby: { follow: "s3://a" } }, /cannot be combined/],
+      [{ standby: { delay: "1h" } }, /needs standby.follow/],
+      [{ tls: { peerMode: "optional" } }, /needs tls.secretName/],
+      [{ env: { ANKYLO_DATA_DIR: "/tmp" } }, /env.ANKYLO_DATA_DIR/],
+    ];
+    for (const [values, message] of cases) throws(() => render(values), message);
+    throws(() => helm(["template", "a.b", chartPath]), /another release name/);
+  },
+);
+
+Deno.test(
+  "the packaged chart is reproducible, and names the release's image",
+  withHelm,
+  async () => {
+    const folder = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
+    try {
+      const programs = new Programs({ cwd: folder, env: Deno.env.toObject(), report: () => {} });
+      const { version } = project;
+      const options = { folder, version, image: `registry.example:5000/owner/ankylo:${version}` };
+      const first = Deno.readFileSync(await packChart(programs, options));
+      const path = await packChart(programs, options);
+      deepEqual(Deno.readFileSync(path), first);
+      equal(containerOf(render({}, path)).image, options.image);
+      await rejects(
+        packChart(programs, { ...options, version: "9.9.9" }),
+        /Chart.yaml has version/,
+      );
+    } finally {
+      Deno.removeSync(folder, { recursive: true });
+    }
+  },
+);
