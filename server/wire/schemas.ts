@@ -4,7 +4,8 @@
  * @module
  */
 import { problemKinds } from "./errors.ts";
-import type { JsonSchema } from "./fields.ts";
+import type { Field, JsonSchema } from "./fields.ts";
+import type { ObjectOf, Schema, TypeOf } from "./schema_types.ts";
 
 type BaseType = "string" | "integer" | "number" | "boolean" | "object";
 type TypeName = BaseType | `${BaseType}|null`;
@@ -16,10 +17,9 @@ type TypeName = BaseType | `${BaseType}|null`;
  * @param properties Schemas or names of types: `"string|null"` may be null. A property whose name ends
  * in `?` may be missing.
  */
-export function objectSchema(
-  title: string,
-  properties: Readonly<Record<string, JsonSchema | TypeName>>,
-): JsonSchema {
+export function objectSchema<
+  const Properties extends Readonly<Record<string, JsonSchema | TypeName>>,
+>(title: string, properties: Properties): Schema<ObjectOf<Properties>> {
   const entries = Object.entries(properties);
   return {
     title,
@@ -39,43 +39,56 @@ function typeSchema(names: string): JsonSchema {
 }
 
 /** Returns the schema of a list. */
-export function listSchema(items: JsonSchema): JsonSchema {
+export function listSchema<const Item extends JsonSchema>(
+  items: Item,
+): Schema<readonly TypeOf<Item>[]> {
   return { type: "array", items };
 }
 
+/** Returns the schema of a request field with a fixed set of words, for a response that repeats it. */
+export function wordSchema<Word extends string>(field: Field<Word>): Schema<Word> {
+  return field.schema;
+}
+
 /** Returns the schema, described. */
-export function described(schema: JsonSchema | TypeName, description: string): JsonSchema {
-  return { ...(typeof schema === "string" ? typeSchema(schema) : schema), description };
+export function described<const Given extends JsonSchema | TypeName>(
+  schema: Given,
+  description: string,
+): Schema<TypeOf<Given>> {
+  const given: JsonSchema = typeof schema === "string" ? typeSchema(schema) : schema;
+  return { ...given, description };
 }
 
 /** Returns the schema with null allowed. */
-export function nullable(schema: JsonSchema): JsonSchema {
+export function nullable<const Given extends JsonSchema>(
+  schema: Given,
+): Schema<TypeOf<Given> | null> {
   return { anyOf: [schema, { type: "null" }] };
 }
 
 /** Version of a commit. */
-export const versionstamp: JsonSchema = {
+export const versionstamp: Schema<string> = {
   type: "string",
   pattern: "^[0-9a-f]{20}$",
   description: "20 lower-case hex digits. Later commits have higher ones",
 };
 
 /** Time to the microsecond. */
-export const time: JsonSchema = {
+export const time: Schema<string> = {
   type: "string",
   pattern: "^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d\\.\\d{6}Z$",
   description: "RFC 3339, in UTC, to the microsecond",
 };
 
 /** Duration, such as `30s`. */
-export const durationSchema: JsonSchema = {
+export const durationSchema: Schema<string> = {
   type: "string",
   pattern: "^\\d+(ms|s|m|h|d)$",
   description: "A duration such as 30s",
 };
 
 /** Time from which a value is gone. */
-export const expiresAt: JsonSchema = described(nullable(time), "When the value expires");
+export const expiresAt: Schema<string | null> = described(nullable(time), "When the value expires");
 
 /** Property of a value that is attached to a lease. */
 export const leaseProperties = {
@@ -114,7 +127,10 @@ export const entryProperties = {
 } as const;
 
 /** A stored value with its key. */
-export const entry: JsonSchema = objectSchema("Entry", entryProperties);
+export const entry: Schema<ObjectOf<typeof entryProperties>> = objectSchema(
+  "Entry",
+  entryProperties,
+);
 
 /** Answer to a write. */
 export const written: JsonSchema = objectSchema("Written", { versionstamp });

@@ -6,7 +6,6 @@
  * @module
  */
 import type { Command } from "commander";
-import type { AuditSeal } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { type AuditReport, reaches, verifyTrail } from "../../access/audit_seals.ts";
 import { parseDurationMs } from "../../wire/times.ts";
@@ -17,6 +16,7 @@ import { printJson, printPairs } from "../support/output.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { diskOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 import { settingDefault } from "../../config/settings.ts";
+import type { AuditSeals } from "../support/responses.ts";
 
 interface VerifyOptions extends ServerVerbOptions, KeyOptions {
   readonly dataDir?: string;
@@ -44,7 +44,7 @@ export function defineAudit(command: Command, io: CliIo): void {
   ]).action(async (options: VerifyOptions) => {
     const job = { path: "/v1/admin/audit/verify", name: "check" };
     const report = options.url !== undefined && options.dataDir === undefined
-      ? await runJob(io, clientOf(io, options), job) as unknown as AuditReport
+      ? await runJob<AuditReport>(io, clientOf(io, options), job)
       : await verifyFolder(io, options);
     await (options.output === "json" ? printJson(io, report) : printReport(io, report));
     if (report.problem === null) return checkReach(report, options);
@@ -80,12 +80,12 @@ async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditRep
   const { clusterId, nodeId, nodeName } = identity;
   const kept = options.url === undefined
     ? { clusterId, seals: readSeals(disk, folder) }
-    : await clientOf(io, options).json("/v1/admin/audit");
+    : await clientOf(io, options).json<AuditSeals>("/v1/admin/audit");
   if (kept.clusterId !== clusterId) {
     throw new CliError("refused", `Cannot compare ${folder}: it belongs to another cluster`);
   }
   const place = { disk, directory: auditDirectory(folder), nodeId, nodeName };
-  return await verifyTrail(place, { seals: kept.seals as AuditSeal[], clock: new SystemClock() });
+  return await verifyTrail(place, { seals: kept.seals, clock: new SystemClock() });
 }
 
 function printReport(io: CliIo, report: AuditReport): Promise<void> {

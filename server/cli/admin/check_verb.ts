@@ -77,7 +77,7 @@ async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
 
 async function checkLive(io: CliIo, options: CheckOptions): Promise<Report> {
   const work = { path: "/v1/admin/check", name: "check" };
-  return await runJob(io, clientOf(io, options), work) as unknown as Report;
+  return await runJob<Report>(io, clientOf(io, options), work);
 }
 
 async function printReport(io: CliIo, report: Report, options: CheckOptions): Promise<void> {

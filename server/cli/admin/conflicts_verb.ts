@@ -12,7 +12,6 @@ import {
   keyBytes,
   type KeyFormOptions,
   prefixBase64Help,
-  type Prefixed,
   prefixShown,
   queryOf,
 } from "../support/key_argument.ts";
@@ -27,6 +26,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { ConflictPage, Policies } from "../support/responses.ts";
 
 interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
   readonly limit?: number;
@@ -36,26 +36,7 @@ interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
   readonly force?: boolean;
 }
 
-interface Side {
-  readonly op: string;
-  readonly value?: unknown;
-  readonly valueBase64?: string;
-  readonly cluster: string;
-  readonly time: string;
-}
-
-interface Page {
-  readonly conflicts: readonly {
-    readonly id: string;
-    readonly key?: string;
-    readonly keyBase64?: string;
-    readonly shown: Side;
-    readonly lost: Side;
-  }[];
-  readonly cursor: string | null;
-}
-
-type Policy = Prefixed & { readonly policy: string; readonly home?: string; readonly keep: string };
+type Side = ConflictPage["conflicts"][number]["shown"];
 
 const route = "/v1/conflicts";
 const limitDefault = 100;
@@ -138,9 +119,9 @@ async function pageOf(
   client: ServerCalls,
   options: ConflictOptions,
   { limit, cursor }: { readonly limit: number; readonly cursor: string | undefined },
-): Promise<Page> {
+): Promise<ConflictPage> {
   const query = queryOf({ prefix: prefixOf(options), limit: String(limit), cursor });
-  const page = await client.json(route + query) as unknown as Page;
+  const page = await client.json<ConflictPage>(route + query);
   if (options.keyFormat !== "tuple") return page;
   // This byte continues the last part of a tuple; see `tupleEnd`.
   const at = prefixOf(options)?.length ?? 0;
@@ -153,11 +134,11 @@ async function pageOf(
 async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
   const client = rangeClientOf(io, options);
   const { limit: total = limitDefault } = options;
-  const conflicts: Page["conflicts"][number][] = [];
+  const conflicts: ConflictPage["conflicts"][number][] = [];
   let cursor: string | null | undefined;
   while (cursor !== null && conflicts.length < total) {
     const limit = Math.min(total - conflicts.length, conflictCountMax);
-    const page: Page = await pageOf(client, options, { limit, cursor });
+    const page: ConflictPage = await pageOf(client, options, { limit, cursor });
     conflicts.push(...page.conflicts);
     cursor = page.cursor;
   }
@@ -201,7 +182,7 @@ async function runDismissAll(io: CliIo, options: ConflictOptions): Promise<void>
   let dismissed = 0;
   let cursor: string | null | undefined;
   while (cursor !== null) {
-    const page: Page = await pageOf(client, options, { limit: dismissedCountMax, cursor });
+    const page: ConflictPage = await pageOf(client, options, { limit: dismissedCountMax, cursor });
     const answers = await Promise.allSettled(
       page.conflicts.map(({ id }) => client.json(`${route}/${id}`, request)),
     );
@@ -231,10 +212,10 @@ async function runPolicy(
   const change = kind === "none"
     ? { method: "DELETE" }
     : { method: "PUT", json: { policy: kind ?? "home", home, keep } };
-  const answer = await clientOf(io, options).json(path, wish === undefined ? {} : change);
+  const answer = await clientOf(io, options).json<Policies>(path, wish === undefined ? {} : change);
   if (output === "json") return await printJson(io, answer);
   if (wish !== undefined) return await io.write(kind === "none" ? "removed\n" : "set\n");
-  const rows = (answer.policies as readonly Policy[]).map((one) => [
+  const rows = answer.policies.map((one) => [
     prefixShown(one) || "all keys",
     one.home === undefined ? one.policy : `home=${one.home}`,
     one.policy === "both" ? "until resolved" : one.keep,

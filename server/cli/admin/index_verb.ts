@@ -21,6 +21,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Index, Indexes, Job } from "../support/responses.ts";
 
 interface IndexOptions extends KeyVerbOptions {
   readonly unique?: boolean;
@@ -30,17 +31,6 @@ interface IndexOptions extends KeyVerbOptions {
 /** The name of an index, as answers have it. */
 export interface IndexName extends Prefixed {
   readonly fields: string;
-}
-
-interface Index extends IndexName {
-  readonly unique: boolean;
-  readonly state: string;
-  readonly holders: readonly { readonly key?: string; readonly keyBase64?: string }[] | null;
-  readonly progress: { readonly doneBytes: number; readonly totalBytes: number } | null;
-  readonly upgrade?: Pick<Index, "state" | "holders">;
-  readonly entries: number;
-  readonly sizeBytes: number;
-  readonly usedAt: string | null;
 }
 
 /** The route of indexes. */
@@ -108,7 +98,7 @@ function pathOf(prefix: string, fields: readonly string[], options: IndexOptions
 async function runCreate(io: CliIo, path: string, options: IndexOptions): Promise<void> {
   const client = clientOf(io, options);
   const request = { method: "PUT", body: { unique: options.unique === true } } as const;
-  const answer = await runJob(io, client, {
+  const answer = await runJob<Index | Job & { readonly state: "running" }>(io, client, {
     ...request,
     path,
     name: "build",
@@ -118,14 +108,14 @@ async function runCreate(io: CliIo, path: string, options: IndexOptions): Promis
   if (answer.state === "running") {
     return await io.write("build started; `ankylo index` shows its progress\n");
   }
-  const { entries, sizeBytes } = answer as unknown as Index;
+  const { entries, sizeBytes } = answer;
   await io.write(`ready: about ${grouped(entries)} entries, ${sizeText(sizeBytes)}\n`);
 }
 
 async function runList(io: CliIo, options: IndexOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(indexesRoute);
+  const answer = await clientOf(io, options).json<Indexes>(indexesRoute);
   if (options.output === "json") return await printJson(io, answer);
-  const indexes = answer.indexes as readonly Index[];
+  const { indexes } = answer;
   if (indexes.length === 0) return await io.write("no indexes\n");
   await printTable(
     io,
@@ -142,7 +132,9 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
   );
 }
 
-function stateOf({ state, progress, holders }: Index): string {
+function stateOf(
+  { state, progress, holders }: Pick<Index, "progress" | "holders"> & { readonly state: string },
+): string {
   const keys = holders?.map(({ key, keyBase64 }) => shownKey({ key, keyBase64 }));
   if (keys?.length === 1) return `${state}: ${keys[0]} has too many combinations`;
   if (keys !== undefined) return `${state}: ${keys.join(" = ")}`;

@@ -10,7 +10,7 @@ import { CliError, usageError } from "../support/cli_error.ts";
 import { type CliIo, readInput } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { runJob } from "../support/job_follower.ts";
-import { type Prefixed, prefixShown } from "../support/key_argument.ts";
+import { prefixShown } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText, visible } from "../support/output.ts";
 import {
   clientOf,
@@ -19,6 +19,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Link, Links } from "../support/responses.ts";
 
 interface LinkOptions extends ServerVerbOptions {
   readonly as?: string;
@@ -29,24 +30,6 @@ interface LinkOptions extends ServerVerbOptions {
   readonly peerTokenFile?: string;
   readonly ca?: string;
   readonly rate?: number;
-}
-
-interface Link {
-  readonly name: string;
-  readonly url: string | null;
-  readonly prefixes: readonly Prefixed[];
-  readonly direction: string;
-  readonly bytesPerSecond: number;
-  readonly state: string;
-  readonly reason: string | null;
-  readonly detail: string | null;
-  readonly since: string;
-  readonly lagMs: number;
-  readonly waitingKeys: number;
-  readonly waitingBytes: number;
-  readonly copies: readonly { readonly direction: string; readonly progress: number }[];
-  readonly clockAheadMs: number | null;
-  readonly conflicts: number;
 }
 
 interface Comparison {
@@ -119,7 +102,7 @@ export function defineLink(command: Command, io: CliIo): void {
     if ((peerUrl ?? peerTokenFile ?? ca ?? rate) === undefined) {
       throw usageError("Nothing to change: specify --peer-url, --peer-token-file, --ca or --rate");
     }
-    const links = (await clientOf(io, options).json(route)).links as readonly Link[];
+    const links = (await clientOf(io, options).json<Links>(route)).links;
     if (links.some((link) => link.name === name)) return await runPut(io, name, options);
     throw new CliError("not_found", `Cannot change ${name}: there is no such link`);
   });
@@ -161,9 +144,9 @@ async function runPut(io: CliIo, name: string, options: LinkOptions): Promise<vo
     token: peerTokenFile && tokenIn(await read(peerTokenFile), peerTokenFile),
     ca: options.ca && await read(options.ca),
   };
-  const answer = await clientOf(io, options).json(pathOf(name), { method: "PUT", json });
+  const answer = await clientOf(io, options).json<Link>(pathOf(name), { method: "PUT", json });
   if (options.output === "json") return await printJson(io, answer);
-  await io.write(stateLine(answer as unknown as Link));
+  await io.write(stateLine(answer));
 }
 
 /** Returns the first token of a file in the form of `--access-token-file`. */
@@ -181,9 +164,9 @@ function stateLine({ name, state, reason, detail }: Link): string {
 }
 
 async function runList(io: CliIo, options: LinkOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(route);
+  const answer = await clientOf(io, options).json<Links>(route);
   if (options.output === "json") return await printJson(io, answer);
-  const links = answer.links as readonly Link[];
+  const links = answer.links;
   if (links.length === 0) return await io.write("no links\n");
   await io.write(`this cluster is ${visible(String(answer.name))}\n`);
   await printTable(
@@ -202,7 +185,7 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
     ],
     links.map(({ clockAheadMs: aheadMs, bytesPerSecond, ...link }) => [
       link.name,
-      link.copies.reduce(
+      link.copies.reduce<string>(
         (text, { direction, progress }) => `${text}, ${direction} ${Math.floor(progress * 100)} %`,
         link.state,
       ),
@@ -225,8 +208,8 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
 
 async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<void> {
   const request = { path: `${pathOf(name)}/check`, name: "check" };
-  const found = await runJob(io, clientOf(io, options), request);
-  const { keyCount, differingCount, differing } = found as unknown as Comparison;
+  const found = await runJob<Comparison>(io, clientOf(io, options), request);
+  const { keyCount, differingCount, differing } = found;
   if (options.output === "json") await printJson(io, found);
   else if (differingCount === 0) await io.write(`${grouped(keyCount)} keys, no differences\n`);
   else {

@@ -4,7 +4,6 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import type { Partitioning } from "../../node/mod.ts";
 import { localPartitionNamed, partitionUnits } from "../../node/definitions.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { partitionCountMax } from "../../wire/limits.ts";
@@ -13,7 +12,6 @@ import { confirmDeletion } from "../keys/delete_verb.ts";
 import {
   keyBytes,
   prefixBase64Help,
-  type Prefixed,
   prefixPath,
   prefixShown,
   prefixText,
@@ -28,6 +26,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Partitions } from "../support/responses.ts";
 
 interface PartitionOptions extends KeyVerbOptions {
   readonly by?: string;
@@ -35,18 +34,9 @@ interface PartitionOptions extends KeyVerbOptions {
   readonly yes?: boolean;
 }
 
-interface Partition {
-  readonly name?: string;
-  readonly nameBase64?: string;
-  readonly keptUntil?: string;
-}
+type Partition = Rule["partitions"][number];
 
-interface Rule extends Prefixed {
-  readonly by: Partitioning["unit"];
-  readonly keep: string | null;
-  readonly partitions: Partition[];
-  more: boolean;
-}
+type Rule = Partitions["rules"][number];
 
 const route = "/v1/admin/partitions";
 
@@ -125,8 +115,11 @@ export function definePartition(command: Command, io: CliIo): void {
   });
 }
 
-async function rulesOf(client: ServerCalls, query: Parameters<typeof queryOf>[0]): Promise<Rule[]> {
-  return (await client.json(route + queryOf(query))).rules as Rule[];
+async function rulesOf(
+  client: ServerCalls,
+  query: Parameters<typeof queryOf>[0],
+): Promise<readonly Rule[]> {
+  return (await client.json<Partitions>(route + queryOf(query))).rules;
 }
 
 async function runList(
@@ -136,7 +129,10 @@ async function runList(
 ): Promise<void> {
   const client = clientOf(io, options);
   const only = given === undefined ? undefined : keyBytes(given, options.keyBase64 === true);
-  const rules = await rulesOf(client, { prefix: only });
+  const rules = (await rulesOf(client, { prefix: only })).map((rule) => ({
+    ...rule,
+    partitions: [...rule.partitions],
+  }));
   for (const rule of rules) {
     const prefix = bytesOf(rule.prefix, rule.prefixBase64);
     while (rule.more) {

@@ -5,12 +5,7 @@
  */
 import type { Command } from "commander";
 import type { CliIo } from "../cli_io.ts";
-import {
-  prefixBase64Help,
-  type Prefixed,
-  prefixPath,
-  prefixShown,
-} from "../support/key_argument.ts";
+import { prefixBase64Help, prefixPath, prefixShown } from "../support/key_argument.ts";
 import { printJson, printTable, sizeText } from "../support/output.ts";
 import {
   clientOf,
@@ -19,12 +14,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-
-interface Quota extends Prefixed {
-  readonly bytes: number;
-  readonly used: number;
-  readonly exceeded: boolean;
-}
+import type { Quota, Quotas } from "../support/responses.ts";
 
 const route = "/v1/admin/quotas";
 
@@ -37,9 +27,9 @@ export function defineQuota(command: Command, io: CliIo): void {
     .description("list quotas and their usage");
   withServer(list, ["quota list"]);
   list.action(async (options: KeyVerbOptions) => {
-    const answer = await clientOf(io, options).json(route);
+    const answer = await clientOf(io, options).json<Quotas>(route);
     if (options.output === "json") return await printJson(io, answer);
-    await printQuotas(io, answer.quotas as readonly Quota[]);
+    await printQuotas(io, answer.quotas);
   });
 
   const set = command
@@ -51,9 +41,12 @@ export function defineQuota(command: Command, io: CliIo): void {
   withServer(set, ["quota set shop/ 10GiB"]);
   set.action(async (prefix: string, bytes: number, options: KeyVerbOptions) => {
     const call = { method: "PUT", json: { bytes } } as const;
-    const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), call);
+    const answer = await clientOf(io, options).json<Quota>(
+      prefixPath(route, prefix, options),
+      call,
+    );
     if (options.output === "json") return await printJson(io, answer);
-    await printQuotas(io, [answer as unknown as Quota]);
+    await printQuotas(io, [answer]);
   });
 
   const remove = command

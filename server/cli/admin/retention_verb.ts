@@ -7,12 +7,7 @@ import type { Command } from "commander";
 import { durationHint, parseDurationMs } from "../../wire/durations.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import {
-  prefixBase64Help,
-  type Prefixed,
-  prefixPath,
-  prefixShown,
-} from "../support/key_argument.ts";
+import { prefixBase64Help, prefixPath, prefixShown } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
 import {
   clientOf,
@@ -21,13 +16,9 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Retention } from "../support/responses.ts";
 
-interface Rule extends Prefixed {
-  readonly retention?: string;
-  readonly versions?: number;
-  readonly oldest?: string;
-  readonly oldestTime?: string;
-}
+type Rule = Partial<Retention["rules"][number]>;
 
 const route = "/v1/admin/retention";
 
@@ -62,9 +53,9 @@ export function defineRetention(command: Command, io: CliIo): void {
 }
 
 async function runList(io: CliIo, options: KeyVerbOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(route);
+  const answer = await clientOf(io, options).json<Retention>(route);
   if (options.output === "json") return await printJson(io, answer);
-  const { rules = [], ...node } = answer as Rule & { rules?: readonly Rule[] };
+  const { rules = [], ...node } = answer;
   await printTable(
     io,
     ["keys", "kept", "oldest", "oldest time"],

@@ -9,23 +9,7 @@ import { runJob } from "../support/job_follower.ts";
 import { prefixBase64Help, prefixPath } from "../support/key_argument.ts";
 import { counted, grouped, printJson, printTable, shorten, sizeText } from "../support/output.ts";
 import { clientOf, type KeyVerbOptions, withServer } from "../support/verb_options.ts";
-
-interface StatisticsAnswer {
-  readonly entries: number;
-  readonly bytes: number;
-  readonly sampled: number;
-  readonly age: string;
-  readonly changed: number;
-  readonly fields: readonly {
-    readonly field: string;
-    readonly types: readonly string[];
-    readonly present: number;
-    readonly distinct: number;
-    readonly indexed: boolean;
-    readonly common: readonly { readonly value: unknown; readonly share: number }[];
-    readonly quantiles: readonly unknown[];
-  }[];
-}
+import type { Statistics } from "../support/responses.ts";
 
 export function defineAnalyze(command: Command, io: CliIo): void {
   withPrefix(command)
@@ -60,9 +44,9 @@ async function runAnalyze(io: CliIo, prefix: string, options: KeyVerbOptions): P
 
 async function runStats(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {
   const path = prefixPath("/v1/admin/statistics", prefix, options);
-  const answer = await clientOf(io, options).json(path);
+  const answer = await clientOf(io, options).json<Statistics>(path);
   if (options.output === "json") return await printJson(io, answer);
-  const { entries, bytes, sampled, age, changed, fields } = answer as unknown as StatisticsAnswer;
+  const { entries, bytes, sampled, age, changed, fields } = answer;
   const about = sampled < entries ? "about " : "";
   await io.write(
     `${about}${counted(entries, "entry", "entries")}, ${sizeText(bytes)}; ` +

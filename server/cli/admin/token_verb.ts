@@ -8,7 +8,7 @@
 import { type Command, Option } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { keyBytes, type Prefixed, prefixShown } from "../support/key_argument.ts";
+import { keyBytes, prefixShown } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
@@ -20,6 +20,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Token, Tokens } from "../support/responses.ts";
 
 const route = "/v1/admin/tokens";
 const levels = {
@@ -34,16 +35,6 @@ type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, str
   readonly keyBase64?: boolean;
 };
 
-interface Token {
-  readonly id: string;
-  readonly name: string;
-  readonly rights: readonly (Prefixed & { readonly can: string })[];
-  readonly expiresAt: string | null;
-  readonly requestsPerSecond: number | null;
-  readonly createdBy?: string;
-  readonly lastUsedAt?: string | null;
-}
-
 export function defineToken(command: Command, io: CliIo): void {
   command
     .helpCommand(false);
@@ -54,16 +45,14 @@ export function defineToken(command: Command, io: CliIo): void {
   };
   verb("list", "list the API-issued tokens that your token can manage", "token list")
     .action(async (options: ServerVerbOptions) => {
-      const answer = await clientOf(io, options).json(route);
+      const answer = await clientOf(io, options).json<Tokens>(route);
       if (options.output === "json") return await printJson(io, answer);
-      await printTokens(io, answer.tokens as readonly Token[]);
+      await printTokens(io, answer.tokens);
     });
   verb("whoami", "show your token's identity and permissions", "token whoami")
     .action(async (options: ServerVerbOptions) => {
-      const answer: unknown = await clientOf(io, options).json("/v1/token");
-      await (options.output === "json"
-        ? printJson(io, answer)
-        : printTokens(io, [answer as Token]));
+      const answer = await clientOf(io, options).json<Token>("/v1/token");
+      await (options.output === "json" ? printJson(io, answer) : printTokens(io, [answer]));
     });
 
   const example = "token create shop --write shop/ --read prices/ --ttl 30d";
@@ -136,7 +125,7 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
 
 /** Returns the path of a token. An id counts before a name, which its maker has chosen. */
 async function pathOf(client: ServerCalls, named: string): Promise<string> {
-  const tokens = (await client.json(route)).tokens as readonly Token[];
+  const tokens = (await client.json<Tokens>(route)).tokens;
   // Whoever has found a token that leaked has all of it at hand.
   const asked = /^ank_([0-9a-f]+)_[0-9a-f]{64}$/.exec(named)?.[1] ?? named;
   const token = tokens.find(({ id }) => id === asked) ?? tokens.find(({ name }) => name === asked);

@@ -15,6 +15,7 @@ import { queryOf } from "../support/key_argument.ts";
 import { ageText, shellOptions, shellWord } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { keyFileOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
+import type { Archive, Archives } from "../support/responses.ts";
 
 /** Options of a verb for the archive that the cluster has. */
 export interface TargetOptions extends ServerVerbOptions {
@@ -112,15 +113,6 @@ function targetOf(url: string): string {
   return isAbsolute(url) ? `file://${resolve(url)}` : archiveUrl(url);
 }
 
-/** The archive of a running cluster. */
-interface ClusterArchive {
-  readonly target: string;
-  readonly url?: string | null;
-  readonly past: string;
-  readonly waiting: string | null;
-  readonly rpoMs: number | null;
-}
-
 /** Time in which a backlog of the log may still come into the archive. */
 const patience = { "ankylo-timeout": "30s" };
 /** A shorter lag is that of the answer itself. */
@@ -131,10 +123,10 @@ const lagMsMin = 2_000;
  *
  * @throws {CliError}
  */
-export async function archiveOf(io: CliIo, options: TargetOptions): Promise<ClusterArchive> {
+export async function archiveOf(io: CliIo, options: TargetOptions): Promise<Archive> {
   const path = "/v1/admin/archive?up_to_now=true";
-  const answer = await clientOf(io, options).json(path, { headers: patience });
-  const archives = answer.archives as readonly ClusterArchive[];
+  const answer = await clientOf(io, options).json<Archives>(path, { headers: patience });
+  const archives = answer.archives;
   const names = archives.map(({ target }) => shellWord(target)).join(" or ");
   const { target: wanted = archives.length === 1 ? archives[0].target : undefined } = options;
   const archive = archives.find(({ target }) => target === targetOf(wanted ?? ""));

@@ -21,35 +21,9 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { Archive, Archives } from "../support/responses.ts";
 
 const route = "/v1/admin/archive";
-
-/** An archive as `/v1/admin/archive` shows it. */
-interface ArchiveRow {
-  readonly target: string;
-  readonly node: string | null;
-  readonly phase: string;
-  readonly waiting: string | null;
-  readonly protected: boolean;
-  readonly rpoMs: number | null;
-  readonly archivedTo: string;
-  readonly backlogBytes: number | null;
-  readonly gaps: readonly { readonly from: string; readonly to: string; readonly reason: string }[];
-  readonly job: {
-    readonly type: string;
-    readonly doneBytes: number;
-    readonly totalBytes: number;
-    readonly startedAt: string;
-  } | null;
-  readonly lastFull: string | null;
-  readonly lastBackup: string | null;
-  readonly lastDrill: {
-    readonly time: string;
-    readonly passed: boolean;
-    readonly rtoMs: number | null;
-    readonly reason: string | null;
-  } | null;
-}
 
 export function defineArchive(command: Command, io: CliIo): void {
   command
@@ -90,9 +64,9 @@ export function defineArchive(command: Command, io: CliIo): void {
 }
 
 async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(route);
+  const answer = await clientOf(io, options).json<Archives>(route);
   if (options.output === "json") return await printJson(io, answer);
-  const archives = answer.archives as readonly ArchiveRow[];
+  const archives = answer.archives;
   if (archives.length === 0) {
     return await io.write("no archive is configured: start the data nodes with --archive URL\n");
   }
@@ -104,7 +78,7 @@ async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
 }
 
 /** Returns an archive as named values for people. What matters most comes first. */
-export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] {
+export function pairsOf(archive: Archive, nowMs: number): [string, string][] {
   const { job, lastDrill } = archive;
   const loss = lossText(archive);
   const none = loss === "not known yet" ? loss : "never";
@@ -138,7 +112,7 @@ export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] 
   return pairs;
 }
 
-function lossText({ protected: isProtected, rpoMs, phase }: ArchiveRow): string {
+function lossText({ protected: isProtected, rpoMs, phase }: Archive): string {
   const isStarting = !isProtected && ["watching", "comparing"].includes(phase);
   if (isStarting || phase === "silent") return "not known yet";
   if (!isProtected || rpoMs === null) return "everything: not protected yet";
@@ -146,7 +120,7 @@ function lossText({ protected: isProtected, rpoMs, phase }: ArchiveRow): string 
 }
 
 /** Returns the time that a job still needs if it goes on as until now. */
-function leftText(job: NonNullable<ArchiveRow["job"]>, nowMs: number): string {
+function leftText(job: NonNullable<Archive["job"]>, nowMs: number): string {
   const { doneBytes, totalBytes, startedAt } = job;
   if (doneBytes === 0 || totalBytes <= doneBytes) return "";
   const leftMs = (nowMs - Date.parse(startedAt)) * (totalBytes / doneBytes - 1);

@@ -305,8 +305,9 @@ async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsVie
     throw new CliError("not_found", `No archive found at ${view.target}`);
   }
   const { target } = await archiveOf(io, options);
-  const answer = await clientOf(io, options).json(archivePath(route, { ...options, target }));
-  return answer as unknown as BackupsView;
+  return await clientOf(io, options).json<BackupsView>(
+    archivePath(route, { ...options, target }),
+  );
 }
 
 /** Returns the backup whose name is given, whole or by its end. @throws {CliError} `not_found`. */

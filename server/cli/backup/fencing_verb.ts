@@ -14,13 +14,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-
-interface DivergedPage {
-  readonly lines: readonly string[];
-  readonly declarationCount: number;
-  readonly gap: { readonly from: string; readonly to: string } | null;
-  readonly next: string | null;
-}
+import type { DivergedPage } from "../support/responses.ts";
 
 const path = "/v1/admin/fencing";
 
@@ -91,7 +85,7 @@ async function runExport(
   let [writeCount, declarationCount] = [0, 0];
   for (let after: string | null | undefined = options.after; after !== null;) {
     const query: string = after === undefined ? "" : `?after=${encodeURIComponent(after)}`;
-    const page = await client.json(`${path}/writes${query}`) as unknown as DivergedPage;
+    const page = await client.json<DivergedPage>(`${path}/writes${query}`);
     await io.write(page.lines.map((line) => `${line}\n`).join(""));
     writeCount += page.lines.length;
     declarationCount += page.declarationCount;

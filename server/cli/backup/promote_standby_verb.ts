@@ -12,22 +12,13 @@ import type { ServerCalls } from "../support/server_calls.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
 import { requireStandbyControl, standbyPath } from "./standby_verb.ts";
 import { clientOf, moment, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import type { PromotionCheck } from "../support/responses.ts";
 
 interface PromotionOptions extends ServerVerbOptions {
   readonly to?: string;
   readonly force?: boolean;
   readonly rehearsal?: boolean;
   readonly dryRun?: boolean;
-}
-
-/** The response of the check. */
-interface PromotionCheck {
-  readonly time: string | null;
-  readonly archivedUpTo: string | null;
-  readonly leftBehind: readonly string[];
-  readonly warnings: readonly string[];
-  readonly notes: readonly string[];
-  readonly refusal: { readonly detail: string } | null;
 }
 
 export function definePromoteStandby(command: Command, io: CliIo): void {
@@ -64,7 +55,7 @@ async function runCheck(
 ): Promise<void> {
   const path = `${standbyPath}/promote/check`;
   const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true };
-  const check = await client.json(path, request) as unknown as PromotionCheck;
+  const check = await client.json<PromotionCheck>(path, request);
   if (output === "json") await printJson(io, check);
   else for (const warning of check.warnings) io.writeError(`warning: ${warning}\n`);
   if (check.refusal !== null) throw new CliError("refused", check.refusal.detail);

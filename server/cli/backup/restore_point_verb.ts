@@ -9,6 +9,7 @@ import type { CliIo } from "../cli_io.ts";
 import { momentText } from "../support/moment_text.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { clientOf, withExamples } from "../support/verb_options.ts";
+import type { RestorePoints } from "../support/responses.ts";
 
 const route = "/v1/admin/restore-points";
 /** A node that has just started may ship its log a minute later. */
@@ -36,9 +37,9 @@ export function defineRestorePoint(command: Command, io: CliIo): void {
   const list = command.command("list", { isDefault: true }).description("list restore points");
   withExamples(withTarget(list), ["restore-point list"]);
   list.action(async (options: TargetOptions) => {
-    const answer = await clientOf(io, options).json(archivePath(route, options));
+    const answer = await clientOf(io, options).json<RestorePoints>(archivePath(route, options));
     if (options.output === "json") return await printJson(io, answer);
-    const points = answer.points as readonly { readonly name: string; readonly time: string }[];
+    const points = answer.points;
     await printTable(
       io,
       ["name", "time"],

@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
-import type { SwitchoverPeer, SwitchoverStatus } from "../../node/mod.ts";
+import type { SwitchoverPeer } from "../../node/mod.ts";
 import { SwitchoverError, SwitchoverProcedure } from "../../node/definitions.ts";
 import { parseDurationMs } from "../../wire/durations.ts";
 import { timeText } from "../../wire/times.ts";
@@ -16,6 +16,7 @@ import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
+import type { SwitchoverStatus } from "../support/responses.ts";
 
 interface SwitchoverOptions extends ServerVerbOptions {
   readonly to?: string;
@@ -153,8 +154,11 @@ function peerAt(
     const ending = new AbortController();
     const timer = clock.setTimer(limitMs + graceMs, () => ending.abort());
     try {
-      const response = await client.json(path, { ...request, headers, signal: ending.signal });
-      return response as unknown as SwitchoverStatus;
+      return await client.json<SwitchoverStatus>(path, {
+        ...request,
+        headers,
+        signal: ending.signal,
+      });
     } catch (cause) {
       if (ending.signal.aborted) {
         const message = `On the ${title}: Cannot reach ${

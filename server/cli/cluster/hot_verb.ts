@@ -12,26 +12,10 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
-import type { Prefixed } from "../support/key_argument.ts";
+import type { Hot } from "../support/responses.ts";
 
 interface HotOptions extends ServerVerbOptions {
   readonly limit: number;
-}
-
-interface ShownKey {
-  readonly key?: string;
-  readonly keyBase64?: string;
-  readonly shard: number;
-}
-
-interface HotAnswer {
-  readonly keys: readonly (ShownKey & { readonly perSecond: number })[];
-  /** Releases before 0.2.0 do not send it. */
-  readonly contended?: readonly (ShownKey & {
-    readonly failedChecksPerSecond: number;
-    readonly lockWaitsPerSecond: number;
-  })[];
-  readonly prefixes: readonly (Prefixed & { readonly perSecond: number })[];
 }
 
 export function defineHot(command: Command, io: CliIo): void {
@@ -42,9 +26,9 @@ export function defineHot(command: Command, io: CliIo): void {
 }
 
 async function runHot(io: CliIo, options: HotOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(`/v1/hot?limit=${options.limit}`);
+  const answer = await clientOf(io, options).json<Hot>(`/v1/hot?limit=${options.limit}`);
   if (options.output === "json") return await printJson(io, answer);
-  const { keys, prefixes, contended = [] } = answer as unknown as HotAnswer;
+  const { keys, prefixes, contended = [] } = answer;
   if (keys.length + prefixes.length + contended.length === 0) {
     return await io.write("no hot keys or prefixes\n");
   }
@@ -74,6 +58,6 @@ async function runHot(io: CliIo, options: HotOptions): Promise<void> {
   );
 }
 
-function keyCells({ key, keyBase64, shard }: ShownKey): string[] {
+function keyCells({ key, keyBase64, shard }: Omit<Hot["keys"][number], "perSecond">): string[] {
   return [key ?? `base64 ${keyBase64}`, String(shard)];
 }

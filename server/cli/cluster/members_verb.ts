@@ -20,55 +20,11 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import type { ClusterEvent, ClusterStatus, Events, MemberRow } from "../support/responses.ts";
 
 interface EventsOptions extends ServerVerbOptions {
   readonly limit: number;
   readonly follow?: boolean;
-}
-
-/** A member, as `/v1/cluster` shows it. */
-export interface MemberRow {
-  readonly name: string;
-  readonly nodeId: number;
-  readonly role: string;
-  readonly state: string;
-  readonly reserve?: boolean;
-  readonly etcdUrl?: string;
-  readonly zone: string;
-  readonly alive: boolean;
-  readonly draining: boolean;
-  readonly lagEntries: number | null;
-  /** Both are missing in the answer of an older version. */
-  readonly shardCount?: number;
-  readonly comingCount?: number;
-  readonly peerAddress: string;
-  readonly url: string;
-  /** Both are null if the member does not respond, and absent in the response of a release before 0.2.0. */
-  readonly version?: string | null;
-  readonly protocol?: number | null;
-  /** Its data threads, if it has several. */
-  readonly threads?: readonly MemberRow[];
-}
-
-/** The used part of `/v1/cluster`. */
-export interface ClusterStatus {
-  readonly members: readonly MemberRow[];
-  readonly shardLeaders: readonly (string | null)[];
-  readonly metaLeader: string | null;
-  /** Absent with one shard, and on older versions. */
-  readonly leaders?: { readonly layout: string; readonly reason: string };
-  readonly removed?: string | null;
-  readonly replicas?: number | null;
-}
-
-interface EventRow {
-  readonly sequence: number;
-  readonly time: string;
-  readonly kind: string;
-  readonly node: string;
-  readonly groupName: string;
-  readonly term: number;
-  readonly reason: string;
 }
 
 /** An order to the cluster. */
@@ -111,10 +67,9 @@ export function defineEvents(events: Command, io: CliIo): void {
 }
 
 async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> {
-  const cluster = await clientOf(io, options).json("/v1/cluster");
+  const cluster = await clientOf(io, options).json<ClusterStatus>("/v1/cluster");
   if (options.output === "json") return await printJson(io, cluster);
-  const { members, metaLeader, shardLeaders, removed, replicas } =
-    cluster as unknown as ClusterStatus;
+  const { members, metaLeader, shardLeaders, removed, replicas } = cluster;
   const isPlaced = typeof replicas === "number";
   const isFurther = ({ name }: MemberRow) => !members.some((member) => member.name === name);
   await printTable(
@@ -190,7 +145,7 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
     );
   }
   let last = 0;
-  const print = async (some: readonly EventRow[]) => {
+  const print = async (some: readonly ClusterEvent[]) => {
     for (const event of some) {
       last = event.sequence;
       if (options.output === "json") await printJson(io, event);
@@ -204,12 +159,12 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
   }
 }
 
-async function readEvents(client: ServerCalls, query: string): Promise<readonly EventRow[]> {
-  const answer = await client.json(`/v1/events${query}`);
-  return (answer as unknown as { events: readonly EventRow[] }).events;
+async function readEvents(client: ServerCalls, query: string): Promise<readonly ClusterEvent[]> {
+  const answer = await client.json<Events>(`/v1/events${query}`);
+  return answer.events;
 }
 
-function rowOf({ time, kind, node, groupName, term, reason }: EventRow): string[] {
+function rowOf({ time, kind, node, groupName, term, reason }: ClusterEvent): string[] {
   return [time, kind, node, groupName, term === 0 ? "" : String(term), reason];
 }
 
@@ -410,7 +365,7 @@ async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<vo
     if (order.verb !== "transfer" || error.cause?.reason !== "already_there") throw error;
     // The requested state holds, so repeating a transfer succeeds.
     const { to } = order.body as { to?: string };
-    const machines = (await client.json("/v1/cluster")).members as readonly MemberRow[];
+    const machines = (await client.json<ClusterStatus>("/v1/cluster")).members;
     const leader = [...machines, ...machines.flatMap(threadsOf)].find(({ name }) => name === to);
     if (leader === undefined) throw error;
     return { done: true, nodeId: leader.nodeId };
@@ -449,10 +404,10 @@ async function leaderAfter(
   const isTarget = verb === "transfer" || verb === "failover";
   let names: string[] = [];
   for (let waitedMs = 0; waitedMs < leaderMsMax; waitedMs += leaderLookMs) {
-    const cluster = await client.json("/v1/cluster").catch(() => undefined);
+    const cluster = await client.json<ClusterStatus>("/v1/cluster").catch(() => undefined);
     // The order was carried out, so no failure to look counts. A removed node knows no leader.
     if (cluster === undefined || typeof cluster.removed === "string") return "";
-    const machines = cluster.members as readonly MemberRow[];
+    const machines = cluster.members;
     const members = machines.flatMap(threadsOf);
     // An order may name a thread, or its machine.
     const isAllowed = (member: MemberRow) => {
@@ -460,7 +415,7 @@ async function leaderAfter(
       const verdicts = [member, machine].map((one) => mayLead(one, answer));
       return isTarget ? verdicts.includes(true) : !verdicts.includes(false);
     };
-    const shardLeaders = cluster.shardLeaders as readonly (string | null)[];
+    const shardLeaders = cluster.shardLeaders;
     // A router knows only the leader of the meta group.
     const known = shardLeaders.length > 0 ? shardLeaders : [cluster.metaLeader];
     const leaders = members.filter(({ name }) => known.includes(name));

@@ -11,7 +11,7 @@ import type { CliIo } from "../cli_io.ts";
 import { printJson, printTable, sizeText } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import type { ShardRow } from "./shards_verb.ts";
+import type { ClusterStatus, MemberRow, ShardRow } from "../support/responses.ts";
 import { order, shardsOf, withJobOptions } from "./split_verb.ts";
 import {
   clientOf,
@@ -31,8 +31,6 @@ interface MoveOptions extends ServerVerbOptions {
   readonly cancel?: boolean;
   readonly yes?: boolean;
 }
-
-type Zoned = Record<"name" | "zone", string>;
 
 const lookMs = 200;
 /** Looks after which a node that has not heard of the moves surely has. */
@@ -179,8 +177,8 @@ async function printMoves(
     }),
   );
   if (!shards.some(({ replicas }) => replicas.some(({ zone }) => zone))) return;
-  const machines = (await client.json("/v1/cluster")).members as (Zoned & { threads?: Zoned[] })[];
-  const members = machines.flatMap((member) => member.threads ?? member);
+  const machines = (await client.json<ClusterStatus>("/v1/cluster")).members;
+  const members = machines.flatMap((member): readonly MemberRow[] => member.threads ?? [member]);
   const zoneCountOf = (names: readonly string[]) =>
     new Set(names.map((name) => members.find((member) => member.name === name)?.zone || name)).size;
   for (const { shard, from, to } of moves.filter(({ from, to }) => from.length === to.length)) {

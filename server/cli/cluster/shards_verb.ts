@@ -14,34 +14,11 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import type { ShardRow, Shards } from "../support/responses.ts";
 
 interface ShardsOptions extends ServerVerbOptions {
   readonly limit?: number;
   readonly worst?: boolean;
-}
-
-/** A shard as `/v1/shards` tells it. */
-export interface ShardRow {
-  readonly id: number;
-  readonly start: number;
-  readonly end: number;
-  readonly leader: string | null;
-  readonly state: string;
-  readonly sizeBytes: number | null;
-  readonly putsPerSecond: number | null;
-  readonly replicas: readonly {
-    readonly node: string;
-    readonly machine?: string;
-    readonly zone: string;
-    readonly alive: boolean;
-    readonly lagMs: number | null;
-    readonly move?: string;
-  }[];
-  readonly job?: {
-    readonly kind: string;
-    readonly into: readonly number[];
-    readonly copiedBytes: number;
-  };
 }
 
 /** Lag of a copy that the table shows. */
@@ -69,9 +46,9 @@ async function runShards(io: CliIo, options: ShardsOptions): Promise<void> {
     limit: limit === undefined ? undefined : String(limit),
     order: worst === true ? "worst" : undefined,
   });
-  const answer = await clientOf(io, options).json(`/v1/shards${query}`);
+  const answer = await clientOf(io, options).json<Shards>(`/v1/shards${query}`);
   if (options.output === "json") return await printJson(io, answer);
-  const { count, shards } = answer as unknown as { count: number; shards: readonly ShardRow[] };
+  const { count, shards } = answer;
   await printTable(
     io,
     ["shard", "hashes", "leader", "state", "size", "writes/s", "replicas"],

@@ -12,7 +12,8 @@ import type { CliIo } from "../cli_io.ts";
 import { printJson, sizeText } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { hashesText, type ShardRow } from "./shards_verb.ts";
+import { hashesText } from "./shards_verb.ts";
+import type { ClusterEvent, Events, ShardRow, Shards } from "../support/responses.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -26,14 +27,6 @@ interface JobOptions extends ServerVerbOptions {
   readonly dryRun?: boolean;
   readonly wait: boolean;
   readonly cancel?: boolean;
-}
-
-interface JobEvent {
-  readonly sequence: number;
-  readonly kind: string;
-  readonly reason: string;
-  /** Absent in the responses of older servers. */
-  readonly outcome?: string | null;
 }
 
 type Verb = "split" | "merge";
@@ -152,15 +145,15 @@ export function order(
 
 /** Returns all shards. */
 export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]> {
-  return (await client.json("/v1/shards")).shards as ShardRow[];
+  return (await client.json<Shards>("/v1/shards")).shards;
 }
 
 async function eventsOf(client: ServerCalls, query: string) {
-  const { events } = await client.json(`/v1/events?${query}`);
-  return events as readonly JobEvent[];
+  const { events } = await client.json<Events>(`/v1/events?${query}`);
+  return events;
 }
 
-function outcomeOf(event: JobEvent): JobEvent["outcome"] {
+function outcomeOf(event: ClusterEvent): ClusterEvent["outcome"] {
   return event.outcome === undefined ? reshardOutcomeOf(event) : event.outcome;
 }
 

@@ -14,13 +14,8 @@ import type { AdmissionStatus } from "../../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import {
-  type ClusterStatus,
-  heldShards,
-  ledShards,
-  type MemberRow,
-  threadsOf,
-} from "./members_verb.ts";
+import { heldShards, ledShards, threadsOf } from "./members_verb.ts";
+import type { ClusterStatus, MemberRow, Status } from "../support/responses.ts";
 import {
   ageText,
   flatten,
@@ -39,19 +34,11 @@ interface StatusOptions extends ServerVerbOptions {
   readonly strict?: boolean;
 }
 
-/** The used part of `/v1/status`. */
-interface NodeStatus {
-  readonly node: string;
-  readonly role: string;
-  readonly version: string;
-  readonly uptimeMs: number;
-  /** Absent on older versions. */
+/** Adds the objects whose contents the schema leaves open. */
+type NodeStatus = Status & {
   readonly encryption?: EncryptionView;
-  readonly threads?: readonly ThreadView[];
-  readonly admission?: AdmissionStatus;
-  readonly advice?: string | null;
   readonly statistics: { readonly tree?: TreeSize };
-}
+};
 
 /** The used part of `/v1/overview`. */
 interface Overview {
@@ -80,15 +67,14 @@ export function defineStatus(command: Command, io: CliIo): void {
 
 async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   const client = clientOf(io, options);
-  const status = await client.json("/v1/status");
-  const cluster = await client.json("/v1/cluster") as unknown as ClusterStatus;
-  const asked = status as unknown as NodeStatus;
+  const status = await client.json<NodeStatus>("/v1/status");
+  const cluster = await client.json<ClusterStatus>("/v1/cluster");
   // A node that has just begun to start does not know of itself yet.
-  const members = cluster.members.length > 0 ? cluster.members : [startingMember(asked)];
+  const members = cluster.members.length > 0 ? cluster.members : [startingMember(status)];
   const nodes = await Promise.all(members.map(async (member) => {
     const { name, url, role, state, alive, draining, lagEntries, shardCount, comingCount } = member;
-    const found = name === asked.node
-      ? asked
+    const found = name === status.node
+      ? status
       : alive
       ? await statusAt(io, options, url)
       : undefined;
@@ -170,9 +156,9 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     ]),
   );
   if (leaders) await io.write(`${visible(`leaders are ${leaders.layout}: ${leaders.reason}`)}\n`);
-  for (const thread of asked.threads ?? []) await io.write(`${threadText(thread)}\n`);
+  for (const thread of status.threads ?? []) await io.write(`${threadText(thread)}\n`);
   for (const { name, advice, admission } of nodes) {
-    if (admission !== null && (name === asked.node || hasMetOverload(admission))) {
+    if (admission !== null && (name === status.node || hasMetOverload(admission))) {
       await io.write(`admission on ${name}: ${admissionText(admission)}\n`);
     }
     if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
@@ -258,8 +244,9 @@ async function statusAt(
 ): Promise<NodeStatus | undefined> {
   const signal = AbortSignal.timeout(answerMsMax);
   try {
-    const found = await clientOf(io, { ...options, url }).json("/v1/status", { signal });
-    return found as unknown as NodeStatus;
+    return await clientOf(io, { ...options, url }).json<NodeStatus>("/v1/status", {
+      signal,
+    });
   } catch (error) {
     if (error instanceof CliError) return undefined;
     throw error;

@@ -16,13 +16,13 @@ import { distantDateNote, hasDistantDate } from "./deno_kv_dates.ts";
 import { InputError } from "./input_error.ts";
 import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";
 
-interface Row {
+type Row = {
   readonly k: Uint8Array;
   readonly v: Uint8Array;
   readonly v_encoding: number;
   /** Negative if the key does not expire. Absent in files of early Deno versions. */
   readonly expiration_ms?: number;
-}
+};
 
 /** Deno limits a value to 64 KiB, which bounds the size of a page. */
 const pageRowCount = 250;
@@ -117,7 +117,7 @@ async function* readPages(
 ): AsyncGenerator<ImportChunk> {
   const page = database.prepare(`SELECT * FROM kv WHERE k > ? ORDER BY k LIMIT ${pageRowCount}`);
   for (let after = start, progress = 0;;) {
-    const rows = page.all(after) as unknown as Row[];
+    const rows = page.all(after) as Row[];
     if (rows.length === 0) return;
     after = rows[rows.length - 1].k;
     progress += rows.length;

@@ -27,7 +27,7 @@ export function withFence(command: Command, io: CliIo): Command {
 
 /** Returns the JSON body of a transaction with further checks after its own. Large numbers keep their digits. */
 export function withChecks(body: string, added: readonly object[]): string {
-  const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+  const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
   const keepDigits = (_key: string, value: unknown, context?: { source: string }): unknown =>
     typeof value === "number" && context ? rawJSON(context.source) : value;
   let given;

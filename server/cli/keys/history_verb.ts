@@ -6,12 +6,12 @@
 import type { Command } from "commander";
 import { historyVersionCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
-import { type EntryFields, shownValue } from "../support/entry_text.ts";
+import { shownValue } from "../support/entry_text.ts";
 import { historyPath, keyBytes, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, wholeNumber, withServer } from "../support/verb_options.ts";
-import type { WriterNames } from "../../node/mod.ts";
+import type { HistoryPage } from "../support/responses.ts";
 
 interface HistoryOptions extends KeyVerbOptions {
   readonly limit: number;
@@ -61,24 +61,7 @@ function rowOf(version: HistoryVersion, withValues: boolean): string[] {
   return row;
 }
 
-/** One version of a key. */
-interface HistoryVersion extends EntryFields, Partial<WriterNames> {
-  readonly versionstamp: string;
-  readonly time: string;
-  readonly op: "set" | "delete" | "expire" | "drop";
-  readonly expiresAt?: string | null;
-}
-
-/** A page of a key's history, newest version first. */
-interface HistoryPage {
-  readonly versions: readonly HistoryVersion[];
-  /** The oldest versionstamp that is surely kept, and its time. */
-  readonly oldest: string;
-  readonly oldestTime: string;
-  /** The cursor of the next page; null at the end. */
-  readonly cursor: string | null;
-  readonly versionstamp: string;
-}
+type HistoryVersion = HistoryPage["versions"][number];
 
 /** A request for a history. */
 interface HistoryRequest {
@@ -102,7 +85,7 @@ export async function* historyPages(
       values: withValues ? undefined : "false",
       cursor,
     });
-    const page = await client.json(historyPath(key) + query) as unknown as HistoryPage;
+    const page = await client.json<HistoryPage>(historyPath(key) + query);
     yield page;
     if (page.cursor === null) return;
     cursor = page.cursor;

@@ -5,7 +5,6 @@
  */
 import { type Command, Option } from "commander";
 import { Buffer } from "node:buffer";
-import type { Explanation } from "../../../client/mod.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
@@ -27,6 +26,7 @@ import {
   totalsQueryOf,
   withTotalsOptions,
 } from "./totals_table.ts";
+import type { Explanation } from "../support/responses.ts";
 
 interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions, StalenessOptions {
   readonly cursor?: string;
@@ -148,11 +148,14 @@ async function runExplain(
   prefix: string | undefined,
   options: ListOptions,
 ): Promise<void> {
-  const answer = await readRange(io, rangeClientOf(io, options), pathOf(prefix, options, "true"));
+  const answer = await readRange<Explanation>(
+    io,
+    rangeClientOf(io, options),
+    pathOf(prefix, options, "true"),
+  );
   if (options.output === "json") return await printJson(io, answer);
   // A node without a planner tells no estimates.
-  const { plan, estimated = "", cost = "", rivals = [], ...figures } =
-    answer as unknown as Explanation;
+  const { plan, estimated = "", cost = "", rivals = [], ...figures } = answer;
   const { examined, matched, partitions, statistics, advice } = figures;
   await printTable(io, ["plan", "estimated", "cost", "examined", "matched"], [
     [plan, estimated, cost, examined, matched].map(String),

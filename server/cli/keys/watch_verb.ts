@@ -105,7 +105,7 @@ export function defineWatch(command: Command, io: CliIo): void {
 function moveArgumentsToOptions(command: Command): void {
   const { exec, key, prefix } = command.opts();
   // Only the raw arguments show where `--` was.
-  const { rawArgs } = command.parent as unknown as { rawArgs: string[] };
+  const { rawArgs } = command.parent as Command & { rawArgs: string[] };
   const tail = exec !== undefined && rawArgs.includes("--")
     ? rawArgs.slice(rawArgs.indexOf("--") + 1)
     : [];

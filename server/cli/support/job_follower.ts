@@ -44,14 +44,14 @@ const temporaryStatuses: readonly unknown[] = [502, 503, 504];
  *
  * @throws {CliError} `<name>_failed` if the job fails, and as {@linkcode ServerCalls.send}.
  */
-export async function runJob(
+export async function runJob<Result = Record<string, unknown>>(
   io: CliIo,
   client: ServerCalls,
   request: JobRequest,
-): Promise<Record<string, unknown>> {
+): Promise<NoInfer<Result>> {
   const { path, name, method = "POST", body, clock = new SystemClock() } = request;
   let job = await client.json(path, { method, json: body });
-  if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
+  if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job as Result;
   client.retryOverload(io);
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
@@ -64,7 +64,7 @@ export async function runJob(
   } finally {
     progress.stop();
   }
-  if (job.state === "done") return (job.result ?? {}) as Record<string, unknown>;
+  if (job.state === "done") return (job.result ?? {}) as Result;
   throw new CliError(`${name}_failed`, `The ${name} job failed: ${job.reason}`);
 }
 

@@ -10,6 +10,7 @@ import { queryOf } from "./key_argument.ts";
 import { counted } from "./output.ts";
 import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
+import type { Count } from "./responses.ts";
 
 /** The query parameters that select a range and its version. */
 export interface CountedRange {
@@ -19,11 +20,7 @@ export interface CountedRange {
   readonly at?: string;
 }
 
-/** The number of keys at one version. */
-export interface KeyCount {
-  readonly count: number;
-  readonly versionstamp: string;
-}
+export type KeyCount = Pick<Count, "count" | "versionstamp">;
 
 /** Time between two progress lines if stderr is not a terminal. */
 const reportMs = 5_000;
@@ -32,16 +29,16 @@ const reportMs = 5_000;
  * Reads a range, and retries with the longest time limit if that times out. The first attempt has the
  * default limit, so that a cluster without a leader is reported promptly.
  */
-export async function readRange(
+export async function readRange<Body = Record<string, unknown>>(
   io: CliIo,
   client: ServerCalls,
   path: string,
-): Promise<Record<string, unknown>> {
+): Promise<NoInfer<Body>> {
   try {
-    return await client.json(path);
+    return await client.json<Body>(path);
   } catch (error) {
     if (error instanceof CliError && error.code === "cursor_expired" && !/[?&]renew=/.test(path)) {
-      return await readRange(io, client, `${path}&renew=true`).catch((failure) => {
+      return await readRange<Body>(io, client, `${path}&renew=true`).catch((failure) => {
         // Older servers cannot renew a cursor.
         throw Object(failure.cause).parameter === "renew" ? error : failure;
       });
@@ -49,7 +46,7 @@ export async function readRange(
     if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
     const limit = `${timeoutMsMax / 60_000}m`;
     io.writeError(`the read timed out, retrying with a limit of ${limit}\n`);
-    return await client.json(path, { headers: { "ankylo-timeout": limit } });
+    return await client.json<Body>(path, { headers: { "ankylo-timeout": limit } });
   }
 }
 
@@ -58,11 +55,14 @@ export async function countBriefly(
   client: ServerCalls,
   range: CountedRange,
 ): Promise<KeyCount | undefined> {
-  const answer = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`, {
-    headers: { "ankylo-timeout": "900ms" },
-    accepted: [429, 503, 504],
-  });
-  return answer.count === undefined ? undefined : answer as unknown as KeyCount;
+  const answer = await client.json<Count | { readonly count?: undefined }>(
+    `/v1/kv${queryOf({ ...range, count_only: "true" })}`,
+    {
+      headers: { "ankylo-timeout": "900ms" },
+      accepted: [429, 503, 504],
+    },
+  );
+  return answer.count === undefined ? undefined : answer;
 }
 
 /** Counts any number of keys at one version. A long count shows its progress on stderr. */

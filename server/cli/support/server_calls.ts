@@ -189,10 +189,12 @@ export class ServerCalls {
   }
 
   /** Sends a request and returns the answer's JSON, with exact numbers. @throws {CliError} as `send`. */
-  json(path: string, request: ApiRequest = {}): Promise<Record<string, unknown>> {
+  json<Body = Record<string, unknown>>(
+    path: string,
+    request: ApiRequest = {},
+  ): Promise<NoInfer<Body>> {
     const headers = { accept: "application/json", ...request.headers };
-    const read = async (answer: Response) =>
-      parseExactJson(await answer.text()) as Record<string, unknown>;
+    const read = async (answer: Response) => parseExactJson(await answer.text()) as Body;
     return this.#call(path, { ...request, headers, read });
   }
 

@@ -4,9 +4,11 @@
  * @module
  */
 import { CliError } from "../support/cli_error.ts";
-import type { MemberRow } from "../cluster/members_verb.ts";
+import type { MemberRow } from "../support/responses.ts";
 
-type Member = Pick<MemberRow, "name" | "role" | "zone" | "url" | "etcdUrl" | "threads">;
+type Member = Pick<MemberRow, "name" | "zone" | "url" | "etcdUrl" | "threads"> & {
+  readonly role: string;
+};
 
 /** A cluster, as far as other programs have to know it. */
 export interface ClusterShape {

@@ -11,7 +11,7 @@ import { type CliIo, givenPath } from "../cli_io.ts";
 import { composeFile, dnsFile, keepalivedFile, prometheusFile } from "./gen_files.ts";
 import { haproxyFile } from "./gen_haproxy.ts";
 import type { ClusterShape } from "./gen_shape.ts";
-import type { MemberRow } from "../cluster/members_verb.ts";
+import type { ClusterStatus } from "../support/responses.ts";
 import { printJson } from "../support/output.ts";
 import {
   clientOf,
@@ -117,11 +117,7 @@ async function readClusters(io: CliIo, options: ServerVerbOptions): Promise<Clus
 
 async function readShape(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
   const client = clientOf(io, options);
-  const { clusterId, members, removed } = await client.json("/v1/cluster") as unknown as {
-    clusterId: string;
-    members: readonly MemberRow[];
-    removed: string | null;
-  };
+  const { clusterId, members, removed } = await client.json<ClusterStatus>("/v1/cluster");
   if (removed !== null) throw new CliError("removed", `${removed}: connect to another node`);
   const { count } = await client.json("/v1/shards?limit=1");
   const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");

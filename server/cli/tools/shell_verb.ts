@@ -11,7 +11,6 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { CommandLine } from "../support/command_line.ts";
 import { wordsOf } from "./shell_words.ts";
@@ -70,7 +69,7 @@ async function runShell(
 export async function completionsOf(
   line: string,
   { client, verbs }: {
-    readonly client: Pick<ServerCalls, "json">;
+    readonly client: { json(path: string): Promise<unknown> };
     readonly verbs: readonly string[];
   },
 ): Promise<[string[], string]> {

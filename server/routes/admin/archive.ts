@@ -52,6 +52,8 @@ const claimMsMax = 3_000;
 /** An archive in an answer. */
 type ArchiveObject = Readonly<Record<string, unknown>>;
 
+export const archivesSchema = objectSchema("Archives", { archives: listSchema(archiveSchema) });
+
 /** Routes of archives. */
 export function archiveRoutes(archivers: Archivers): readonly Route[] {
   return tagged("Backup", [
@@ -66,7 +68,7 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       },
       query: { up_to_now: flag },
       forms: ["json"],
-      answer: objectSchema("Archives", { archives: listSchema(archiveSchema) }),
+      answer: archivesSchema,
       async handle(exchange, { up_to_now: isUpToNow = false }) {
         const { context, deadlineMs } = exchange;
         const { database, clock, node: { archives } } = context;

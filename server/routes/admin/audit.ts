@@ -10,6 +10,18 @@ import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
 
+export const auditSealsSchema = objectSchema("AuditSeals", {
+  clusterId: "string",
+  seals: listSchema(objectSchema("AuditSeal", {
+    node: "string",
+    nodeId: "integer",
+    trail: described("string", "Random ID of the audit log"),
+    line: described("integer", "Line number of the seal in the audit log"),
+    digest: "string",
+    broken: described("boolean", "True if the seal is missing from the node's audit log"),
+  })),
+});
+
 /** Routes of the audit. */
 export function auditRoutes(jobs: Jobs): readonly Route[] {
   return tagged("Security", [
@@ -20,17 +32,7 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       traits: traits.localRead,
       summary: "List the audit log seals stored in the cluster",
       forms: ["json"],
-      answer: objectSchema("AuditSeals", {
-        clusterId: "string",
-        seals: listSchema(objectSchema("AuditSeal", {
-          node: "string",
-          nodeId: "integer",
-          trail: described("string", "Random ID of the audit log"),
-          line: described("integer", "Line number of the seal in the audit log"),
-          digest: "string",
-          broken: described("boolean", "True if the seal is missing from the node's audit log"),
-        })),
-      }),
+      answer: auditSealsSchema,
       async handle(exchange) {
         const { deadlineMs, context: { cluster } } = exchange;
         const { clusterId } = await cluster.view({ deadlineMs });

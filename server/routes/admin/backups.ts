@@ -43,6 +43,10 @@ const archivedMsMax = 180_000;
 const pointsPath = "/v1/admin/restore-points";
 const pointSchema = objectSchema("RestorePoint", { name: "string", time });
 
+export const restorePointsSchema = objectSchema("RestorePoints", {
+  points: listSchema(pointSchema),
+});
+
 /** Routes of backups. */
 export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[] {
   return tagged("Backup", [
@@ -140,7 +144,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       summary: "List restore points",
       query: { target: archiveTarget },
       forms: ["json"],
-      answer: objectSchema("RestorePoints", { points: listSchema(pointSchema) }),
+      answer: restorePointsSchema,
       problems: ["not_found", "no_leader", "archive_failed"],
       handle: (exchange, { target }) =>
         archivers.answer(exchange, target, async (archive) => {

@@ -38,7 +38,7 @@ import {
   type ValuesOf,
   word,
 } from "../../wire/fields.ts";
-import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { described, listSchema, objectSchema, wordSchema } from "../../wire/schemas.ts";
 import {
   fetchMemberVersions,
   type MemberVersion,
@@ -161,7 +161,7 @@ const orders: Readonly<Record<string, Order>> = {
 const memberProperties = {
   name: "string",
   nodeId: "integer",
-  role: role.schema,
+  role: wordSchema(role),
   state: {
     type: "string",
     enum: ["voter", "learner", "witness", "router", "joining", "expected", "removed"],
@@ -188,11 +188,11 @@ const memberSchema = objectSchema("Member", {
     "The member's data threads, if it has several; its counts are their sums",
   ),
 });
-const clusterSchema = objectSchema("Cluster", {
+export const clusterSchema = objectSchema("Cluster", {
   clusterId: "string",
   node: described("string", "Responding node"),
   nodeId: "integer",
-  role: role.schema,
+  role: wordSchema(role),
   removed: described("string|null", "Why the responding node was removed from the cluster"),
   metaLeader: described("string|null", "Leader of the meta group; null where unknown"),
   dataLeader: described(
@@ -222,7 +222,7 @@ const clusterSchema = objectSchema("Cluster", {
       "True if no split size is set, so that it grows with the replicas per node",
     ),
     splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
-    leaderLayout: leaderLayout.schema,
+    leaderLayout: wordSchema(leaderLayout),
   }),
   replicas: described(
     "integer|null",
@@ -244,6 +244,8 @@ const eventSchema = objectSchema("ClusterEvent", {
     "completed or aborted on the last event of a split or merge; otherwise null",
   ),
 });
+
+export const eventsSchema = objectSchema("Events", { events: listSchema(eventSchema) });
 
 /** Routes of the cluster. */
 export const clusterRoutes: readonly Route[] = tagged("Cluster", [
@@ -276,7 +278,7 @@ export const clusterRoutes: readonly Route[] = tagged("Cluster", [
     },
     isAboutNode: true,
     query: { limit: integerText(1, 1_000), after: integerText(0, Number.MAX_SAFE_INTEGER) },
-    answer: objectSchema("Events", { events: listSchema(eventSchema) }),
+    answer: eventsSchema,
     handle(exchange, { limit = eventCountDefault, after }) {
       const { cluster } = exchange.context;
       const events = cluster.events({ limit, after });

@@ -24,7 +24,7 @@ const fencingSchema = objectSchema("Fencing", {
   local: described("boolean", "True if an older member keeps the state from being replicated"),
 });
 
-const pageSchema = objectSchema("DivergedWrites", {
+export const pageSchema = objectSchema("DivergedWrites", {
   lines: described(listSchema({ type: "string" }), "One line of NDJSON per write, oldest first"),
   declarationCount: described("integer", "Changes of indexes, partition rules and links"),
   gap: described(

@@ -88,6 +88,8 @@ const indexSchema = objectSchema("Index", {
 /** Returns the figures of indexes, from all nodes that answer. */
 type Measure = (indexes: readonly DeclaredIndex[], deadlineMs: number) => Promise<IndexFigures[]>;
 
+export const indexesSchema = objectSchema("Indexes", { indexes: listSchema(indexSchema) });
+
 /** Routes of indexes. */
 export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
   const { database, node, clock, logger } = context;
@@ -110,7 +112,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       traits: traits.dataRead,
       summary: "List indexes with their state, size and last use",
       forms: ["json"],
-      answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
+      answer: indexesSchema,
       problems: [...readProblems, "upgrading"],
       async handle(exchange) {
         const catalog = await database.catalog({ deadlineMs: exchange.deadlineMs });

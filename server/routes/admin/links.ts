@@ -35,7 +35,14 @@ import {
   linkPrefixCountMax,
   linkPrefixSizeBytesMax,
 } from "../../wire/limits.ts";
-import { described, listSchema, objectSchema, prefixProperties, time } from "../../wire/schemas.ts";
+import {
+  described,
+  listSchema,
+  objectSchema,
+  prefixProperties,
+  time,
+  wordSchema,
+} from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import { splitUrl } from "../../wire/url.ts";
@@ -94,7 +101,7 @@ const linkSchema = objectSchema("Link", {
   name: described("string", "Name of the other cluster"),
   url: described("string|null", "Null if the remote cluster initiates the connection"),
   prefixes: listSchema(objectSchema("LinkPrefix", prefixProperties)),
-  direction: linkFields.direction.schema,
+  direction: wordSchema(linkFields.direction),
   bytesPerSecond: described("integer", "Limit of each direction; 0 for none"),
   state: { type: "string", enum: states },
   reason: described("string|null", "Reason code, such as restored or peer_rolled_back"),
@@ -112,6 +119,11 @@ const linkSchema = objectSchema("Link", {
     "Remote clock minus local clock; null before first contact",
   ),
   conflicts: described("integer", "Unresolved conflicts under the link's prefixes"),
+});
+
+export const linksSchema = objectSchema("Links", {
+  name: described("string|null", "Name of this cluster; null until it has had a link"),
+  links: listSchema(linkSchema),
 });
 
 /** Routes of links. */
@@ -139,10 +151,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       operation: "getLinks",
       traits: traits.localRead,
       summary: "List replication links and their progress",
-      answer: objectSchema("Links", {
-        name: described("string|null", "Name of this cluster; null until it has had a link"),
-        links: listSchema(linkSchema),
-      }),
+      answer: linksSchema,
       problems: readProblems,
       async handle(exchange) {
         const { deadlineMs, context } = exchange;

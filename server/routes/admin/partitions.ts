@@ -45,6 +45,7 @@ import {
   prefixProperties,
   time,
   versionstamp,
+  wordSchema,
   written,
 } from "../../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../../wire/times.ts";
@@ -65,7 +66,7 @@ const nameRules: Readonly<Record<Partitioning["unit"], string>> = {
 
 const ruleSchema = objectSchema("PartitionRule", {
   ...prefixProperties,
-  by: ruleFields.by.schema,
+  by: wordSchema(ruleFields.by),
   keep: nullable(durationSchema),
   partitions: listSchema(objectSchema("Partition", {
     "name?": described("string", "The name, where its bytes are UTF-8"),
@@ -75,6 +76,8 @@ const ruleSchema = objectSchema("PartitionRule", {
   })),
   more: described("boolean", "True if there is another page"),
 });
+
+export const partitionsSchema = objectSchema("Partitions", { rules: listSchema(ruleSchema) });
 
 /** Routes of local partitions. */
 export const partitionRoutes: readonly Route[] = tagged("Indexes", [
@@ -94,7 +97,7 @@ export const partitionRoutes: readonly Route[] = tagged("Indexes", [
       limit: integerText(0, partitionCountMax),
     },
     forms: ["json"],
-    answer: objectSchema("Partitions", { rules: listSchema(ruleSchema) }),
+    answer: partitionsSchema,
     problems: [...readProblems, "upgrading"],
     async handle(exchange, { prefix, after, limit = partitionCountDefault }) {
       if (after !== undefined && prefix === undefined) {

@@ -36,6 +36,8 @@ const quotaSchema = objectSchema("Quota", {
   exceeded: described("boolean", "True while writes are refused"),
 });
 
+export const quotasSchema = objectSchema("Quotas", { quotas: listSchema(quotaSchema) });
+
 /** Routes of quotas. */
 export function quotaRoutes(quotas: Quotas): readonly Route[] {
   return tagged("Security", [
@@ -47,7 +49,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       access: "token",
       summary: "List the quotas of the prefixes that the token can read",
       query: { prefix: text },
-      answer: objectSchema("Quotas", { quotas: listSchema(quotaSchema) }),
+      answer: quotasSchema,
       async handle(exchange, { prefix: start = "" }) {
         const { rights } = exchange.caller;
         const shown = (await newestUses(exchange, quotas)).filter(({ prefix }) =>

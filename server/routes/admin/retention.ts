@@ -38,7 +38,7 @@ const termFields = {
 };
 
 /** Schema of {@linkcode retentionObject}. */
-const retentionSchema = objectSchema("Retention", {
+export const retentionSchema = objectSchema("Retention", {
   retention: durationSchema,
   ...oldest,
   rules: listSchema(objectSchema("RetentionRule", {

@@ -82,7 +82,7 @@ const standbySchema = objectSchema("Standby", {
   waiting: described("string|null", "Why replay is stalled, if it is"),
 });
 
-const checkSchema = objectSchema("PromotionCheck", {
+export const checkSchema = objectSchema("PromotionCheck", {
   replayedUpTo: described(nullable(time), "Point in time replayed so far"),
   time: described(nullable(time), "Point in time at which the standby would be promoted"),
   archivedUpTo: described(nullable(time), "End of the archive; null if it cannot be read"),

@@ -37,6 +37,15 @@ const fieldSchema = objectSchema("FieldStatistics", {
   quantiles: described(listSchema(value), "Minimum, deciles and maximum"),
 });
 
+export const statisticsSchema = objectSchema("Statistics", {
+  entries: described("integer", "Live entries; exact if it equals sampled"),
+  bytes: described("integer", "Total size of keys and values"),
+  sampled: described("integer", "Sample size"),
+  age: described(durationSchema, "Age of the oldest sample"),
+  changed: described("number", "Share of the entries written, dropped or expired since"),
+  fields: listSchema(fieldSchema),
+});
+
 /** Routes of statistics. */
 export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
   const { node, clock } = context;
@@ -78,14 +87,7 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       summary: "Get the planner statistics of a prefix",
       query: { prefix: text },
       forms: ["json"],
-      answer: objectSchema("Statistics", {
-        entries: described("integer", "Live entries; exact if it equals sampled"),
-        bytes: described("integer", "Total size of keys and values"),
-        sampled: described("integer", "Sample size"),
-        age: described(durationSchema, "Age of the oldest sample"),
-        changed: described("number", "Share of the entries written, dropped or expired since"),
-        fields: listSchema(fieldSchema),
-      }),
+      answer: statisticsSchema,
       problems: [...readProblems, "key_too_large", "upgrading"],
       async handle(exchange, { prefix = "" }) {
         const found = await node.prefixStatistics(prefix && checkKey(prefix), exchange);

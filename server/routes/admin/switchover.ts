@@ -112,7 +112,7 @@ const statusFields = {
   versionCeiling: described("integer|null", "After `commit`, a bound on all versions issued"),
 } as const;
 
-const statusSchema = objectSchema("SwitchoverStatus", statusFields);
+export const statusSchema = objectSchema("SwitchoverStatus", statusFields);
 
 /** Routes of a switchover. */
 export function switchoverRoutes(): readonly Route[] {

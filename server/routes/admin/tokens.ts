@@ -111,6 +111,8 @@ const secretSchema = objectSchema("TokenSecret", {
 const common = { access: "token", forms: jsonOrMsgpack } as const;
 const problems = [...writeProblems, "refused"] as const;
 
+export const tokensSchema = objectSchema("Tokens", { tokens: listSchema(tokenSchema) });
+
 /** Returns the routes of tokens. */
 export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
   const madeObject = (token: MadeToken, nowMicros: number) => ({
@@ -163,7 +165,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
       traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
       summary: "List the API-issued tokens that the caller administers, oldest first",
-      answer: objectSchema("Tokens", { tokens: listSchema(tokenSchema) }),
+      answer: tokensSchema,
       problems: ["no_leader", "stopping", "deadline_exceeded"],
       async handle(exchange) {
         checkIsAdmin(exchange.caller);

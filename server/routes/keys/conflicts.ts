@@ -60,6 +60,7 @@ import {
   time,
   valueProperties,
   versionstamp,
+  wordSchema,
   written,
 } from "../../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../../wire/times.ts";
@@ -92,7 +93,7 @@ const changeOfPolicy = {
 } as const;
 
 const sideSchema = objectSchema("ConflictSide", {
-  op: word("set", "delete", "add").schema,
+  op: wordSchema(word("set", "delete", "add")),
   ...valueProperties,
   "contentType?": "string",
   "expiresAt?": expiresAt,
@@ -105,6 +106,28 @@ const sideSchema = objectSchema("ConflictSide", {
   node: "string",
   token: described("string", "Name of the access token; empty without one"),
   "label?": "string",
+});
+
+export const conflictsSchema = objectSchema("Conflicts", {
+  conflicts: listSchema(
+    objectSchema("Conflict", {
+      id: "string",
+      ...keyProperties,
+      shown: sideSchema,
+      lost: sideSchema,
+    }),
+  ),
+  cursor: described("string|null", "Cursor of the next page; null on the last page"),
+});
+
+export const policiesSchema = objectSchema("Policies", {
+  policies: listSchema(objectSchema("Policy", {
+    ...prefixProperties,
+    policy: wordSchema(policyKind),
+    "home?": "string",
+    "url?": described("string|null", "URL of the home cluster, if known"),
+    keep: durationSchema,
+  })),
 });
 
 /** Routes of conflicts and their policies. */
@@ -126,17 +149,7 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
       cursor: textField("the cursor of the previous page", parseId),
       exact: flag,
     },
-    answer: objectSchema("Conflicts", {
-      conflicts: listSchema(
-        objectSchema("Conflict", {
-          id: "string",
-          ...keyProperties,
-          shown: sideSchema,
-          lost: sideSchema,
-        }),
-      ),
-      cursor: described("string|null", "Cursor of the next page; null on the last page"),
-    }),
+    answer: conflictsSchema,
     problems: [...readProblems, "key_too_large", "upgrading"],
     async handle(exchange, query) {
       const { key, prefix, limit = pageEntryCountDefault, cursor: after, exact: isExact } = query;
@@ -218,15 +231,7 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
     traits: traits.dataRead,
     summary: "List the conflict policies that overlap a prefix",
     query: { prefix: text },
-    answer: objectSchema("Policies", {
-      policies: listSchema(objectSchema("Policy", {
-        ...prefixProperties,
-        policy: policyKind.schema,
-        "home?": "string",
-        "url?": described("string|null", "URL of the home cluster, if known"),
-        keep: durationSchema,
-      })),
-    }),
+    answer: policiesSchema,
     problems: readProblems,
     async handle(exchange, { prefix = "" }) {
       const policies = (await linksNow(exchange))?.policies.filter((one) =>

@@ -73,6 +73,27 @@ import { warnOfUnportableJson } from "./portability_warnings.ts";
 const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(givenMoment), ttl, keepLease: boolean };
 
+export const historySchema = objectSchema("History", {
+  ...keyProperties,
+  versions: listSchema(objectSchema("KeyVersion", {
+    versionstamp,
+    time,
+    op: { type: "string", enum: ["set", "delete", "expire", "drop"] },
+    ...valueProperties,
+    "contentType?": "string",
+    "expiresAt?": expiresAt,
+    ...leaseProperties,
+    node: described("string", "Node that received the write; empty for expire and drop"),
+    token: described("string", "Name of the access token; empty without one"),
+    "label?": described("string", "Label of the transaction, if it had one"),
+    "cluster?": described("string", "Origin cluster of a replicated write"),
+  })),
+  oldest: described(versionstamp, "Older versions may have been vacuumed"),
+  oldestTime: time,
+  cursor: described(nullable(versionstamp), "Cursor of the next page; null on the last page"),
+  versionstamp,
+});
+
 /** Routes of the versions of one key. */
 export const historyRoutes: readonly Route[] = tagged("Keys", [
   route({
@@ -96,26 +117,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
       values: flag,
       exact: flag,
     },
-    answer: objectSchema("History", {
-      ...keyProperties,
-      versions: listSchema(objectSchema("KeyVersion", {
-        versionstamp,
-        time,
-        op: { type: "string", enum: ["set", "delete", "expire", "drop"] },
-        ...valueProperties,
-        "contentType?": "string",
-        "expiresAt?": expiresAt,
-        ...leaseProperties,
-        node: described("string", "Node that received the write; empty for expire and drop"),
-        token: described("string", "Name of the access token; empty without one"),
-        "label?": described("string", "Label of the transaction, if it had one"),
-        "cluster?": described("string", "Origin cluster of a replicated write"),
-      })),
-      oldest: described(versionstamp, "Older versions may have been vacuumed"),
-      oldestTime: time,
-      cursor: described(nullable(versionstamp), "Cursor of the next page; null on the last page"),
-      versionstamp,
-    }),
+    answer: historySchema,
     problems: [...readProblems, "key_not_found"],
     async handle(exchange, query) {
       const key = keyOfPath(exchange, pathPrefix, "read");

@@ -152,7 +152,7 @@ const folders = objectSchema("Folders", {
   ),
   versionstamp,
 });
-const count = objectSchema("Count", {
+export const count = objectSchema("Count", {
   count: "integer",
   "cursor?": described("string|null", "With paged: cursor of the next page; null on the last page"),
   versionstamp,

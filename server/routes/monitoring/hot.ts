@@ -28,6 +28,20 @@ const countDefault = 10;
 
 const perSecond = described("number", "Estimated requests per second over the last 30 seconds");
 
+export const hotSchema = objectSchema("Hot", {
+  keys: listSchema(objectSchema("HotKey", { ...keyProperties, shard: "integer", perSecond })),
+  prefixes: listSchema(objectSchema("HotPrefix", { ...prefixProperties, perSecond })),
+  contended: listSchema(objectSchema("ContendedKey", {
+    ...keyProperties,
+    shard: "integer",
+    failedChecksPerSecond: described("number", "Writes whose check of this key failed"),
+    lockWaitsPerSecond: described(
+      "number",
+      "Writes that found this key locked or queued for it",
+    ),
+  })),
+});
+
 /** Routes of what is asked for most. */
 export function hotRoutes(server: RequestServer): readonly Route[] {
   const { context, hotKeys } = server;
@@ -56,19 +70,7 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
     summary: "List the most requested keys and prefixes, and contended keys",
     responseHeaders: ["Ankylo-Cut"],
     query: { limit: integerText(1, 100) },
-    answer: objectSchema("Hot", {
-      keys: listSchema(objectSchema("HotKey", { ...keyProperties, shard: "integer", perSecond })),
-      prefixes: listSchema(objectSchema("HotPrefix", { ...prefixProperties, perSecond })),
-      contended: listSchema(objectSchema("ContendedKey", {
-        ...keyProperties,
-        shard: "integer",
-        failedChecksPerSecond: described("number", "Writes whose check of this key failed"),
-        lockWaitsPerSecond: described(
-          "number",
-          "Writes that found this key locked or queued for it",
-        ),
-      })),
-    }),
+    answer: hotSchema,
     async handle(exchange, { limit = countDefault }) {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
       const all = [...(await question.ask(null, deadlineMs)).values()];

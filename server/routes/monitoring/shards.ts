@@ -52,6 +52,12 @@ const binSchema = objectSchema("ShardBin", {
   states: described("object", "Number of shards in each state"),
 });
 
+export const shardsSchema = objectSchema("Shards", {
+  count: described("integer", "Number of all shards"),
+  "shards?": listSchema(shardSchema),
+  "bins?": described(listSchema(binSchema), "Groups of adjacent shards, if bins= was given"),
+});
+
 /** Routes of the shards. */
 export const shardRoutes: readonly Route[] = tagged("Cluster", [
   route({
@@ -70,11 +76,7 @@ export const shardRoutes: readonly Route[] = tagged("Cluster", [
       order: word("worst"),
       bins: integerText(1, countMax),
     },
-    answer: objectSchema("Shards", {
-      count: described("integer", "Number of all shards"),
-      "shards?": listSchema(shardSchema),
-      "bins?": described(listSchema(binSchema), "Groups of adjacent shards, if bins= was given"),
-    }),
+    answer: shardsSchema,
     async handle(exchange, { limit, order, bins: binCount }) {
       if (binCount !== undefined && (limit !== undefined || order !== undefined)) {
         throw unreadable({ parameter: "bins" }, "it cannot be combined with limit or order");

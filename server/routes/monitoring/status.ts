@@ -31,6 +31,83 @@ const viewMsMax = 500;
 /** Time for which strangers get the same metrics: answers that they do not read stay in memory. */
 const sharedMs = 1_000;
 
+export const statusSchema = objectSchema("Status", {
+  node: "string",
+  version: "string",
+  role: { type: "string", enum: memberRoles },
+  leader: described("boolean", "True if the node leads the meta group"),
+  dataLeader: described("boolean", "True if the node leads all shards"),
+  lagMs: described("number|null", "Replication lag; null on a node without data"),
+  standby: described(
+    nullable(objectSchema("StandbyLag", { from: "string", lagMs: "number" })),
+    "The archive that the cluster follows, and how far it is behind",
+  ),
+  archives: described(
+    listSchema(objectSchema("ArchiveReach", {
+      target: "string",
+      node: described("string|null", "Archiver node"),
+      protected: described("boolean|null", "True once the cluster can be restored from it"),
+      rpoMs: described(
+        "number|null",
+        "Age of the latest recovery point; null if there is none",
+      ),
+    })),
+    "Backup archives",
+  ),
+  encryption: objectSchema("Encryption", {
+    keyId: described("string|null", "Key that encrypts the data of this node"),
+    "fingerprint?": described(
+      "string",
+      "Key fingerprint of 8 hex digits, identical on all nodes",
+    ),
+    bytesByKeyId: described(
+      "object",
+      "Log and SSTable bytes by key ID; none means unencrypted",
+    ),
+  }),
+  threads: listSchema(objectSchema("Thread", {
+    name: "string",
+    kind: { type: "string", enum: ["data", "front"] },
+    cpuSeconds: "number",
+    requestCount: described(
+      "integer",
+      "Requests served, including operations for HTTP workers",
+    ),
+    busyRatio: described(
+      "number",
+      "CPU usage over the last 5 to 10 s, as a fraction of one core",
+    ),
+    "waitRatio?": described(
+      "number",
+      "Fraction of that time in which the thread had work but did not run",
+    ),
+    delayMs: described("number", "Maximum event loop delay over the last 5 to 10 s"),
+    "ledShardCount?": described("integer", "Set on a data thread"),
+    "sizeBytes?": described("integer", "Tables and memtables of a data thread with a shard"),
+    "restartCount?": described("integer", "Set on an HTTP worker thread"),
+  })),
+  cores: objectSchema("Cores", {
+    count: described("integer", "Cores that the process may use"),
+    busy: described("number", "Cores used over the last 5 to 10 s"),
+  }),
+  admission: objectSchema("Admission", {
+    queuedCount: described("integer", "Requests that wait for admission"),
+    queueDelayMs: described("integer", "Time that the oldest of them has waited"),
+    waitCount: described("integer", "Waits that have ended since the start"),
+    waitMs: described("number", "Their total time"),
+    shedCount: described("integer", "Requests shed since the start"),
+    abandonedCount: described("integer", "Queued requests whose client disconnected"),
+    memoryLimitBytes: "number|null",
+    memoryPressure: described("boolean", "True while the process is near that limit"),
+  }),
+  advice: described("string|null", "Which thread is saturated, and the suggested remedy"),
+  stopping: "boolean",
+  removed: described("string|null", "Why the responding node was removed from the cluster"),
+  startedAt: "string",
+  uptimeMs: "number",
+  statistics: "object",
+});
+
 /** Routes that show the node. */
 export function statusRoutes(server: RequestServer, queues: QueueGauges): readonly Route[] {
   const { clock, closing } = server.context;
@@ -49,82 +126,7 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges): readon
       access: "token",
       summary: "Get the status and statistics of this node",
       isAboutNode: true,
-      answer: objectSchema("Status", {
-        node: "string",
-        version: "string",
-        role: { type: "string", enum: memberRoles },
-        leader: described("boolean", "True if the node leads the meta group"),
-        dataLeader: described("boolean", "True if the node leads all shards"),
-        lagMs: described("number|null", "Replication lag; null on a node without data"),
-        standby: described(
-          nullable(objectSchema("StandbyLag", { from: "string", lagMs: "number" })),
-          "The archive that the cluster follows, and how far it is behind",
-        ),
-        archives: described(
-          listSchema(objectSchema("ArchiveReach", {
-            target: "string",
-            node: described("string|null", "Archiver node"),
-            protected: described("boolean|null", "True once the cluster can be restored from it"),
-            rpoMs: described(
-              "number|null",
-              "Age of the latest recovery point; null if there is none",
-            ),
-          })),
-          "Backup archives",
-        ),
-        encryption: objectSchema("Encryption", {
-          keyId: described("string|null", "Key that encrypts the data of this node"),
-          "fingerprint?": described(
-            "string",
-            "Key fingerprint of 8 hex digits, identical on all nodes",
-          ),
-          bytesByKeyId: described(
-            "object",
-            "Log and SSTable bytes by key ID; none means unencrypted",
-          ),
-        }),
-        threads: listSchema(objectSchema("Thread", {
-          name: "string",
-          kind: { type: "string", enum: ["data", "front"] },
-          cpuSeconds: "number",
-          requestCount: described(
-            "integer",
-            "Requests served, including operations for HTTP workers",
-          ),
-          busyRatio: described(
-            "number",
-            "CPU usage over the last 5 to 10 s, as a fraction of one core",
-          ),
-          "waitRatio?": described(
-            "number",
-            "Fraction of that time in which the thread had work but did not run",
-          ),
-          delayMs: described("number", "Maximum event loop delay over the last 5 to 10 s"),
-          "ledShardCount?": described("integer", "Set on a data thread"),
-          "sizeBytes?": described("integer", "Tables and memtables of a data thread with a shard"),
-          "restartCount?": described("integer", "Set on an HTTP worker thread"),
-        })),
-        cores: objectSchema("Cores", {
-          count: described("integer", "Cores that the process may use"),
-          busy: described("number", "Cores used over the last 5 to 10 s"),
-        }),
-        admission: objectSchema("Admission", {
-          queuedCount: described("integer", "Requests that wait for admission"),
-          queueDelayMs: described("integer", "Time that the oldest of them has waited"),
-          waitCount: described("integer", "Waits that have ended since the start"),
-          waitMs: described("number", "Their total time"),
-          shedCount: described("integer", "Requests shed since the start"),
-          abandonedCount: described("integer", "Queued requests whose client disconnected"),
-          memoryLimitBytes: "number|null",
-          memoryPressure: described("boolean", "True while the process is near that limit"),
-        }),
-        advice: described("string|null", "Which thread is saturated, and the suggested remedy"),
-        stopping: "boolean",
-        removed: described("string|null", "Why the responding node was removed from the cluster"),
-        startedAt: "string",
-        uptimeMs: "number",
-        statistics: "object",
-      }),
+      answer: statusSchema,
       async handle(exchange) {
         const { config: { nodeName }, node, cluster } = exchange.context;
         const [{ lagMs, encryption }, load] = await Promise.all([

@@ -4,6 +4,7 @@ import { cli, withStub } from "../harness.ts";
 
 const archive = {
   target: "file:///backup",
+  past: "timeline",
   node: "node2",
   phase: "shipping",
   waiting: null,
@@ -16,7 +17,7 @@ const archive = {
   lastFull: "2026-12-03T03:00:00.000Z",
   lastBackup: "2026-12-04T03:00:00.000Z",
   lastDrill: null,
-};
+} as const;
 const nowMs = Date.parse("2026-12-06T03:00:10Z");
 const valueOf = (given: Partial<Parameters<typeof pairsOf>[0]>, name: string) =>
   Object.fromEntries(pairsOf({ ...archive, ...given }, nowMs))[name];

@@ -1,0 +1,90 @@
+/**
+ * The types of the responses that commands read, derived from the schemas of the routes. Only types are imported,
+ * so no route is loaded.
+ *
+ * @module
+ */
+import type { TypeOf } from "../../wire/schema_types.ts";
+import type { archivesSchema } from "../../routes/admin/archive.ts";
+import type { auditSealsSchema } from "../../routes/admin/audit.ts";
+import type { restorePointsSchema } from "../../routes/admin/backups.ts";
+import type { clusterSchema, eventsSchema } from "../../routes/admin/cluster.ts";
+import type { pageSchema as divergedWritesSchema } from "../../routes/admin/fencing.ts";
+import type { indexesSchema } from "../../routes/admin/indexes.ts";
+import type { linksSchema } from "../../routes/admin/links.ts";
+import type { partitionsSchema } from "../../routes/admin/partitions.ts";
+import type { quotasSchema } from "../../routes/admin/quotas.ts";
+import type { retentionSchema } from "../../routes/admin/retention.ts";
+import type { checkSchema as promotionCheckSchema } from "../../routes/admin/standby.ts";
+import type { statisticsSchema } from "../../routes/admin/statistics.ts";
+import type { statusSchema as switchoverStatusSchema } from "../../routes/admin/switchover.ts";
+import type { tokensSchema } from "../../routes/admin/tokens.ts";
+import type { conflictsSchema, policiesSchema } from "../../routes/keys/conflicts.ts";
+import type { historySchema } from "../../routes/keys/history.ts";
+import type { explanationSchema } from "../../routes/keys/query_plans.ts";
+import type { count as countSchema } from "../../routes/keys/range.ts";
+import type { hotSchema } from "../../routes/monitoring/hot.ts";
+import type { shardsSchema } from "../../routes/monitoring/shards.ts";
+import type { statusSchema } from "../../routes/monitoring/status.ts";
+import type { jobSchema } from "../../routes/admin/jobs.ts";
+
+/** Makes the fields optional that servers of older releases do not send. */
+type Newer<Body, Names extends keyof Body> = Omit<Body, Names> & Partial<Pick<Body, Names>>;
+
+/** Replaces the types of some fields. */
+type With<Body, Fields extends { [Name in keyof Body]?: unknown }> =
+  & Omit<Body, keyof Fields>
+  & Fields;
+
+export type Archives = With<
+  TypeOf<typeof archivesSchema>,
+  { readonly archives: readonly Archive[] }
+>;
+export type AuditSeals = TypeOf<typeof auditSealsSchema>;
+export type RestorePoints = TypeOf<typeof restorePointsSchema>;
+export type ClusterStatus = With<
+  Newer<TypeOf<typeof clusterSchema>, "removed" | "replicas">,
+  { readonly members: readonly MemberRow[] }
+>;
+export type Events = With<
+  TypeOf<typeof eventsSchema>,
+  { readonly events: readonly ClusterEvent[] }
+>;
+export type DivergedPage = TypeOf<typeof divergedWritesSchema>;
+export type Indexes = TypeOf<typeof indexesSchema>;
+export type Links = TypeOf<typeof linksSchema>;
+export type Partitions = TypeOf<typeof partitionsSchema>;
+export type Quotas = TypeOf<typeof quotasSchema>;
+export type Retention = TypeOf<typeof retentionSchema>;
+export type PromotionCheck = TypeOf<typeof promotionCheckSchema>;
+export type Statistics = TypeOf<typeof statisticsSchema>;
+export type SwitchoverStatus = TypeOf<typeof switchoverStatusSchema>;
+export type Tokens = TypeOf<typeof tokensSchema>;
+export type ConflictPage = TypeOf<typeof conflictsSchema>;
+export type Policies = TypeOf<typeof policiesSchema>;
+export type HistoryPage = TypeOf<typeof historySchema>;
+export type Explanation = TypeOf<typeof explanationSchema>;
+export type Count = TypeOf<typeof countSchema>;
+export type Hot = Newer<TypeOf<typeof hotSchema>, "contended">;
+export type Shards = Required<Omit<TypeOf<typeof shardsSchema>, "bins">>;
+export type Status = Newer<
+  TypeOf<typeof statusSchema>,
+  "encryption" | "threads" | "admission" | "advice"
+>;
+
+export type Archive = Newer<TypeOf<typeof archivesSchema>["archives"][number], "url">;
+export type ClusterEvent = Newer<TypeOf<typeof eventsSchema>["events"][number], "outcome">;
+export type Index = Indexes["indexes"][number];
+export type Link = Links["links"][number];
+/** `status` adds a state of its own, for a node that is not yet a member. */
+export type MemberRow = With<
+  Newer<
+    TypeOf<typeof clusterSchema>["members"][number],
+    "shardCount" | "comingCount" | "version" | "protocol"
+  >,
+  { readonly state: string }
+>;
+export type Quota = Quotas["quotas"][number];
+export type Job = TypeOf<typeof jobSchema>;
+export type ShardRow = Shards["shards"][number];
+export type Token = Tokens["tokens"][number];
