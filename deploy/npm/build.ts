@@ -2,10 +2,12 @@
  * Builds the contents of the npm packages.
  *
  * The command and each kind of thread are bundled, because Deno loads no TypeScript below `node_modules` and one
- * file starts faster than hundreds. The client stays modular, so that its entry points share one `AnkyloError`.
+ * file starts faster than hundreds. The command is split at its dynamic imports. Each thread remains one file, which
+ * saved permission lists name. The client stays modular, so that its entry points share one `AnkyloError`.
  *
  * @module
  */
+import { readdirSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { billOfMaterials } from "../sbom.ts";
@@ -25,6 +27,8 @@ const entries: Readonly<Record<string, string>> = {
 /** The folder of a package in the cache of Deno, as the bundler names it, with name and version. */
 const packageFolder = /[^\s"]*\/npm\/[^/\s]+\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d[^/\s]*)\//g;
 
+const bundleArguments: readonly string[] = ["bundle", "--quiet", "--lock=deno.lock", "--frozen"];
+
 const clientExports = 'export * from "./client/mod.js";\n';
 const embeddingTypes = `${clientExports}
 /** The data directory, and any other setting by name. */
@@ -38,12 +42,13 @@ export function openServer(options: OpenOptions): Promise<import("./client/mod.j
 
 /** Writes the files that `package.json` lists into a directory. */
 export async function buildPackage(stage: string): Promise<void> {
-  let bundled = "";
-  for (const [name, source] of Object.entries(entries)) {
+  const { main, ...singleFiles } = entries;
+  let bundled = await buildCommand(stage, main);
+  for (const [name, source] of Object.entries(singleFiles)) {
     const path = `${stage}/lib/${name}.mjs`;
     const isLibrary = name === "mod";
     await run(Deno.execPath(), [
-      ...["bundle", "--quiet", "--lock=deno.lock", "--frozen"],
+      ...bundleArguments,
       ...isLibrary ? ["--external=./client/mod.ts"] : [],
       ...["--output", path, source],
     ]);
@@ -60,6 +65,36 @@ export async function buildPackage(stage: string): Promise<void> {
   Deno.copyFileSync(`${root}deploy/npm/ankylo`, `${stage}/bin/ankylo`);
   Deno.writeTextFileSync(`${stage}/lib/LICENSES`, licences(bundled));
   Deno.writeTextFileSync(`${stage}/sbom.cdx.json`, billOfMaterials());
+}
+
+/** Writes `lib/main.mjs`, and its chunks into `lib/command`. @returns Their code as the bundler wrote it. */
+async function buildCommand(stage: string, source: string): Promise<string> {
+  const folder = `${stage}/lib/command`;
+  // The chunks of an earlier build have other names.
+  rmSync(folder, { recursive: true, force: true });
+  await run(Deno.execPath(), [...bundleArguments, "--code-splitting", "--outdir", folder, source]);
+  const chunks = new Map(
+    readdirSync(folder).sort().map((name) => [name, Deno.readTextFileSync(`${folder}/${name}`)]),
+  );
+  for (const [name, code] of chunks) {
+    Deno.writeTextFileSync(`${folder}/${name}`, relocated(withNamedExports(code, chunks), ".."));
+  }
+  Deno.writeTextFileSync(`${stage}/lib/main.mjs`, 'import "./command/entry.js";\n');
+  return [...chunks.values()].join("\n");
+}
+
+/**
+ * Returns code whose dynamic imports of CommonJS packages get their named exports. The bundler gives the chunk of
+ * such a package only a default export, which would break the Redis client and the AWS SDK's roles.
+ */
+export function withNamedExports(code: string, chunks: ReadonlyMap<string, string>): string {
+  return code.replaceAll(
+    /\bimport\("\.\/([^"]+)"\)/g,
+    (call, name: string) =>
+      /^export default require_\w+\(\);$/m.test(chunks.get(name) ?? "")
+        ? `${call}.then((chunk) => ({ ...chunk.default, default: chunk.default }))`
+        : call,
+  );
 }
 
 /** Writes the client's ES modules and type declarations into `lib/client` of a directory. */
@@ -81,15 +116,16 @@ export async function buildClient(stage: string): Promise<void> {
 /**
  * Returns bundled code that finds its files in the package, and names no folder of this machine.
  *
+ * @param lib The path from the code to the folder `lib`.
  * @throws if it wants a file that is not packed.
  */
-export function relocated(code: string): string {
+export function relocated(code: string, lib = "."): string {
   return code.replaceAll(packageFolder, "$1@$2/").replaceAll(
     /new URL\("([^"]+)", import\.meta\.url\)/g,
     (_, path: string) => {
       const name = /(\w+)\.ts$/.exec(path)?.[1] ?? "";
       if (!Object.hasOwn(entries, name)) throw new Error(`Cannot pack ${path}: it is no entry`);
-      return `new URL("./${name}.mjs", import.meta.url)`;
+      return `new URL("${lib}/${name}.mjs", import.meta.url)`;
     },
   );
 }

@@ -15,6 +15,7 @@ import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
 import { pasteExamples } from "./pasted_examples.ts";
+import { freePorts } from "../support/free_ports.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;
@@ -50,6 +51,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       equal(content.match(/(from |import\()"npm:.*/g), null, "every package is bundled");
       const cwd = await install(file, { home });
       await useCommand(cwd);
+      await useSavedCommand(cwd);
       await embed(cwd);
       await useTestServer(cwd);
       // Yarn 2 and later start the command with Node.
@@ -141,8 +143,26 @@ async function useCommand(cwd: string): Promise<void> {
   Deno.writeTextFileSync(`${cwd}/users.csv`, "id,name\n1,Ada\n");
   await sh("npx --no ankylo import users.csv --key 'user/{id}'", options);
   match(await (await fetch(`${url}/v1/kv/user/1`)).text(), /"name":"Ada"/);
+  // So is the Redis client, which is a CommonJS package.
+  const source = `redis://127.0.0.1:${freePorts(1)[0]}`;
+  match(await sh(`npx --no ankylo import ${source} 2>&1 || true`, options), /ECONNREFUSED/);
   match(await (await fetch(`${url}/dashboard/uplot.js`)).text(), /uPlot/);
   doesNotMatch(node.lines.join("\n"), /"level":"error"/);
+}
+
+/** Starts a node with the permissions that 0.3.0 printed, which name no chunk of the command. */
+async function useSavedCommand(cwd: string): Promise<void> {
+  const [lib, data] = [`${cwd}/node_modules/ankylo/lib`, Deno.makeTempDirSync({ dir: cwd })];
+  const threads = ["thread", "reader", "front"].map((name) => `${lib}/${name}_worker.mjs`);
+  await using node = new RunningProcess([
+    ...["run", "--no-config", "--no-lock", "--unstable-no-legacy-abort", "--unstable-net"],
+    ...["--no-prompt", "--allow-net=127.0.0.1", "--allow-env=ANKYLO_*"],
+    ...[`--allow-read=${[data, ...threads]}`, `--allow-write=${data}`],
+    "--allow-sys=statfs,osUptime,systemMemoryInfo,cpus",
+    ...[`${lib}/main.mjs`, "serve", "--data-dir", data, "--http-workers", "1"],
+    ...["--listen", "127.0.0.1:0", "--etcd-listen", `127.0.0.1:${freePorts(1)[0]}`],
+  ], { directory: cwd });
+  ok(await node.ready, node.lines.join("\n"));
 }
 
 /** Runs every entry point under Node.js. */

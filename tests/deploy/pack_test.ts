@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import project from "../../deno.json" with { type: "json" };
-import { relocated } from "../../deploy/npm/build.ts";
+import { relocated, withNamedExports } from "../../deploy/npm/build.ts";
 import { buildInputs, prepare } from "../../deploy/npm/prepare.ts";
 import manifest from "../../package.json" with { type: "json" };
 
@@ -8,12 +8,28 @@ Deno.test("relocated() points at packed files, and refuses others", () => {
   const url = (path: string) => `new URL("${path}", import.meta.url)`;
   equal(relocated(url("../main.ts")), url("./main.mjs"));
   equal(relocated(url("./thread_worker.ts")), url("./thread_worker.mjs"));
+  equal(relocated(url("./thread_worker.ts"), ".."), url("../thread_worker.mjs"));
   throws(() => relocated(url("./other.ts")), /Cannot pack \.\/other\.ts/);
 });
 
 Deno.test("relocated() names no folder of the machine that packs", () => {
   const code = "// ../ada/.cache/deno/npm/registry.example/@colors/colors/1.5.0/safe.js";
   equal(relocated(code), "// @colors/colors@1.5.0/safe.js");
+});
+
+Deno.test("withNamedExports() exposes the exports of a CommonJS chunk", async () => {
+  const chunks = new Map([
+    ["common.js", "const require_a = () => ({ value: 1 });\nexport default require_a();\n"],
+    ["module.js", "export const value = 2;\nexport default { value: 3 };\n"],
+  ]);
+  const urlOf = (code: string) => `data:text/javascript;base64,${btoa(code)}`;
+  let code = withNamedExports(
+    'export const a = await import("./common.js"), b = await import("./module.js");',
+    chunks,
+  );
+  for (const [name, chunk] of chunks) code = code.replace(`./${name}`, urlOf(chunk));
+  const { a, b } = await import(urlOf(code));
+  deepEqual([a.value, a.default.value, b.value], [1, 1, 2]);
 });
 
 Deno.test("package.json has the version and entry points of deno.json, and the gate's Deno", () => {
@@ -24,7 +40,7 @@ Deno.test("package.json has the version and entry points of deno.json, and the g
 });
 
 Deno.test("an installed ankylo has the permissions of the task", () => {
-  const flagsOf = (text: string) => text.match(/--(allow|v8)-\S+/g);
+  const flagsOf = (text: string) => text.match(/--(allow|v8|unstable-lazy)-\S+/g);
   const script = Deno.readTextFileSync(new URL("../../deploy/npm/ankylo", import.meta.url));
   deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
   // It runs without deno.json.
