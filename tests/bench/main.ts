@@ -34,6 +34,7 @@ import { type RunSettings, Samples } from "./samples.ts";
 import { runScaleOutPart } from "./scale_out_part.ts";
 import { runScaleSimPart } from "./scale_sim_part.ts";
 import { runShardsPart } from "./shards_part.ts";
+import { runStartupPart } from "./startup_part.ts";
 import { runSwitchoverPart } from "./switchover_part.ts";
 import { runTailPart } from "./tail_part.ts";
 import { runTotalsPart } from "./totals_part.ts";
@@ -62,6 +63,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     "idle-shards": runIdleShardsPart,
     rebuild: runRebuildPart,
     import: runImportPart,
+    startup: runStartupPart,
   };
 
 const partsWithCases: readonly string[] = [
@@ -77,6 +79,7 @@ const partsWithCases: readonly string[] = [
   "overload",
   "idle-shards",
   "import",
+  "startup",
 ];
 
 const root = new URL("../../", import.meta.url);
