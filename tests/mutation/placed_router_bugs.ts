@@ -75,7 +75,7 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...changes,
     name: "a watch gets the events that an older one of its round lacks",
-    find: "event.version <= member.position || ",
+    find: "if (event.version <= member.position) continue;",
     replace: "",
   },
   {
