@@ -400,7 +400,7 @@ async function listenTls(
       options.onTlsRefused?.(tlsRefused(new Error(`${found}; ${authorityAdvice}`)));
     } else if (error.code === "ERR_SSL_WRONG_VERSION_NUMBER") {
       const found = `a client connected without TLS; ${tlsModeAdvice}`;
-      options.onTlsRefused?.(new HandshakeRefusedError(found));
+      options.onTlsRefused?.(tlsRefused(new Error(found)));
     } else if (!isTrialEnding) options.onTlsRefused?.(tlsRefused(error));
     isTrialEnding = false;
   });

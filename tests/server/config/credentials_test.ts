@@ -128,6 +128,7 @@ Deno.test("the previous cluster secret may be missing or empty, but not unusable
     throws(() => read("short"), /previousClusterSecretFile.* at least 16/);
     flags.previousClusterSecretFile = folder;
     throws(() => read(), /previousClusterSecretFile/);
+    return Promise.resolve();
   });
   throws(
     () => readConfig({ flags: { previousClusterSecretFile: "f" } }),
