@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { haproxyFile } from "../../server/cli/tools/gen_haproxy.ts";
 import { until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
@@ -17,12 +17,15 @@ interface Proxy {
   send(method: string, path: string): Promise<{ status: number; text: string }>;
   /** Returns the status of a server in HAProxy's statistics, such as `UP` or `NOLB 50/60`. */
   statusOf(backend: string, name: string): Promise<string>;
+  /** Starts a second process, and waits until the first is stopping softly. */
+  reload(): Promise<void>;
   readonly url: string;
 }
 
 async function startProxy(
   stack: AsyncDisposableStack,
   nodes: readonly { readonly name: string; readonly url: string }[],
+  flags: readonly string[] = [],
 ): Promise<Proxy> {
   const folder = Deno.makeTempDirSync({ prefix: "ankylo_haproxy_" });
   stack.defer(() => Deno.removeSync(folder, { recursive: true }));
@@ -35,10 +38,15 @@ async function startProxy(
     `${folder}/cfg`,
     haproxyFile({ members, shardCount }, options) + statistics,
   );
-  stack.use(await startListening(["haproxy", "-db", "-f", `${folder}/cfg`], port));
+  const command = ["haproxy", "-db", "-f", `${folder}/cfg`, ...flags];
+  const process = stack.use(await startListening(command, port));
   const url = `http://127.0.0.1:${port}`;
   return {
     url,
+    async reload() {
+      stack.use(await startListening([...command, "-sf", String(process.pid)], port));
+      await untilPasses(() => match(process.lines.join("\n"), /Proxy ankylo stopped/));
+    },
     async send(method, path) {
       try {
         const response = await fetch(url + path, { method, signal: AbortSignal.timeout(120_000) });
@@ -130,6 +138,38 @@ const scenarios: Record<string, (stack: AsyncDisposableStack) => Promise<void>> 
     for (const node of nodes) node.release();
     equal((await held).status, 200);
     await stopped;
+  },
+  async "the proxy is reloaded"(stack) {
+    const { nodes, proxy, held } = await startMocks(stack);
+    await proxy.reload();
+    nodes[0].become("unready");
+    await untilPasses(async () => deepEqual(await answering(proxy, "PUT"), ["b", "c"]));
+    // By then failing checks would have closed the connection.
+    await untilPasses(() => ok(nodes[0].probeCounts["/livez"] >= 8));
+    for (const node of nodes) node.release();
+    equal((await held).status, 200);
+  },
+  async "a node goes silent while the proxy is at maxconn"(stack) {
+    const nodes = ["a", "b", "c"].map((name) => stack.use(new MockNode(name)));
+    const proxy = await startProxy(stack, nodes, ["-n", "30"]);
+    // Until its second probe begins, a node may count as the leader.
+    await untilPasses(() => ok(nodes.every(({ probeCounts }) => probeCounts["/leader"] >= 2)));
+    const heldCount = (): number => nodes.reduce((sum, node) => sum + node.heldCount, 0);
+    const responses = Array.from(
+      { length: 70 },
+      () =>
+        fetch(`${proxy.url}/held`, { method: "PUT", headers: { connection: "close" } })
+          .then(async (response) => (await response.text(), response.status), () => 0),
+    );
+    await untilPasses(() => equal(heldCount(), 30));
+    const [silent] = nodes.toSorted((left, right) => right.heldCount - left.heldCount);
+    const lostCount = silent.heldCount;
+    silent.become("silent");
+    // Waiting clients take the place of its connections.
+    await untilPasses(() => equal(heldCount(), 30 + lostCount));
+    equal(silent.heldCount, lostCount);
+    for (const node of nodes) node.release();
+    equal((await Promise.all(responses)).filter((status) => status !== 200).length, lostCount);
   },
   async "a real node is frozen, and another is cut off later"(stack) {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_haproxy_" });

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { hash } from "node:crypto";
 import { isIP } from "node:net";
 import { usageError } from "../support/cli_error.ts";
+import { checkTargetSection, combinedCheck } from "./gen_haproxy_checks.ts";
 import {
   type ClusterShape,
   etcdTargetOf,
@@ -28,15 +28,14 @@ export interface HaproxyOptions {
  * Returns `haproxy.cfg`.
  *
  * A server of HAProxy has one check, but a node needs several: one that stops new requests quickly, and one that closes
- * connections only if the node is silent while others work. So the checks of the two backends with traffic ask a
- * frontend of HAProxy itself, which combines the probes of all nodes.
+ * connections only if the node is silent while others work. So the checks of the two backends with traffic
+ * combine the probes of all nodes (`gen_haproxy_checks.ts`).
  */
 export function haproxyFile(
   shape: ClusterShape,
   options: HaproxyOptions,
 ): string {
   const { listen, balance, maxLag } = options;
-  const verdicts = verdictAddress(listen);
   const targets = targetsOf(shape, ["data", "learner"]);
   const servers = linesOf(
     targets,
@@ -45,14 +44,8 @@ export function haproxyFile(
   );
   const forEach = (lineOf: (name: string) => string): string =>
     linesOf(targets, ({ name }) => `  ${lineOf(name)}`);
-  const verdictsOf = (backend: string): string =>
-    `\
-  option httpchk
-  http-check send meth GET uri-lf /${backend}/%[srv_name]
-  http-check send-state
-  http-check disable-on-404
-  default-server check addr ${verdicts.host} port ${verdicts.port} inter 200ms fall 60 rise 1 on-marked-down shutdown-sessions`;
   const follows = shape.hasSeveralClusters === true;
+  const checked = { listen, names: targets.map(({ name }) => name), follows };
   const ifPrimary = (name: string): string => follows ? ` { srv_is_up(ready/${name}) }` : "";
   const preference = `
   # Only the primary's nodes count as ready. Until the probes notice a change of role, the others
@@ -98,14 +91,14 @@ frontend ankylo
 # Up-to-date replicas. Reads are linearizable on all of them by default.
 backend replicas
   balance ${balance}
-${verdictsOf("replicas")}
+${combinedCheck("replicas", checked)}
 ${servers}
 
 # Ready nodes. Without any, as in an election, the live ones, which queue requests until there is
 # a leader. If no node answers its probes in time, all of them.
 backend nodes
   balance ${balance}
-${verdictsOf("nodes")}
+${combinedCheck("nodes", checked)}
   acl is_empty nbsrv(nodes) eq 0
 ${
     forEach((name) =>
@@ -116,29 +109,7 @@ ${
   }
 ${servers}
 
-# Answers the checks of the two backends above, from the probes below:
-#   200  Send requests to the node.
-#   404  Send no new requests, and let the running ones finish.
-#   503  The node is silent while another is ready. After 12 seconds (inter times fall), close its
-#        connections. Keep that time above the nodes' --stop-timeout.
-frontend verdicts
-  bind ${verdicts.host}:${verdicts.port}
-  acl has_ready nbsrv(ready) gt 0
-  acl has_live nbsrv(live) gt 0
-  acl is_unused req.fhdr(X-Haproxy-Server-State) -m beg NOLB DOWN
-${
-    linesOf(targets, ({ name }) =>
-      `\
-  http-request return status 200 if { path /replicas/${name} } { srv_is_up(fresh/${name}) }${
-        ifPrimary(name)
-      }
-  http-request return status 200 if { path /nodes/${name} } { srv_is_up(ready/${name}) }
-  http-request return status 200 if { path /nodes/${name} } { srv_is_up(live/${name}) } !has_ready
-  http-request return status 404 if { path_end /${name} } { srv_is_up(live/${name}) }`)
-  }
-  http-request return status 200 if { path_beg /nodes/ } !has_ready !has_live
-  http-request return status 503 if has_ready is_unused
-  http-request return status 404
+${checkTargetSection(listen)}
 
 # The remaining backends only probe the nodes. They receive no requests.
 backend live
@@ -198,10 +169,4 @@ function tlsOptions(keyword: string, { scheme, host }: Target, { caPath }: Clust
   // HAProxy finds only names in a certificate, no addresses.
   const named = isIP(host.replaceAll(/[[\]]/g, "")) === 0 ? ` verifyhost ${host}` : "";
   return ` ${keyword} verify required ca-file ${quoted(caPath ?? "@system-ca")}${named}`;
-}
-
-/** Returns a loopback address of this proxy alone. Unlike an abstract socket, both processes of a reload can bind it. */
-function verdictAddress(listen: string): { readonly host: string; readonly port: string } {
-  const [high, low] = hash("sha256", listen, "buffer");
-  return { host: `127.45.${high}.${low}`, port: listen.slice(listen.lastIndexOf(":") + 1) };
 }
