@@ -3,11 +3,14 @@ import { DenoDisk } from "../../../storage/env/mod.ts";
 import { FolderStore, putPast } from "../../../storage/mod.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { launchServer } from "../../support/server_process.ts";
+import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { untilPasses } from "../../support/installed_programs.ts";
 
 // Guarantee: AVL-6
-Deno.test("A founder waits beside a used archive, unless it replaces that cluster or follows it", () =>
+Deno.test("A founder waits beside a used archive, unless it replaces that cluster or follows it", {
+  ignore: !isLongRun,
+}, () =>
   withFolder(async (folder) => {
     const clusterId = "1".repeat(32);
     const past = { name: "20260101T000000-11111111", beganAt: 1, clusterId, reason: "first" };
