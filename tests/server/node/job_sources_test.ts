@@ -21,6 +21,7 @@ import {
   transaction,
 } from "../../support/sharding/entry_building.ts";
 import { TokenNaming } from "../../../server/access/token_naming.ts";
+import { dataDirectory } from "../../sim/single_node.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
 import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
@@ -324,9 +325,9 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
   },
 
   async token_naming() {
-    await using cluster = await openNodes("a", { protocolVersion: 16 });
+    await using cluster = await openNodes("ab", { protocolVersion: 16 });
     const { node, clock, disk } = cluster.member();
-    const host = { node, clock, disk, dataDirectory: "/data", logger: { log() {} }, onChange() {} };
+    const host = { node, clock, disk, dataDirectory, logger: { log() {} }, onChange() {} };
     const naming = new TokenNaming({ ...host, secret: "new", previousSecret: "old" });
     const repairDisk = breakDisks(cluster, { kinds: ["create"], path: /NAMING/ });
     const named = naming.name([{ name: "", token: "root" }]);
@@ -339,7 +340,7 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     naming.name([{ name: "", token: "root" }]);
     match(
       await expectProblem(cluster, "token_naming", { repair }),
-      /older --peer-protocol; finalize/,
+      /older version; finalize/,
     );
   },
 
