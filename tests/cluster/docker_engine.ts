@@ -101,7 +101,7 @@ function configureClient(): void {
 }
 
 /** Starts a daemon, and waits until the shell command `check` succeeds. */
-async function startDaemon(
+export async function startDaemon(
   [program, ...args]: readonly string[],
   check: string,
 ): Promise<RunningProcess> {

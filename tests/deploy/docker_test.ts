@@ -4,10 +4,11 @@
  *
  * @module
  */
-import { equal, match } from "node:assert/strict";
+import { match } from "node:assert/strict";
 import { whyEngineCannotStart } from "../cluster/docker_engine.ts";
 import { findProgram } from "../support/programs.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
+import { runTask } from "./run_task.ts";
 
 const engineReason = isLongRun ? await whyEngineCannotStart() : undefined;
 
@@ -16,19 +17,6 @@ function withEngine(name: string, program: string): { name: string; ignore: bool
   if (!isLongRun) return { name, ignore: true };
   const reason = engineReason ?? (findProgram(program) ? undefined : `not installed: ${program}`);
   return { name: reason ? `${name} (${reason})` : name, ignore: reason !== undefined };
-}
-
-/** Runs a task that must succeed. @returns Its output, indented so that `.ci/run` does not count its tests again. */
-async function runTask(args: readonly string[]): Promise<string> {
-  const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["task", "--quiet", ...args],
-    cwd: new URL("../../", import.meta.url),
-    env: { NO_COLOR: "1" },
-  }).output();
-  const output = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes)).join("")
-    .replaceAll(/^(?=.)/gm, "  ");
-  equal(code, 0, `deno task ${args.join(" ")} failed:\n${output}`);
-  return output;
 }
 
 Deno.test({

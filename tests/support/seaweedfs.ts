@@ -20,8 +20,16 @@ export interface SeaweedServer extends AsyncDisposable {
   readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string };
 }
 
-/** Starts a server in a folder, and waits until a new bucket accepts objects. */
-export async function startSeaweed(folder: string, bucket: string): Promise<SeaweedServer> {
+/**
+ * Starts a server in a folder, and waits until a new bucket accepts objects.
+ *
+ * @param options.host The gateway's address, for a test in a private network.
+ */
+export async function startSeaweed(
+  folder: string,
+  bucket: string,
+  { host = "127.0.0.1" }: { readonly host?: string } = {},
+): Promise<SeaweedServer> {
   const [accessKey, secretKey] = ["test", crypto.randomUUID()];
   const identities = [{
     name: "test",
@@ -37,7 +45,7 @@ export async function startSeaweed(folder: string, bucket: string): Promise<Seaw
     ...["-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=64"],
     ...["-volume.max=32", "-volume.minFreeSpace=0", `-filer.localSocket=${folder}/filer.sock`],
     ...["-s3", `-s3.config=${folder}/s3.json`, `-s3.localSocket=${folder}/s3.sock`],
-    "-s3.port.iceberg=0",
+    ...["-s3.port.iceberg=0", `-s3.ip.bind=${host}`],
     ...parts.flatMap((part, index) => [
       `-${part}.port=${ports[index]}`,
       `-${part}.port.grpc=${ports[index + 4]}`,
@@ -51,7 +59,7 @@ export async function startSeaweed(folder: string, bucket: string): Promise<Seaw
       rmSync(`${tmpdir()}/seaweedfs-${part}-grpc-${ports[index + 4]}.sock`, { force: true });
     }
   };
-  const endpoint = `http://127.0.0.1:${ports[0]}`;
+  const endpoint = `http://${host}:${ports[0]}`;
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
   const client = new AwsClient({ ...credentials, service: "s3", region: "us-east-1", retries: 0 });
   const put = async (path: string, body?: string): Promise<boolean> => {

@@ -80,3 +80,9 @@ Deno.test("the sweep has one job for each mutant, and jobs for the tests that th
   ok(names.includes("tests/crash/archive_backlog_test.ts, tier whole"));
   ok(names.includes("tests/sim/cluster/simulate_cluster_test.ts, tier sweep"));
 });
+
+Deno.test("a sweep of 20 minutes starts with the Kubernetes trial", () => {
+  using runner = new MutantRunner();
+  const rotation = new Rotation(sweepTracks(runner), { state: newState(), jobSecondsMax: 600 });
+  equal(rotation.take(1_200)?.job.name, "tests/deploy/kubernetes_test.ts, tier sweep");
+});

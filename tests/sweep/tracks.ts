@@ -36,6 +36,8 @@ const chaosRuns: readonly string[] = [
   "--all-features",
 ];
 
+const kubernetesTest = "tests/deploy/kubernetes_test.ts";
+
 /** Returns all tracks. */
 export function sweepTracks(runner: MutantRunner): Track[] {
   const sweepOnly = testFilesUsing(/\bisSweep\b/);
@@ -54,12 +56,22 @@ export function sweepTracks(runner: MutantRunner): Track[] {
     ({ name }) => name.startsWith("simulated") ? "slow" : "quick",
   );
   return [
+    // A sweep begins with its first track, so this long job has the whole time to finish.
+    {
+      name: "kubernetes",
+      weight: 1,
+      jobs: [testJob(kubernetesTest, { tier: "sweep", seconds: 540 })],
+    },
     {
       name: "samples",
       weight: 6,
       jobs: sampled.map((path) => jobOf(path, isQuick(path) ? "whole" : "sweep")),
     },
-    { name: "slow tests", weight: 3, jobs: sweepOnly.map((path) => jobOf(path, "sweep")) },
+    {
+      name: "slow tests",
+      weight: 3,
+      jobs: sweepOnly.filter((path) => path !== kubernetesTest).map((path) => jobOf(path, "sweep")),
+    },
     {
       name: "complete files",
       weight: 1,

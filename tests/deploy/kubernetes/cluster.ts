@@ -1,0 +1,60 @@
+/**
+ * A real Kubernetes cluster in private namespaces, which exists for the duration of one command.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { whyEngineCannotStart } from "../../cluster/docker_engine.ts";
+import { findProgram, succeeds } from "../../support/programs.ts";
+import { prepareImages, previousRelease } from "./images.ts";
+
+/** Five for the release whose machines are drained, and five for the others. */
+const machineCount = 10;
+
+const programs: readonly string[] = [
+  ...["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet"],
+  ...["kubectl", "helm", "coredns", "etcd", "ctr", "nft", "curl", "openssl", "git", "weed"],
+];
+
+/** Returns why the Kubernetes trial cannot run on this machine, or undefined if it can. */
+export async function whyKubernetesCannotStart(): Promise<string | undefined> {
+  const missing = programs.filter((name) => findProgram(name) === undefined);
+  if (findNetworkPlugins() === undefined) missing.push("CNI plugins");
+  if (missing.length > 0) return `not installed: ${missing.join(", ")}`;
+  const cgroup = "/sys/fs/cgroup/memory$(grep :memory: /proc/self/cgroup | cut -d: -f3)";
+  if (!await succeeds(`test -w "${cgroup}" && unshare --cgroup true`)) {
+    return "needs root and writable cgroups of version 1";
+  }
+  const { commit, version } = previousRelease;
+  if (!await succeeds(`git cat-file -e ${commit}`)) {
+    return `the Git history lacks release ${version}`;
+  }
+  return await whyEngineCannotStart();
+}
+
+/** Starts a cluster, runs a command with `kubectl` configured for it, and removes the cluster. @returns The exit code. */
+export async function runInKubernetes(command: readonly string[]): Promise<number> {
+  const scripts = ["isolate.sh", "start.sh"]
+    .flatMap((name) => ["bash", fileURLToPath(new URL(name, import.meta.url))]);
+  const { code } = await new Deno.Command("setpriv", {
+    args: ["--pdeathsig", "TERM", ...scripts, ...command],
+    env: {
+      KUBE_IMAGES: await prepareImages(),
+      KUBE_NODES: String(machineCount),
+      CNI_PATH: findNetworkPlugins() ?? "",
+    },
+  }).spawn().status;
+  return code;
+}
+
+function findNetworkPlugins(): string | undefined {
+  return [...Deno.env.get("CNI_PATH")?.split(":") ?? [], "/usr/lib/cni", "/opt/cni/bin"]
+    .find((folder) => existsSync(`${folder}/bridge`));
+}
+
+if (import.meta.main) {
+  const reason = await whyKubernetesCannotStart();
+  if (reason !== undefined) throw new Error(`Cannot start Kubernetes: ${reason}`);
+  Deno.exit(await runInKubernetes(Deno.args.length > 0 ? Deno.args : ["bash"]));
+}

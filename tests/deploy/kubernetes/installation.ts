@@ -1,0 +1,143 @@
+/**
+ * One database in its own namespace, with an application that uses it.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { sh } from "../../support/programs.ts";
+import type { SeaweedServer } from "../../support/seaweedfs.ts";
+import { eventually } from "../trials.ts";
+import { type Pod, PodWatch } from "./pod_watch.ts";
+import { Workload } from "./workload.ts";
+
+/** The parts of `GET /v1/cluster` that the trial checks. */
+export interface ClusterView {
+  readonly clusterId: string;
+  readonly dataLeader: string;
+  readonly members: readonly {
+    readonly name: string;
+    readonly nodeId: number;
+    readonly state: string;
+    readonly alive: boolean;
+    readonly zone: string;
+    readonly url: string;
+    readonly version: string;
+    readonly protocol: number;
+  }[];
+}
+
+/** What the installations of a trial share. */
+export interface Surroundings {
+  readonly logFolder: string;
+  readonly store: SeaweedServer;
+}
+
+/** The state that the steps of a scenario pass on. */
+export class Installation implements AsyncDisposable {
+  readonly namespace: string;
+  readonly store: SeaweedServer;
+  readonly watch: PodWatch;
+  readonly workload: Workload = new Workload();
+  /** It has no name, so the server derives the identity that owns its leases. */
+  readonly token: string = crypto.getRandomValues(new Uint8Array(32)).toHex();
+  /** The name of the release, its StatefulSet and its Service. */
+  name = "ankylo";
+  #tlsClient: Deno.HttpClient | undefined;
+  #clusterId: string | undefined;
+
+  constructor(namespace: string, { logFolder, store }: Surroundings) {
+    this.namespace = namespace;
+    this.store = store;
+    this.watch = new PodWatch(namespace, `${logFolder}/${namespace}.log`);
+  }
+
+  get #url(): string {
+    return `${this.#tlsClient ? "https" : "http"}://${this.name}.${this.namespace}.svc:4512`;
+  }
+
+  /** Runs shell commands in which `kubectl` and `helm` use the namespace, and `$NAME` is the release. */
+  async run(script: string, env: Readonly<Record<string, string>> = {}): Promise<string> {
+    this.watch.log(`$ ${script}`);
+    return await sh(`kubectl() { command kubectl -n "$HELM_NAMESPACE" "$@"; }\n${script}`, {
+      env: { ...env, HELM_NAMESPACE: this.namespace, NAME: this.name },
+    });
+  }
+
+  /** Returns the pod with a number, which must exist. */
+  pod(index: number): Pod {
+    const pod = this.watch.pods.get(`${this.name}-${index}`);
+    ok(pod, `${this.name}-${index} does not exist`);
+    return pod;
+  }
+
+  /** Declares that the first pods are the members, whose quorum must hold from now on. */
+  expectMembers(count: number): void {
+    this.watch.members = this.#podNames(count);
+  }
+
+  /** Waits for a new cluster of three, and starts the workload on it. @param ca Enables TLS. */
+  async connect(ca?: string): Promise<void> {
+    this.#tlsClient = ca === undefined ? undefined : Deno.createHttpClient({ caCerts: [ca] });
+    this.#clusterId = undefined;
+    await this.untilHealthy(3);
+    await this.workload.start(this.#url, { token: this.token, fetch: this.#fetch });
+  }
+
+  /** Waits until every pod has the current template, and the cluster is healthy. */
+  async untilRolledOut(): Promise<ClusterView> {
+    await this.run("kubectl rollout status statefulset/$NAME --timeout 6m");
+    return await this.untilHealthy(this.watch.members.length);
+  }
+
+  /** Waits until exactly these pods exist, and all are ready voters of the same cluster as before. */
+  async untilHealthy(count: number): Promise<ClusterView> {
+    const names = this.#podNames(count);
+    await eventually(async () => {
+      const pods = [...this.watch.pods].map(([name, { isReady }]) => [name, isReady]);
+      deepEqual(pods.sort(), names.map((name) => [name, true]));
+      const { members } = await this.view();
+      deepEqual(
+        members.map(({ name, state, alive }) => [name, state, alive]).sort(),
+        names.map((name) => [name, "voter", true]),
+      );
+    }, 180_000);
+    this.expectMembers(count);
+    const view = await this.view();
+    equal(view.clusterId, this.#clusterId ??= view.clusterId, "The pods have a different cluster");
+    return view;
+  }
+
+  /** Asks the Service for the members. */
+  async view(): Promise<ClusterView> {
+    const response = await this.#fetch(`${this.#url}/v1/cluster`, {
+      headers: { authorization: `Bearer ${this.token}` },
+      signal: AbortSignal.timeout(10_000),
+    });
+    const text = await response.text();
+    ok(response.ok, text);
+    return JSON.parse(text);
+  }
+
+  /** Checks what must hold after every step. @returns A summary of the step's writes. */
+  async verify(): Promise<string> {
+    await eventually(async () => {
+      const output = await this.run("kubectl exec $NAME-0 -- ankylo status --output json");
+      const { problems, cannotLose } = JSON.parse(output);
+      deepEqual({ problems, cannotLose }, { problems: [], cannotLose: [] });
+    });
+    const summary = await this.workload.verify();
+    deepEqual([...this.watch.violations], []);
+    return summary;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.watch[Symbol.dispose]();
+    await this.workload.stop();
+  }
+
+  readonly #fetch: typeof fetch = (url, init) => fetch(url, { ...init, client: this.#tlsClient });
+
+  #podNames(count: number): string[] {
+    return Array.from({ length: count }, (_, index) => `${this.name}-${index}`);
+  }
+}
