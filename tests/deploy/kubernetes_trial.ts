@@ -11,6 +11,7 @@ import { sh } from "../support/programs.ts";
 import { startSeaweed } from "../support/seaweedfs.ts";
 import { Installation, type Surroundings } from "./kubernetes/installation.ts";
 import {
+  adopt,
   bucket,
   drain,
   finalize,
@@ -39,7 +40,7 @@ const scenarios: readonly Scenario[] = [
   {
     namespace: "manifest",
     machines: [1, 2, 3, 4, 5],
-    steps: { install: [installPrevious], upgrade: [upgrade, finalize, reapply] },
+    steps: { install: [installPrevious], upgrade: [upgrade, finalize, reapply, adopt] },
   },
   {
     namespace: "secrets",
@@ -97,7 +98,7 @@ async function run(
         kubectl get pods,pvc -o wide
         kubectl events --types Warning | tail -n 10
         kubectl exec $NAME-0 -- ankylo status; true`);
-      tell(`${title}: FAILED\n${Deno.inspect(error)}\n${state}`);
+      tell(`${title}: FAILED\n${(error as Error).stack}\n${state}`);
       return [title];
     }
   }

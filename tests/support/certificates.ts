@@ -23,7 +23,7 @@ export const hasOpenssl = findProgram("openssl") !== undefined;
 export async function certificates(
   name: string,
   altName = "DNS:peer",
-  { dayCount = 2 } = {},
+  { dayCount = 2, caDayCount = 2 } = {},
 ): Promise<Certificates> {
   const folder = await Deno.makeTempDir();
   try {
@@ -31,7 +31,17 @@ export async function certificates(
     key.push("-pkeyopt", "ec_param_enc:named_curve");
     await openssl(
       folder,
-      ...["req", "-x509", ...key, "-keyout", "ca.key", "-out", "ca.pem", "-days", "2"],
+      ...[
+        "req",
+        "-x509",
+        ...key,
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.pem",
+        "-days",
+        String(caDayCount),
+      ],
       ...["-subj", `/CN=${name} authority`],
     );
     await openssl(

@@ -3,11 +3,15 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { whyEngineCannotStart } from "../../cluster/docker_engine.ts";
 import { findProgram, succeeds } from "../../support/programs.ts";
 import { prepareImages, previousRelease } from "./images.ts";
+
+/** How long DNS can serve the old address of a replaced pod. Every rollout waits for that. Most clusters have 30. */
+export const dnsCacheSeconds: number = Number(Deno.env.get("ANKYLO_TEST_DNS_SECONDS") ?? 10);
 
 /** Five for the release whose machines are drained, and five for the others. */
 const machineCount = 10;
@@ -35,6 +39,10 @@ export async function whyKubernetesCannotStart(): Promise<string | undefined> {
 
 /** Starts a cluster, runs a command with `kubectl` configured for it, and removes the cluster. @returns The exit code. */
 export async function runInKubernetes(command: readonly string[]): Promise<number> {
+  ok(
+    Number.isInteger(dnsCacheSeconds) && dnsCacheSeconds > 0,
+    "ANKYLO_TEST_DNS_SECONDS must be a positive integer",
+  );
   const scripts = ["isolate.sh", "start.sh"]
     .flatMap((name) => ["bash", fileURLToPath(new URL(name, import.meta.url))]);
   const { code } = await new Deno.Command("setpriv", {
@@ -42,6 +50,7 @@ export async function runInKubernetes(command: readonly string[]): Promise<numbe
     env: {
       KUBE_IMAGES: await prepareImages(),
       KUBE_NODES: String(machineCount),
+      KUBE_DNS_SECONDS: String(dnsCacheSeconds),
       CNI_PATH: findNetworkPlugins() ?? "",
     },
   }).spawn().status;

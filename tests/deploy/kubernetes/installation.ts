@@ -108,22 +108,19 @@ export class Installation implements AsyncDisposable {
   }
 
   /** Asks the Service for the members. */
-  async view(): Promise<ClusterView> {
-    const response = await this.#fetch(`${this.#url}/v1/cluster`, {
-      headers: { authorization: `Bearer ${this.token}` },
-      signal: AbortSignal.timeout(10_000),
-    });
-    const text = await response.text();
-    ok(response.ok, text);
-    return JSON.parse(text);
+  view(): Promise<ClusterView> {
+    return this.#get("/v1/cluster");
   }
 
   /** Checks what must hold after every step. @returns A summary of the step's writes. */
   async verify(): Promise<string> {
     await eventually(async () => {
-      const output = await this.run("kubectl exec $NAME-0 -- ankylo status --output json");
-      const { problems, cannotLose } = JSON.parse(output);
-      deepEqual({ problems, cannotLose }, { problems: [], cannotLose: [] });
+      const { problems, cannotLose } = await this.#get<Record<string, unknown>>("/v1/overview");
+      deepEqual(
+        { problems, cannotLose },
+        { problems: [], cannotLose: [] },
+        JSON.stringify({ problems, cannotLose }),
+      );
     });
     const summary = await this.workload.verify();
     deepEqual([...this.watch.violations], []);
@@ -136,6 +133,16 @@ export class Installation implements AsyncDisposable {
   }
 
   readonly #fetch: typeof fetch = (url, init) => fetch(url, { ...init, client: this.#tlsClient });
+
+  async #get<Body>(path: string): Promise<Body> {
+    const response = await this.#fetch(`${this.#url}${path}`, {
+      headers: { authorization: `Bearer ${this.token}` },
+      signal: AbortSignal.timeout(10_000),
+    });
+    const text = await response.text();
+    ok(response.ok, text);
+    return JSON.parse(text);
+  }
 
   #podNames(count: number): string[] {
     return Array.from({ length: count }, (_, index) => `${this.name}-${index}`);

@@ -2,7 +2,8 @@
 # Usage: isolate.sh bash start.sh COMMAND...
 #
 # Starts Kubernetes, and runs a command with kubectl and Helm configured for it. The daemons write their logs to
-# $KUBE, and end with the namespaces. $CNI_PATH is the directory of the network plugins.
+# $KUBE, and end with the namespaces. $CNI_PATH is the directory of the network plugins, and $KUBE_DNS_SECONDS is the
+# cache time of DNS.
 set -euo pipefail
 [ $$ = 1 ] && [ -d "${KUBE:-}" ] || { echo "Run this script through isolate.sh" >&2; exit 2; }
 host=10.244.0.1
@@ -66,14 +67,13 @@ start_controllers() {
   daemon kube-scheduler --kubeconfig config --leader-elect=false --secure-port 0
   daemon kube-proxy --kubeconfig config --proxy-mode nftables --hostname-override node1 --oom-score-adj 0 \
     --conntrack-{max-per-core,tcp-timeout-established,tcp-timeout-close-wait}=0
-  # As with kubeadm, the old address of a replaced pod can be served for 30 seconds.
   cat >Corefile <<END
 . {
   bind $host
-  cache 30
+  cache $KUBE_DNS_SECONDS
   kubernetes cluster.local {
     kubeconfig $KUBECONFIG
-    ttl 30
+    ttl $KUBE_DNS_SECONDS
   }
   template ANY ANY . {
     match ^(?:[^.]+\.){1,2}$ \.svc\.$

@@ -1,5 +1,5 @@
 /**
- * The procedures of the manual's Kubernetes page, with the chart's default timing. Each step leaves three members.
+ * The procedures of the manual's Kubernetes page. Each step leaves three members.
  *
  * @module
  */
@@ -7,6 +7,7 @@ import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/stri
 import project from "../../../deno.json" with { type: "json" };
 import { until } from "../../cluster/cluster_life.ts";
 import { certificates } from "../../support/certificates.ts";
+import { dnsCacheSeconds } from "./cluster.ts";
 import { imageTag, previousRelease } from "./images.ts";
 import type { Installation } from "./installation.ts";
 
@@ -18,8 +19,12 @@ const helmUpgrade = `helm upgrade $NAME ${chart} --reuse-values`;
 const restart = "kubectl rollout restart statefulset/$NAME";
 const createSecret =
   "kubectl create secret generic $NAME --from-literal=tokens=$TOKEN --from-literal=secret=$(openssl rand -hex 32)";
+const values = `--set image.tag=${imageTag},minReadySeconds=${dnsCacheSeconds},bootstrap.wait=${
+  dnsCacheSeconds + 5
+}s`;
+const withTiming = `sed 's/minReadySeconds: 30/minReadySeconds: ${dnsCacheSeconds}/'`;
 const manifest =
-  `sed -E 's/image: "?ankylo:.*/image: ankylo:${imageTag}/' deploy/kubernetes/ankylo.yaml`;
+  `sed -E 's/image: "?ankylo:.*/image: ankylo:${imageTag}/' deploy/kubernetes/ankylo.yaml | ${withTiming}`;
 const patience = { waitMsMax: 180_000, pollMs: 1_000 };
 
 /** Installs the chart with TLS and an archive in S3. */
@@ -64,6 +69,12 @@ export async function reapply(site: Installation): Promise<void> {
   await site.untilHealthy(5);
   await expectRefusal(site, `${manifest} | sed 's/memory: 2Gi/memory: 3Gi/' | kubectl apply -f -`);
   await scaleDown(site, `${manifest} | kubectl apply -f -`);
+}
+
+/** Makes the manifest's objects a Helm release. */
+export async function adopt(site: Installation): Promise<void> {
+  await site.run(`helm install $NAME ${chart} ${values} --take-ownership --force-conflicts`);
+  await site.untilRolledOut();
 }
 
 /** Scales from three to five and back. The way back is refused until the members are removed. */
@@ -153,6 +164,7 @@ async function installRelease(
   const { cert, key, ca } = await certificates(
     name,
     `DNS:${name}.${namespace}.svc,DNS:*.${domain}`,
+    { dayCount: 365, caDayCount: 365 },
   );
   await site.run(
     `${createSecret}
@@ -161,11 +173,12 @@ async function installRelease(
     kubectl create secret generic $NAME-s3 --from-literal=AWS_ENDPOINT_URL=${endpoint} \\
       --from-literal=AWS_ACCESS_KEY_ID=${credentials.accessKeyId} --from-literal=AWS_EC2_METADATA_DISABLED=true \\
       --from-literal=AWS_SECRET_ACCESS_KEY=${credentials.secretAccessKey}
-    helm install $NAME ${chart} --set image.tag=${imageTag} --set tls.secretName=$NAME-tls \\
+    helm install $NAME ${chart} ${values} --set tls.secretName=$NAME-tls \\
       --set archive.url=${archiveOf(site)} --set archive.secretName=$NAME-s3 ${flags}`,
     { TOKEN: site.token, CERT: cert, KEY: key, CA: ca },
   );
   await site.connect(ca);
+  match(await site.run("kubectl exec $NAME-0 -- ankylo members"), /voter/);
   for (const member of (await site.view()).members) {
     equal(member.url, `https://${member.name}.${domain}:4512`);
     match(member.zone, /^zone\d$/);

@@ -8,7 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { type Client, connect, type ConnectOptions, type Lease } from "../../../client/mod.ts";
 
 const writerCount = 2;
-const pauseMs = 200;
+const pauseMs = 400;
 
 /** Writes unique keys, counts them in the same transaction, reads them back, and holds a lease. */
 export class Workload {
