@@ -14,7 +14,6 @@ import {
   adopt,
   bucket,
   drain,
-  finalize,
   installChart,
   installPrevious,
   loseVolume,
@@ -40,7 +39,7 @@ const scenarios: readonly Scenario[] = [
   {
     namespace: "manifest",
     machines: [1, 2, 3, 4, 5],
-    steps: { install: [installPrevious], upgrade: [upgrade, finalize, reapply, adopt] },
+    steps: { install: [installPrevious], upgrade: [upgrade, reapply, adopt] },
   },
   {
     namespace: "secrets",

@@ -19,17 +19,28 @@ const helmUpgrade = `helm upgrade $NAME ${chart} --reuse-values`;
 const restart = "kubectl rollout restart statefulset/$NAME";
 const createSecret =
   "kubectl create secret generic $NAME --from-literal=tokens=$TOKEN --from-literal=secret=$(openssl rand -hex 32)";
-const values = `--set image.tag=${imageTag},minReadySeconds=${dnsCacheSeconds},bootstrap.wait=${
-  dnsCacheSeconds + 5
-}s`;
-const withTiming = `sed 's/minReadySeconds: 30/minReadySeconds: ${dnsCacheSeconds}/'`;
-const manifest =
-  `sed -E 's/image: "?ankylo:.*/image: ankylo:${imageTag}/' deploy/kubernetes/ankylo.yaml | ${withTiming}`;
+const bootstrapWait = `${dnsCacheSeconds + 5}s`;
+const values =
+  `--set image.tag=${imageTag},minReadySeconds=${dnsCacheSeconds},bootstrap.wait=${bootstrapWait}`;
+/** Prints the plain manifest as an operator edits it for the first round of an upgrade. */
+const manifest = `sed -E -e 's/image: "?ankylo:.*/image: ankylo:${imageTag}/' \\
+  -e 's/minReadySeconds: 30/minReadySeconds: ${dnsCacheSeconds}/' \\
+  -e 's/^( *)env:$/&\\n\\1  - { name: ANKYLO_PEER_PROTOCOL, value: "${previousRelease.protocol}" }/' \\
+  deploy/kubernetes/ankylo.yaml`;
 const patience = { waitMsMax: 180_000, pollMs: 1_000 };
 
 /** Installs the chart with TLS and an archive in S3. */
 export async function installChart(site: Installation): Promise<void> {
-  await installRelease(site, { name: "ankylo" });
+  const { endpoint, credentials } = site.store;
+  await site.run(
+    `${createSecret}
+    kubectl create secret generic s3 --from-literal=AWS_ENDPOINT_URL=${endpoint} \\
+      --from-literal=AWS_ACCESS_KEY_ID=${credentials.accessKeyId} --from-literal=AWS_EC2_METADATA_DISABLED=true \\
+      --from-literal=AWS_SECRET_ACCESS_KEY=${credentials.secretAccessKey}`,
+    { TOKEN: site.token },
+  );
+  const flags = `${values} --set archive.url=${archiveOf(site)},archive.secretName=s3`;
+  await installRelease(site, { name: "ankylo", flags });
 }
 
 /** Installs the previous release from its own manifest and image. */
@@ -48,18 +59,12 @@ export async function installPrevious(site: Installation): Promise<void> {
 export async function upgrade(site: Installation): Promise<void> {
   const { protocol } = previousRelease;
   await site.run(
-    `${manifest} | sed 's/^ *env:$/&\\n            - { name: ANKYLO_PEER_PROTOCOL, value: "${protocol}" }/' | kubectl apply -f -`,
+    `${manifest} | kubectl apply -f - -l app.kubernetes.io/component=policy
+    sleep 5
+    ${manifest} | kubectl apply -f -`,
   );
   for (const member of (await site.untilRolledOut()).members) {
     deepEqual([member.version, member.protocol], [project.version, protocol]);
-  }
-}
-
-/** Applies the manifest without the old peer protocol. */
-export async function finalize(site: Installation): Promise<void> {
-  await site.run(`${manifest} | kubectl apply -f -`);
-  for (const { protocol } of (await site.untilRolledOut()).members) {
-    ok(protocol > previousRelease.protocol);
   }
 }
 
@@ -71,10 +76,13 @@ export async function reapply(site: Installation): Promise<void> {
   await scaleDown(site, `${manifest} | kubectl apply -f -`);
 }
 
-/** Makes the manifest's objects a Helm release. */
+/** Makes the manifest's objects a Helm release. Its values lack the old peer protocol, which finalizes the upgrade. */
 export async function adopt(site: Installation): Promise<void> {
-  await site.run(`helm install $NAME ${chart} ${values} --take-ownership --force-conflicts`);
-  await site.untilRolledOut();
+  await site.run(`kubectl delete statefulset $NAME --cascade=orphan
+    helm install $NAME ${chart} ${values} --take-ownership --force-conflicts`);
+  for (const { protocol } of (await site.untilRolledOut()).members) {
+    ok(protocol > previousRelease.protocol);
+  }
 }
 
 /** Scales from three to five and back. The way back is refused until the members are removed. */
@@ -109,9 +117,11 @@ export async function drain(site: Installation): Promise<void> {
   const [first, ...others] = [0, 1, 2].map((index) => site.pod(index));
   const pool = `--selector ${site.namespace}`;
   await site.run(`kubectl cordon ${pool}
-    kubectl drain ${first.machine} --delete-emptydir-data --timeout 2m`);
+    kubectl drain ${first.machine} --ignore-daemonsets --delete-emptydir-data --timeout 2m`);
   await rejects(
-    site.run(`kubectl drain ${others[0].machine} --delete-emptydir-data --timeout 4s`),
+    site.run(
+      `kubectl drain ${others[0].machine} --ignore-daemonsets --delete-emptydir-data --timeout 4s`,
+    ),
     /disruption budget/,
   );
   await site.run(`${helmUpgrade} --set env.ANKYLO_LOG_LEVEL=info`);
@@ -130,7 +140,7 @@ export async function drain(site: Installation): Promise<void> {
 /** Deletes the leader's volume. Its pod must return as a new member of the same cluster. */
 export async function loseVolume(site: Installation): Promise<void> {
   const { dataLeader: pod, members: before } = await site.view();
-  await site.run(`kubectl delete pvc data-${pod} --wait=false; kubectl delete pod ${pod}`);
+  await site.run(`kubectl delete pvc/data-${pod} pod/${pod} --timeout 2m`);
   const { members: after } = await site.untilHealthy(3);
   const added = after.filter(({ nodeId }) => !before.some((old) => old.nodeId === nodeId));
   deepEqual(added.map(({ name }) => name), [pod]);
@@ -143,10 +153,12 @@ export async function restore(site: Installation): Promise<void> {
   }, patience);
   await site.workload.stop();
   site.expectMembers(0);
-  await site.run("helm uninstall $NAME; kubectl delete pvc --all --timeout 2m");
+  await site.run(`helm get values $NAME -o yaml > "$TMPDIR/values.yaml"
+    helm uninstall $NAME
+    kubectl delete pvc --all --timeout 2m`);
   await installRelease(site, {
-    name: "ankylo-restored",
-    flags: `--set restore.from=${archiveOf(site)}`,
+    name: "ankylo-new",
+    flags: `-f "$TMPDIR/values.yaml" --set secretName=${site.name},restore.from=${archiveOf(site)}`,
   });
 }
 
@@ -154,28 +166,20 @@ function archiveOf({ namespace }: Installation): string {
   return `s3://${bucket}/${namespace}`;
 }
 
+/** Installs the chart with a certificate for the release's names, and starts the workload on it. */
 async function installRelease(
   site: Installation,
-  { name, flags = "" }: { readonly name: string; readonly flags?: string },
+  { name, flags }: { readonly name: string; readonly flags: string },
 ): Promise<void> {
   site.name = name;
-  const { namespace, store: { endpoint, credentials } } = site;
-  const domain = `${name}-peers.${namespace}.svc`;
-  const { cert, key, ca } = await certificates(
-    name,
-    `DNS:${name}.${namespace}.svc,DNS:*.${domain}`,
-    { dayCount: 365, caDayCount: 365 },
-  );
+  const domain = `${name}-peers.${site.namespace}.svc`;
+  const altNames = `DNS:${name}.${site.namespace}.svc,DNS:*.${domain}`;
+  const { cert, key, ca } = await certificates(name, altNames, { dayCount: 365, caDayCount: 365 });
   await site.run(
-    `${createSecret}
-    kubectl create secret generic $NAME-tls --from-literal=tls.crt="$CERT" --from-literal=tls.key="$KEY" \\
+    `kubectl create secret generic $NAME-tls --from-literal=tls.crt="$CERT" --from-literal=tls.key="$KEY" \\
       --from-literal=ca.crt="$CA"
-    kubectl create secret generic $NAME-s3 --from-literal=AWS_ENDPOINT_URL=${endpoint} \\
-      --from-literal=AWS_ACCESS_KEY_ID=${credentials.accessKeyId} --from-literal=AWS_EC2_METADATA_DISABLED=true \\
-      --from-literal=AWS_SECRET_ACCESS_KEY=${credentials.secretAccessKey}
-    helm install $NAME ${chart} ${values} --set tls.secretName=$NAME-tls \\
-      --set archive.url=${archiveOf(site)} --set archive.secretName=$NAME-s3 ${flags}`,
-    { TOKEN: site.token, CERT: cert, KEY: key, CA: ca },
+    helm install $NAME ${chart} ${flags} --set tls.secretName=$NAME-tls`,
+    { CERT: cert, KEY: key, CA: ca },
   );
   await site.connect(ca);
   match(await site.run("kubectl exec $NAME-0 -- ankylo members"), /voter/);
