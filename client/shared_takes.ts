@@ -9,7 +9,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { host } from "./host.ts";
+import { host, type Timer } from "./host.ts";
 import { itemCountMax, type QueueCalls, type Taken } from "./queue_calls.ts";
 import { TakeSeries } from "./take_series.ts";
 import { type Instant, instant, millisecondsOf, now } from "./time.ts";
@@ -47,13 +47,16 @@ interface PendingAck {
 }
 
 /** With two, the client can handle one response while the server prepares the next. */
-const inFlightCountMax = 2;
+const promptCountMax = 2;
+/** Further workers wait this long for a request to end, so that a distant or silent node does not hold them up. */
+const gatherMsMax = 10;
+const inFlightCountMax = 16;
 /** The server's limit. */
 const ackCountMax = 100;
 /** A take is never abandoned, because it may have leased items. This bounds the time that a stop needs. */
 const waitMsMax = 1_000;
 /** Handlers that end together reach their takes and acknowledgments within this many microtasks. */
-const gatherTickCount = 8;
+const gatherTickCount = 32;
 /** Takes carry no acknowledgments for this long after an older server or a proxy has rejected them. */
 const rejectedMs = 60_000;
 
@@ -75,6 +78,7 @@ export class SharedTakes {
   readonly #carried = new Set<readonly PendingAck[]>();
   #rejectedUntil = -Infinity;
   #isPlanned = false;
+  #gatherTimer: Timer | undefined;
 
   private constructor(calls: QueueCalls, name: string, lease: Duration) {
     this.#calls = calls;
@@ -128,22 +132,35 @@ export class SharedTakes {
   }
 
   /** Sends what can be sent, and ends the unsent takes of workers that no longer want jobs. */
-  flush(): void {
+  flush(countMax: number = promptCountMax): void {
     this.#takes = this.#takes.filter((take) => {
       take.count = take.taker.wantedCount;
       if (take.count === 0) take.resolve({ items: [], since: instant() });
       return take.count > 0;
     });
-    while (this.#takes.length > 0 && this.#inFlightCount < inFlightCountMax) {
+    while (this.#takes.length > 0 && this.#inFlightCount < countMax) {
       const failedSeries = this.#failedSeries.shift();
       const takes = this.#nextTakes();
       this.#send(takes, failedSeries).catch((error) =>
         takes.forEach(({ reject }) => reject(error))
       );
     }
+    this.#limitGathering();
     // Acknowledgments may wait for the next take, but never behind a long poll.
     const keptCount = this.#takes.length > 0 && this.#carried.size > 0 ? ackCountMax : 0;
     for (const { resolve } of this.#acks.splice(keptCount)) resolve("unsent");
+  }
+
+  #limitGathering(): void {
+    if (this.#takes.length > 0 && this.#inFlightCount < inFlightCountMax) {
+      this.#gatherTimer ??= host.setTimeout(() => {
+        this.#gatherTimer = undefined;
+        this.flush(inFlightCountMax);
+      }, gatherMsMax);
+    } else {
+      host.clearTimeout(this.#gatherTimer);
+      this.#gatherTimer = undefined;
+    }
   }
 
   /** Sends one request for some workers. */

@@ -38,12 +38,27 @@ Deno.test("idle workers share their long polls, and keep their own queue, lease 
       }, { concurrency: at + 1, lease: at === 1 ? "1h" : "30s" })
     );
     await sleep(9_500);
-    ok(asked.length <= 40, `${asked.length} requests`);
+    ok(asked.length <= 50, `${asked.length} requests`);
     await fill(db.queue("jobs"), 100);
     await sleep(500);
     deepEqual(runCounts, [0, ...numbersTo(12).slice(1)]);
     ok(asked.every(({ url }) => !url.includes("for=1h") || url.endsWith("limit=2")));
     await Promise.all(workers.map((worker) => worker.stop({ grace: "1ms" })));
+  }));
+
+Deno.test("a worker does not wait for the slow takes of others", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    const queue = member.db.queue<number>("jobs");
+    await fill(queue, 5);
+    member.network = (url, init) => sleep(3_000).then(() => store(url, init));
+    const workers = numbersTo(5).map(() => queue.work(() => {}));
+    await sleep(100);
+    member.network = store;
+    workers.push(queue.work(() => {}));
+    await sleep(100);
+    deepEqual(await queue.peek(), []);
+    await Promise.all(workers.map((worker) => worker.stop()));
   }));
 
 Deno.test("a shared take stays within the server's limits", () =>
