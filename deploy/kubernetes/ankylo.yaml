@@ -89,8 +89,61 @@ spec:
         !has(params.metadata.deletionTimestamp) &&
         params.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
       messageExpression: >-
-        ('The rollout waits until POD is ready, to keep the quorum. See `kubectl describe pod POD`. ' +
-        'If it needs the new template, run `kubectl delete pod POD`').replace('POD', params.metadata.name)
+        'The rollout waits until POD is ready, to keep the quorum. See `kubectl describe pod POD`. If it needs the new template, run `kubectl delete pod POD`'
+        .replace('POD', params.metadata.name)
+---
+# The controller can recreate one pod and delete the next before the rollout policy sees the new pod.
+# This one counts the ready pods with lower numbers, so it also notices a pod that does not exist.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: ankylo-endpoints
+  labels:
+    app.kubernetes.io/component: policy
+spec:
+  paramKind:
+    apiVersion: discovery.k8s.io/v1
+    kind: EndpointSlice
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: ankylo
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [pods]
+  matchConditions:
+    # The StatefulSet controller has its own account only in some clusters. Unlike kubectl, the garbage
+    # collector and the namespace controller, it sends no propagation policy.
+    - name: by-the-controller
+      expression: >-
+        request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller' ||
+        !has(request.options.propagationPolicy)
+    - name: in-service
+      expression: >-
+        'apps.kubernetes.io/pod-index' in oldObject.metadata.labels &&
+        !has(oldObject.metadata.deletionTimestamp) && oldObject.status.phase == 'Running' &&
+        oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True') &&
+        !oldObject.status.conditions.exists(c, c.type == 'DisruptionTarget' && c.status == 'True')
+  variables:
+    - name: index
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index'])
+    - name: ready
+      expression: >-
+        !has(params.endpoints) || dyn(params.endpoints) == null ? [] :
+        params.endpoints.filter(e, e.conditions.ready && e.targetRef.name.matches('^ankylo-[0-9]+$'))
+    - name: lower
+      expression: variables.ready.map(e, int(e.targetRef.name.replace('ankylo-', ''))).filter(i, i < variables.index)
+    - name: missing
+      expression: (variables.lower + [-1]).map(i, i + 1).filter(i, !(i in variables.lower)).min()
+  validations:
+    - expression: >-
+        !variables.ready.exists(e, e.targetRef.uid == oldObject.metadata.uid) ||
+        variables.missing == variables.index
+      messageExpression: >-
+        'The rollout waits until POD is ready, to keep the quorum. See `kubectl describe pod POD`. If it needs the new template, run `kubectl delete pod POD`'
+        .replace('POD', 'ankylo-' + string(variables.missing))
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -101,7 +154,7 @@ metadata:
 spec:
   policyName: ankylo-scale
   validationActions: [Deny]
-  # The policy must hold with each of these pods, in the request's namespace, as `params`.
+  # The policy must hold with each of these objects, in the request's namespace, as `params`.
   paramRef:
     parameterNotFoundAction: Allow
     selector:
@@ -120,7 +173,7 @@ metadata:
 spec:
   policyName: ankylo-rollout
   validationActions: [Deny]
-  # The policy must hold with each of these pods, in the request's namespace, as `params`.
+  # The policy must hold with each of these objects, in the request's namespace, as `params`.
   paramRef:
     parameterNotFoundAction: Allow
     selector:
@@ -129,6 +182,22 @@ spec:
       matchExpressions:
         - key: apps.kubernetes.io/pod-index
           operator: Exists
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: ankylo-endpoints
+  labels:
+    app.kubernetes.io/component: policy
+spec:
+  policyName: ankylo-endpoints
+  validationActions: [Deny]
+  # The policy must hold with each of these objects, in the request's namespace, as `params`.
+  paramRef:
+    parameterNotFoundAction: Allow
+    selector:
+      matchLabels:
+        kubernetes.io/service-name: ankylo-join
 ---
 # Machine maintenance evicts one pod at a time.
 apiVersion: policy/v1

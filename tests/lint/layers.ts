@@ -106,7 +106,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/cli"],
   ["server/main.ts", "server/threads/data_worker.ts"],
 
-  ["mod.ts", "deploy", "deploy/npm", "deploy/release"],
+  ["mod.ts", "deploy", "deploy/helm", "deploy/npm", "deploy/release"],
   ["docs/examples"],
 ];
 

@@ -9,7 +9,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# At least 3. Lowering it is refused until you have removed the surplus members.
+# 3 to 100. Lowering it is refused until you have removed the surplus members.
 replicas: 3
 
 # An existing Secret with the keys `tokens` and `secret`, mounted at /etc/ankylo. NAME by default.

@@ -23,8 +23,16 @@ import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 
 /** Sent on the wire. A node is `unready` while it catches up, cannot store, or is connected but does not respond. */
 type StopState = "running" | "unready" | "waiting" | "stopping";
-/** The states of the other connected nodes, by the ID of their first thread. */
-type Survey = ReadonlyMap<NodeId, StopState>;
+
+/** Sent on the wire. */
+interface Report {
+  readonly state: StopState;
+  /** Voters to which the node has no direct connection. A relayed one may end with the stop. */
+  readonly unlinkedIds: readonly NodeId[];
+}
+
+/** The reports of the other connected nodes, by the ID of their first thread. */
+type Survey = ReadonlyMap<NodeId, Report>;
 
 interface NodeStatus {
   readonly whyJoining: string | undefined;
@@ -32,7 +40,8 @@ interface NodeStatus {
   readonly cannotStore: boolean;
 }
 
-const stateKind = jsonKind<null, StopState>("stop_state", { isForMembers: true });
+const stateKind = jsonKind<null, Report>("stop_state", { isForMembers: true });
+const unready: Report = { state: "unready", unlinkedIds: [] };
 const responseMsMax = 1_000;
 const retryMs = 250;
 const logEveryMs = 10_000;
@@ -53,7 +62,10 @@ export class StopGuard {
     this.#parts.calls.handle(stateKind, this.#parts.metaGroup, () => {
       const { whyJoining, cannotStore } = this.#status;
       const isUnready = this.#state === "running" && (whyJoining !== undefined || cannotStore);
-      return Promise.resolve<StopState>(isUnready ? "unready" : this.#state);
+      const { channel } = this.#parts;
+      const unlinkedIds = this.#otherVoters()
+        .filter((nodeId) => !channel.isConnected(nodeId) || channel.relaysTo(nodeId).length > 0);
+      return Promise.resolve(isUnready ? unready : { state: this.#state, unlinkedIds });
     });
   }
 
@@ -72,7 +84,8 @@ export class StopGuard {
       }
       if (nowMs >= nextLogMs) {
         nextLogMs = nowMs + logEveryMs;
-        const reason = `Stopping now would lose a quorum: bring back ${missing}`;
+        const reason =
+          `Stopping now would lose a quorum: ${missing} must be up and directly connected`;
         logger.log("warn", "stop_waits", { reason, leftMs: Math.round(deadlineMs - nowMs) });
       }
       // Different pauses keep two nodes from blocking each other again.
@@ -93,47 +106,54 @@ export class StopGuard {
 
   /** @param previous Its unready nodes are not asked again, because that could take long. */
   async #survey(previous?: Survey): Promise<Survey> {
-    const { identity, channel } = this.#parts;
-    const voters = knownGroupsOf(this.#parts).flatMap(({ membership }) => votersOf(membership));
-    const others = [...new Set(voters.map((voter) => this.#firstThreadOf(voter)))]
-      .filter((nodeId) => nodeId !== identity.nodeId && channel.isConnected(nodeId));
-    return new Map(
-      await Promise.all(
-        others.map(async (
-          nodeId,
-        ): Promise<[NodeId, StopState]> => [
-          nodeId,
-          previous?.get(nodeId) === "unready" ? "unready" : await this.#stateOf(nodeId),
-        ]),
-      ),
+    const connected = this.#otherVoters().filter((id) => this.#parts.channel.isConnected(id));
+    const reports = await Promise.all(
+      connected.map((id) => previous?.get(id)?.state === "unready" ? unready : this.#reportOf(id)),
     );
+    return new Map(connected.map((id, index) => [id, reports[index]]));
   }
 
-  async #stateOf(nodeId: NodeId): Promise<StopState> {
+  /** Returns the first threads of the other nodes that vote in any group. */
+  #otherVoters(): NodeId[] {
+    const voters = knownGroupsOf(this.#parts).flatMap(({ membership }) => votersOf(membership));
+    return [...new Set(voters.map((voter) => this.#firstThreadOf(voter)))]
+      .filter((nodeId) => nodeId !== this.#parts.identity.nodeId);
+  }
+
+  async #reportOf(nodeId: NodeId): Promise<Report> {
     const { channel, calls, clock, metaGroup: group } = this.#parts;
-    if (!peerSupports(channel, nodeId, "stopStates")) return "running";
+    if (!peerSupports(channel, nodeId, "stopStates")) return { state: "running", unlinkedIds: [] };
     try {
       const call = { kind: stateKind, group, question: null, isUrgent: true };
       return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax });
     } catch (error) {
       if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
-      return "unready";
+      return unready;
     }
   }
 
   #missingVoters(survey: Survey): string[] {
-    if (survey.values().every((state) => state === "waiting" || state === "stopping")) return [];
+    if (survey.values().every(({ state }) => state === "waiting" || state === "stopping")) {
+      return [];
+    }
     const { identity, channel, machine } = this.#parts;
     const isOwn = (voter: NodeId): boolean => this.#firstThreadOf(voter) === identity.nodeId;
     const stays = (voter: NodeId): boolean => {
-      const state = survey.get(this.#firstThreadOf(voter));
+      const state = survey.get(this.#firstThreadOf(voter))?.state;
       return channel.isConnected(voter) && (state === "running" || state === "waiting");
     };
+    const reaches = (from: NodeId, to: NodeId): boolean =>
+      stays(from) && stays(to) &&
+      !survey.get(this.#firstThreadOf(from))?.unlinkedIds.includes(this.#firstThreadOf(to));
     const missing = knownGroupsOf(this.#parts).flatMap(({ membership }) => {
-      const isNeeded = votersOf(membership).some(isOwn) && !hasQuorum(membership, stays) &&
+      const voters = votersOf(membership);
+      const isNeeded = voters.some(isOwn) &&
+        !voters.some((from) => hasQuorum(membership, (to) => reaches(from, to))) &&
         hasQuorum(membership, (voter) => isOwn(voter) || channel.isConnected(voter)) &&
         hasQuorum(membership, (voter) => !isOwn(voter));
-      return isNeeded ? votersOf(membership).filter((voter) => !isOwn(voter) && !stays(voter)) : [];
+      if (!isNeeded) return [];
+      const others = voters.filter((voter) => !isOwn(voter));
+      return others.every(stays) ? others : others.filter((voter) => !stays(voter));
     });
     return [...new Set(missing)].map((id) => memberOfId(machine.state, id)?.name ?? `node ${id}`);
   }

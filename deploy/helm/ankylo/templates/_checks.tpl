@@ -41,7 +41,7 @@
   {{- $live := lookup "apps/v1" "StatefulSet" $namespace $name }}
   {{- $peerMode := empty .Values.tls.secretName | ternary "off" .Values.tls.peerMode }}
   {{- /* Helm creates the policies last, too late for the first pod of this rollout. */}}
-  {{- $isUnguarded := and $live .Values.admissionPolicy (not (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s-rollout.%s" $name $namespace))) }}
+  {{- $isUnguarded := and .Values.admissionPolicy (not (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s-rollout.%s" $name $namespace))) }}
   {{- $hasPods := false }}
   {{- range (lookup "v1" "Pod" $namespace "").items }}
     {{- $pod := .metadata.name }}
@@ -58,7 +58,7 @@
         {{- else if and $isReady (or $isUnguarded (not $.Values.admissionPolicy)) }}
           {{- fail (replace "POD" $pod "POD is labelled as removed, but is still ready. Try again ten seconds after `ankylo remove POD`") }}
         {{- end }}
-      {{- else if and $isUnguarded (not $isReady) }}
+      {{- else if and $isUnguarded (not $isReady) (or $live (not .metadata.deletionTimestamp)) }}
         {{- fail (printf "%s is not ready, and no admission policy protects the quorum yet. Try again when all pods are ready" $pod) }}
       {{- end }}
       {{- $env := dict }}
@@ -69,7 +69,7 @@
         {{- fail "standby.follow needs a new release. A primary becomes a standby only through `ankylo switchover`" }}
       {{- end }}
       {{- $modes := list $peerMode (hasKey $env "ANKYLO_PEER_TLS_CERT" | ternary ($env.ANKYLO_PEER_TLS_MODE | default "required") "off") }}
-      {{- if and $live $isReady (has "off" $modes) (has "required" $modes) }}
+      {{- if and $isReady (has "off" $modes) (has "required" $modes) }}
         {{- fail (printf "Peer TLS is %s on %s, so new pods could not reach it. To turn TLS on or off, first complete a rollout with tls.secretName and tls.peerMode=optional" (last $modes) $pod) }}
       {{- end }}
     {{- end }}
