@@ -19,9 +19,11 @@ import { permissionAdvice } from "../config/permission_advice.ts";
 export async function runCli(args: readonly string[], io: CliIo): Promise<number> {
   // Commander prints synchronously. Its text is written at the end.
   let printed = "";
-  const { program } = commandLine(io, (text) => printed += text);
+  const { program, load } = commandLine(io, (text) => printed += text);
   try {
     try {
+      // A `preSubcommand` hook would be too late: by then, commander has set the defaults of `--no-` options.
+      await load(args);
       // Without a verb there is nothing to run but help; with a wrong one commander suggests another.
       await program.parseAsync(args.length === 0 ? ["--help"] : [...args], { from: "user" });
     } finally {
@@ -39,13 +41,14 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
   }
 }
 
-/** Returns a command line that loads each command when it is first used. `print` receives help and version. */
+/** Returns a command line whose commands are not loaded yet. `print` receives help and version. */
 export function commandLine(io: CliIo, print: (text: string) => void = () => {}): CommandLine {
   const program = emptyProgram(print);
   const loaders = new Map<string, () => Promise<void>>();
   const line: CommandLine = {
     program,
-    load: async (name) => await loaders.get(name)?.(),
+    // No option of the program takes a value.
+    load: async (args) => await loaders.get(args.find((word) => !word.startsWith("-")) ?? "")?.(),
     async loadAll() {
       await Promise.all(loaders.values().map((load) => load()));
       return program;
@@ -67,7 +70,6 @@ export function commandLine(io: CliIo, print: (text: string) => void = () => {})
   }
   // Commands that are added later would inherit this.
   program.configureHelp({ subcommandTerm: (command) => command.name() });
-  program.hook("preSubcommand", (_, command) => line.load(command.name()));
   return line;
 }
 

@@ -13,8 +13,8 @@ export const helpWidth = 100;
 export interface CommandLine {
   /** Its top-level commands have only a name and a description until they are loaded. */
   readonly program: Command;
-  /** Loads the arguments, options and subcommands of a top-level command. Ignores an unknown name. */
-  load(name: string): Promise<void>;
+  /** Loads the top-level command that these arguments name, if there is one. */
+  load(args: readonly string[]): Promise<void>;
   /** Loads every command, and returns the program. */
   loadAll(): Promise<Command>;
   /** Runs another command line, and returns its exit code. */

@@ -36,7 +36,7 @@ export function defineComplete(command: Command, io: CliIo, { program, load }: C
       // With a letter behind it, the last word is there even if it is empty.
       const words = wordsOf(`${line}x`)?.slice(1) ?? [];
       const start = words.pop()?.slice(0, -1) ?? "";
-      await load(words.find((word) => !word.startsWith("-")) ?? "");
+      await load(words);
       const slot = slotAfter(program, words);
       if (/^(file|source|path|dir|command|)$/.test(slot.kind)) {
         throw new CliError("file_wanted", "");

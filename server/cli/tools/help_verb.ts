@@ -16,7 +16,7 @@ export function defineHelp(command: Command, io: CliIo, { program, load }: Comma
         const { configHelp } = await import("./config_help.ts");
         return await io.write(configHelp());
       }
-      if (topic.length > 0) await load(topic[0]);
+      await load(topic);
       topic.reduce(subcommandOf, program).outputHelp();
     });
 }

@@ -50,6 +50,10 @@ Deno.test("import loads no server, and a node loads no optional part", () => {
   deepEqual([...serving].filter(([path]) => optional.test(path)), []);
 });
 
+Deno.test("a command that is loaded on demand has the default of a negated option", async () => {
+  await withNode(async (run) => match((await run(["split", "1"])).stdout, /^done\n/));
+});
+
 Deno.test("help and completion load only the command that they describe", async () => {
   const cases: readonly (readonly [string[], string[]])[] = [
     [["help"], ["help"]],
@@ -57,7 +61,8 @@ Deno.test("help and completion load only the command that they describe", async 
     [["complete", "ankylo serve --role w"], ["serve", "complete"]],
   ];
   for (const [args, expected] of cases) {
-    const { program } = commandLine(fakeIo().io);
+    const { program, load } = commandLine(fakeIo().io);
+    await load(args);
     await program.parseAsync(args, { from: "user" });
     const loaded = program.commands.filter((one) =>
       one.options.length + one.registeredArguments.length + one.commands.length > 0

@@ -50,11 +50,12 @@ for (const [title, edit] of Object.entries(servers)) {
     await withNode(async (run, { url }) => {
       for (const [kind, count] of [["split", 1], ["merge", 2]] as const) {
         let result: CliOutcome;
+        let tryCount = 0;
         // The job may complete before the cancellation arrives.
         do {
           const ids = (await listed(run, "shards")).slice(0, count).map(({ id }) => String(id));
           result = await runCancelled([kind, ...ids], url, edit);
-        } while (result.exitCode === 0);
+        } while (result.exitCode === 0 && ++tryCount < 100);
         equal(result.exitCode, 1);
         match(result.stderr, new RegExp(`^ankylo: ${kind}_failed: `));
         const events = (await listed(run, "events")).filter((event) => event.kind === kind);
