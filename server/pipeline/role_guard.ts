@@ -15,7 +15,7 @@
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { type ServingRole, ShardError } from "../node/mod.ts";
-import { RequestError } from "../wire/errors.ts";
+import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { isSecondary, notPrimaryError, roleHeader, type SecondaryRole } from "../wire/roles.ts";
 import { versionstampText } from "../wire/times.ts";
 
@@ -40,9 +40,7 @@ export function admitOnSecondary(
       `token revoked here stays valid on its successor ${role.successor}`;
     exchange.warn("former_primary", text);
   }
-  if (prefersPrimary.test(exchange.header("prefer") ?? "")) {
-    throw notPrimaryError(role, { header: "Prefer" });
-  }
+  if (prefersPrimary.test(exchange.header("prefer") ?? "")) throw notPrimaryError(role);
   if (role.name !== "standby" || exchange.givenSession === 0 || !servesData(route)) {
     return undefined;
   }
@@ -90,6 +88,17 @@ export async function roleRefusalOf(
   return hasSkippedReplay || (route.hidesRole === true && !isEventual)
     ? notPrimaryError(role)
     : undefined;
+}
+
+/**
+ * Names the header in a refusal of a request that prefers the primary. If a proxy has added it, this tells the client
+ * that a retry at the same URL may succeed.
+ */
+export function withRolePreference(exchange: Exchange, problem: ProblemBody): ProblemBody {
+  const isRefusal = problem.code === "read_only" || problem.code === "standby";
+  return isRefusal && prefersPrimary.test(exchange.header("prefer") ?? "")
+    ? { ...problem, header: "Prefer" }
+    : problem;
 }
 
 /** Adds the role to a response of a standby or a former primary. */

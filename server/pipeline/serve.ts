@@ -24,7 +24,7 @@ import type { AppContext } from "../http/context.ts";
 import { type ProblemBody, problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
-import { admitOnSecondary, roleRefusalOf, stateRole } from "./role_guard.ts";
+import { admitOnSecondary, roleRefusalOf, stateRole, withRolePreference } from "./role_guard.ts";
 import { isSecondary } from "../wire/roles.ts";
 import { loggedQuery } from "./logged_query.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
@@ -448,7 +448,8 @@ export class RequestServer implements ExchangeHost {
 
   #refuse(route: Route, exchange: Exchange, error: unknown): Response {
     const { logger, onFatal } = this.context;
-    const { problem, isOurs } = problemOf(error);
+    const { problem: plain, isOurs } = problemOf(error);
+    const problem = withRolePreference(exchange, plain);
     if (isOurs) {
       logger.log("error", "request_failed", {
         requestId: exchange.requestId,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ServingRole } from "../node/mod.ts";
-import { type ProblemDetails, RequestError } from "./errors.ts";
+import { RequestError } from "./errors.ts";
 
 /** The role of a cluster whose data may be stale. */
 export type SecondaryRole = Extract<ServingRole, { name: "standby" | "former-primary" }>;
@@ -18,16 +18,12 @@ export function isSecondary(role: ServingRole): role is SecondaryRole {
 }
 
 /** Returns the error for a request that only the primary can serve. */
-export function notPrimaryError(
-  { name, successor }: SecondaryRole,
-  details?: ProblemDetails,
-): RequestError {
+export function notPrimaryError({ name, successor }: SecondaryRole): RequestError {
   const advice = successor ? `its successor is ${successor}` : "use the primary";
   return name === "standby"
-    ? new RequestError("standby", `The cluster is a standby; ${advice}`, details)
+    ? new RequestError("standby", `The cluster is a standby; ${advice}`)
     : new RequestError(
       "read_only",
       `The cluster is read-only and no longer the primary; ${advice}`,
-      details,
     );
 }

@@ -297,3 +297,21 @@ test("calls that wait for a switchover do not flood the clusters", {}, async (pa
   await commits;
   equal(await db.get("n"), 50);
 });
+
+test(
+  "every refusal during a switchover names a proxy's Prefer header",
+  demoting,
+  async (pair, caller) => {
+    const refusals = new Set<string>();
+    let isOver = false;
+    const switching = pair.switchOver().finally(() => isOver = true);
+    for (; !isOver; await pair.sites.clock.sleep(1)) {
+      const body = { mutations: [{ op: "set", key: "x", value: 1 }] };
+      const response = await caller.send("east0/v1/txn", body, { prefer: "role=primary" });
+      const { code, header } = await response.json();
+      if (!response.ok) refusals.add(`${code} ${header}`);
+    }
+    await switching;
+    deepEqual([...refusals], ["read_only Prefer"]);
+  },
+);
