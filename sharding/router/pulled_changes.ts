@@ -6,7 +6,8 @@
  * 2. A holder of each shard closes that version, and tells the events of the watched keys up to it, or a part.
  * 3. What all of them have told is put in order, and given to the watches.
  *
- * One round serves all watches that wait. Those far behind have rounds of their own, and hold nobody up.
+ * One round serves all watches that wait. Those far behind have rounds of their own, and hold nobody up. So do those
+ * that take turns at a large commit.
  *
  * Invariant: a watch gets whole commits, and all of its keys up to its position: the least that any shard has told.
  *
@@ -70,8 +71,15 @@ interface Member {
   readonly request: CatchUpRequest;
   /** Nothing has happened to its keys between the position of its watch and this version. */
   position: number;
-  /** Set while it waits for its turn at a large commit. It counts as far behind then. */
+  /** Set while it waits for its turn at a large commit. */
   isPostponed?: boolean;
+}
+
+/** A sequence of rounds: for watches near the newest version, far behind it, or waiting for a turn. */
+interface Lane {
+  readonly name: "near" | "far" | "bulk";
+  running?: Promise<void>;
+  nap: AbortController;
 }
 
 /** Bytes of events after which a holder ends its answer with the commit. */
@@ -120,12 +128,11 @@ export class PulledChanges implements PulledWatches {
   readonly #waiting = new Set<Member>();
   readonly #turns: Turns;
   readonly #stopping = new AbortController();
-  /** Of the rounds for watches near the newest version, and of those for the others. */
-  readonly #lanes = [false, true].map((isFar) => ({
-    isFar,
-    running: undefined as Promise<void> | undefined,
-    nap: new AbortController(),
-  }));
+  readonly #lanes: Lane[] = [
+    { name: "near", nap: new AbortController() },
+    { name: "far", nap: new AbortController() },
+  ];
+  readonly #bulk: Lane = { name: "bulk", nap: new AbortController() };
   /** The end of the last round near the newest version. */
   #head = 0;
   #wantedAtMs = -Infinity;
@@ -166,13 +173,12 @@ export class PulledChanges implements PulledWatches {
   /** Stops. Resolves once no round is running. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    for (const { nap } of this.#lanes) nap.abort();
-    await Promise.all(this.#lanes.map(({ running }) => running));
+    const lanes = [...this.#lanes, this.#bulk];
+    for (const { nap } of lanes) nap.abort();
+    await Promise.all(lanes.map(({ running }) => running));
   }
 
-  async #run(
-    lane: { readonly isFar: boolean; running: Promise<void> | undefined; nap: AbortController },
-  ): Promise<void> {
+  async #run(lane: Lane): Promise<void> {
     const { clock } = this.#config;
     const { signal } = this.#stopping;
     // The caller may be inside the apply loop.
@@ -183,18 +189,18 @@ export class PulledChanges implements PulledWatches {
       }
       if (this.#waiting.size === 0) break;
       const newest = this.#config.newestVersion();
-      const members = [...this.#waiting].filter(({ position, isPostponed }) =>
-        isPostponed !== true && position < Math.min(this.#head, newest) - farMicros === lane.isFar
+      let members: Member[] = [...this.#waiting].filter((member) =>
+        this.#laneOf(member, newest) === lane.name
       );
-      if (lane.isFar) {
-        const postponed = [...this.#waiting].filter(({ isPostponed }) => isPostponed);
-        members.push(...this.#turns.next(postponed, ({ request }) => request));
+      if (lane === this.#bulk) {
+        if (members.length === 0) break;
+        members = this.#turns.next(this.#reachable(members), ({ request }) => request);
       }
       const isDue = members.some(({ position, request }) =>
         position < newest || request.isProgressDue()
       );
       if (isDue) {
-        const hasMore = await this.#round(members, lane.isFar);
+        const hasMore = await this.#round(members, lane);
         if (!hasMore) await pause(roundMs, { clock, signal });
         else await clock.yield();
       } else {
@@ -205,8 +211,20 @@ export class PulledChanges implements PulledWatches {
     lane.running = undefined;
   }
 
+  #laneOf({ position, isPostponed }: Member, newest: number): Lane["name"] {
+    if (isPostponed === true) return "bulk";
+    return position < Math.min(this.#head, newest) - farMicros ? "far" : "near";
+  }
+
+  /** Leaves out watches that need a shard without a leader, which would hold up all others. */
+  #reachable(members: readonly Member[]): readonly Member[] {
+    const { shardsOf } = this.#config;
+    if (!shardsOf({}).some(isAway)) return members;
+    return members.filter(({ request }) => !shardsOf(request.range).some(isAway));
+  }
+
   /** Reads for some watches. Never rejects for what the world does. @returns `true` if there is more at once. */
-  async #round(members: readonly Member[], isFar: boolean): Promise<boolean> {
+  async #round(members: readonly Member[], lane: Lane): Promise<boolean> {
     const { clock, logger, newestVersion, oracle } = this.#config;
     for (const member of members) this.#waiting.delete(member);
     const deadlineMs = clock.monotonicMs() + roundMsMax;
@@ -214,7 +232,7 @@ export class PulledChanges implements PulledWatches {
     try {
       const wantsTime = members.some(({ request }) => request.isProgressDue());
       const through = wantsTime ? await oracle.draw(1) : newestVersion();
-      if (!isFar) this.#head = Math.max(this.#head, through);
+      if (lane.name === "near") this.#head = Math.max(this.#head, through);
       hasMore = await this.#read(members, { through, deadlineMs });
     } catch (error) {
       if (error instanceof InvariantError || !(toShardError(error) instanceof ShardError)) {
@@ -227,12 +245,15 @@ export class PulledChanges implements PulledWatches {
       const { request, position: through } = member;
       if (through === Infinity || !request.isWanted()) continue;
       request.passed?.(through);
-      if (request.isProgressDue()) request.take({ events: [], through, isNewest: false });
-      else this.#waiting.add(member);
+      if (member.isPostponed !== true && request.isProgressDue()) {
+        request.take({ events: [], through, isNewest: false });
+      } else this.#waiting.add(member);
     }
     this.#wantedAtMs = clock.monotonicMs();
-    const other = this.#lanes[isFar ? 0 : 1];
-    if (this.#waiting.size > 0 && other.running === undefined) this.wake();
+    if (this.#lanes.some(({ running }) => running === undefined)) this.wake();
+    if (members.some(({ isPostponed }) => isPostponed) && !this.#stopping.signal.aborted) {
+      this.#bulk.running ??= this.#run(this.#bulk).catch(this.#config.onFatal);
+    }
     return hasMore;
   }
 
@@ -241,12 +262,7 @@ export class PulledChanges implements PulledWatches {
     all: readonly Member[],
     options: { readonly through: number; readonly deadlineMs: number },
   ): Promise<boolean> {
-    const { shardsOf } = this.#config;
-    const isAnyAway = shardsOf({}).some(isAway);
-    // A watch that needs a shard without a leader would hold up all others.
-    const members = all.filter(({ position, request }) =>
-      position < options.through && !(isAnyAway && shardsOf(request.range).some(isAway))
-    );
+    const members = this.#reachable(all).filter(({ position }) => position < options.through);
     if (members.length === 0) return false;
     let changes: Changes;
     try {
@@ -346,6 +362,7 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
       pieces.delete(member);
       postponed.add(member);
       member.isPostponed = true;
+      member.request.postponed?.();
     }
   }
   for (const member of members) {

@@ -75,6 +75,8 @@ export interface CatchUpRequest extends WatchClient {
   isProgressDue(): boolean;
   /** Takes note that nothing has happened to its keys up to a version, while it goes on waiting. */
   passed?(version: number): void;
+  /** Is told that it has to wait for a turn at a large commit. */
+  postponed?(): void;
   /** Takes the piece in the turn in which it was read. Either `take` or `fail` is called, once. */
   take(piece: CatchUpPiece): void;
   /** Takes the error: a `ShardError`, unless it is a bug. */
@@ -331,6 +333,7 @@ export class CatchUp {
   /** Drops the events of a member, which reads them again in a later sweep. */
   #postpone(member: Member): void {
     this.#leave(member);
+    member.request.postponed?.();
     (this.#bulk ?? this).want(member.request);
   }
 

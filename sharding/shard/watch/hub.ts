@@ -125,6 +125,8 @@ const progressReviewMs = 10;
 
 const holdMsMax = 1_000;
 
+const heartbeatMsMin = 1_000;
+
 const microsPerMs = 1_000;
 
 /** Delivers the commits of one replica to its watches. */
@@ -468,9 +470,15 @@ export class WatchHub {
 
   /** Reads the next piece for a lagging watch whose consumer waits. */
   #read(watch: WatchQueue): void {
+    if (watch.isPostponed) return;
     const { clock } = this.#config;
     const startMs = clock.monotonicMs();
     const pulled = this.#config.pulled?.();
+    // A consumer that has not returned from a heartbeat makes a new request when it does.
+    const endWait = (): boolean => {
+      watch.isPostponed = false;
+      return watch.isAwaited;
+    };
     (pulled ?? this.#catchUp).want({
       range: watch.request.range,
       within: watch.request.within,
@@ -484,8 +492,12 @@ export class WatchHub {
       isProgressDue: () =>
         watch.isProgressWanted || clock.monotonicMs() - startMs >= watch.progressMs,
       passed: (version) => watch.passedVersion = version,
-      take: (piece) => this.#takePiece(watch, piece),
+      postponed: () => watch.isPostponed = true,
+      take: (piece) => {
+        if (endWait()) this.#takePiece(watch, piece);
+      },
       fail: (error) => {
+        if (!endWait()) return;
         if (pulled !== this.#config.pulled?.()) this.#read(watch);
         else if (isVacuumed(error)) this.#reset(watch, "vacuumed");
         else watch.fail(error);
@@ -565,6 +577,8 @@ export class WatchHub {
         this.#reset(watch, "too_slow");
       } else if (watch.state === "live") {
         oldest = Math.min(oldest, untoldVersion);
+      } else if (needsHeartbeat(watch, nowMs)) {
+        watch.tellProgress(watch.version);
       }
     }
     this.#moveShared(oldest === Infinity ? undefined : oldest - 1);
@@ -580,7 +594,9 @@ export class WatchHub {
   }
 
   #isTooSlow(watch: WatchQueue, lag: number): boolean {
-    return !watch.isAwaited && lag > this.#options.watchLagMsMax * microsPerMs + watch.startLag;
+    // Turns can take hours if a client has many watches and hardly reads.
+    return (!watch.isAwaited || watch.isPostponed) &&
+      lag > this.#options.watchLagMsMax * microsPerMs + watch.startLag;
   }
 
   /** Moves the shared hold to the oldest version that is still needed. */
@@ -628,6 +644,12 @@ const noChanges: readonly AppliedChange[] = [];
 /** Sorts changes by version. What expires at the version of a commit comes before its changes. */
 function inOrder(changes: AppliedChange[]): AppliedChange[] {
   return changes.sort((left, right) => left.version - right.version);
+}
+
+/** A client that hears nothing reconnects, and loses its turn. A shared connection has its own keep-alives. */
+function needsHeartbeat(watch: WatchQueue, nowMs: number): boolean {
+  return watch.isPostponed && watch.isAwaited && watch.request.connection === undefined &&
+    nowMs - watch.toldAtMs >= Math.max(watch.progressMs, heartbeatMsMin);
 }
 
 function staleError(): ShardError {

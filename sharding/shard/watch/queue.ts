@@ -58,6 +58,8 @@ export class WatchQueue implements Watch {
   passedVersion = 0;
   /** Set while an entry is applied, if the watch must start to lag. */
   isFull = false;
+  /** Set while its request for a piece waits for a turn. That request outlasts heartbeats. */
+  isPostponed = false;
   readonly #home: WatchHome;
   #version: number;
   /** Its position when it last answered its consumer. */

@@ -21,9 +21,13 @@ export function inFairOrder<Item>(
   clientOf: (item: Item) => WatchClient,
 ): Item[] {
   const byOwner = Map.groupBy(items, (item) => clientOf(item).owner);
-  const byConnection = Map.groupBy(items, (item) => clientOf(item).connection);
-  const loadOf = ({ owner, connection }: WatchClient): number =>
-    (byOwner.get(owner)?.length ?? 0) + (byConnection.get(connection)?.length ?? 0);
+  const ownedCountOf = ({ owner }: WatchClient): number => byOwner.get(owner)?.length ?? 0;
+  // Without tokens each native watch has its own owner, so all owners of a single one count as one connection.
+  const connectionOf = (client: WatchClient): string | undefined =>
+    client.connection ?? (ownedCountOf(client) > 1 ? client.owner : undefined);
+  const byConnection = Map.groupBy(items, (item) => connectionOf(clientOf(item)));
+  const loadOf = (client: WatchClient): number =>
+    ownedCountOf(client) + (byConnection.get(connectionOf(client))?.length ?? 0);
   return [...Map.groupBy(items, (item) => loadOf(clientOf(item)))]
     .sort(([left], [right]) => left - right)
     .flatMap(([, group]) => group);
