@@ -458,7 +458,8 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["etcdClientCa", "tlsCert"],
   ] as const;
   for (const [given, missing] of pairs) {
-    if (config.text(given) === undefined || config.text(missing) !== undefined) continue;
+    const isGiven = config.text(given) !== undefined && config.source(given) !== "default";
+    if (!isGiven || config.text(missing) !== undefined) continue;
     throw new ConfigError(
       "invalid_config",
       `Cannot use ${given}=${config.text(given)} (${config.source(given)}): ${missing} is missing`,

@@ -538,9 +538,10 @@ const securityFields = [
     name: "peerTlsMode",
     kind: "choice",
     shape: "MODE",
-    description: "required (the default with --peer-tls-cert) allows only TLS between members; " +
+    description: "with --peer-tls-cert, required allows only TLS between members; " +
       "optional also allows plaintext, for turning TLS on or off in a rolling restart",
     choices: ["required", "optional"],
+    default: "required",
   },
   {
     name: "certWarning",

@@ -19,9 +19,7 @@ Deno.test("configFields has defaults that fit their own bounds", () => {
       ok(field.default >= field.bounds[0] && field.default <= field.bounds[1], field.name);
       ok([field.default, ...field.bounds].every(Number.isInteger), field.name);
     }
-    if (field.choices !== undefined && field.default !== undefined) {
-      ok(field.choices.includes(String(field.default)), field.name);
-    }
+    if (field.choices !== undefined) ok(field.choices.includes(String(field.default)), field.name);
   }
 });
 
