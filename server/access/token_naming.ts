@@ -1,9 +1,9 @@
 /**
  * Keeps the IDs of unnamed root tokens constant when the cluster secret changes.
  *
- * The first node that has such a token records its naming key (`token_ids.ts`) in the meta group, and all nodes use
- * that key from then on. Recording needs protocol 17 on all members. Until then, a node derives the key as older
- * releases do, from the secret before the rotation, and keeps it in the file `NAMING` for when that secret is gone.
+ * The longest-serving member that has such a token records its naming key (`token_ids.ts`) in the meta group, and all
+ * nodes use that key from then on. Recording needs protocol 17 on all members. Until then, a node derives the key as
+ * older releases do, from the secret before any rotation, and keeps it in the file `NAMING`.
  *
  * @module
  */
@@ -40,6 +40,8 @@ const fileName = "NAMING";
 const retryMs = 1_000;
 /** Enough for an election. */
 const callMsMax = 3_000;
+/** Attempts that a node leaves to each earlier member, which may have seen a secret that this node has not. */
+const yieldCountPerMember = 5;
 
 /** Names the root tokens of one node. */
 export class TokenNaming {
@@ -48,8 +50,11 @@ export class TokenNaming {
   /** The key that a node derives if it knows only the current secret. */
   readonly #currentKey: string;
   #key: string;
+  /** The key is from the file, or the cluster has accepted this node's secrets. Only then may the file be replaced. */
+  #isConfirmed: boolean;
+  #yieldCount = 0;
   #unsavedText: string | undefined;
-  #hasUnnamed = false;
+  #unnamed: readonly AccessToken[] = [];
   #whyUnrecorded: string | undefined;
 
   /** @throws {DiskError} if `NAMING` cannot be read. */
@@ -60,17 +65,22 @@ export class TokenNaming {
     this.#currentKey = namingKeyOf(secret);
     const derived = namingKeyOf(previousSecret ?? secret);
     const text = disk.exists(path) ? new TextDecoder().decode(readFile(disk, path, 1_024)) : "";
-    const [saved, ...aliases] = text.split("\n");
-    this.#key = cluster.namingKey ??
-      (isNamingKey(saved) && aliases.includes(derived) ? saved : derived);
+    const [saved, previous, current] = text.split("\n");
+    // If the last start had only today's current secret, the "previous" one is in fact new.
+    const isSwapped = previous === current && current === this.#currentKey;
+    this.#isConfirmed = isNamingKey(saved) && (isSwapped || [previous, current].includes(derived));
+    this.#key = cluster.namingKey ?? (this.#isConfirmed ? saved : derived);
     if (cluster.namingKey !== undefined && text !== "") removeQuietly(disk, path);
-    if (previousSecret !== undefined) {
-      this.#unsavedText = `${this.#key}\n${derived}\n${this.#currentKey}\n`;
-    }
+    const wanted = `${this.#key}\n${derived}\n${this.#currentKey}\n`;
+    if (wanted !== text) this.#unsavedText = wanted;
     this.#task = new PeriodicTask({
       clock,
       periodMs: retryMs,
-      run: () => this.#isDue ? this.#record() : "idle",
+      run: () => {
+        if (this.#isDue) return this.#attempt();
+        if (cluster.namingKey !== undefined) removeQuietly(disk, path);
+        return "idle";
+      },
     });
     cluster.onAccess(() => this.#follow());
     jobs.add(() => [["token_naming", this.#job]]);
@@ -78,22 +88,19 @@ export class TokenNaming {
 
   /** Returns the node's current root tokens, each with a name. */
   name(tokens: readonly AccessToken[]): readonly AccessToken[] {
-    this.#hasUnnamed = tokens.some(({ name }) => name === "");
+    this.#unnamed = tokens.filter(({ name }) => name === "");
     if (this.#isDue) this.#task.start();
     return withNames(tokens, this.#key);
   }
 
   /**
-   * Learns or records the cluster's key before the node serves requests. The wait is bounded, because operators need
-   * their tokens on a node without a quorum too.
+   * Learns or records the cluster's key before the node first serves requests. The wait is bounded, because operators
+   * need their tokens on a node without a quorum too.
    */
   async settle(): Promise<void> {
-    const { node: { cluster }, clock, logger } = this.#config;
     if (!this.#isDue) return;
-    await cluster.refreshAccess({ deadlineMs: clock.monotonicMs() + callMsMax }).catch(() => {});
-    if (this.#isDue) await this.#record();
-    const { failure: reason } = this.#job;
-    if (reason !== undefined) logger.log("warn", "token_ids_not_recorded", { reason });
+    if (this.#isConfirmed) return void await this.#save();
+    await this.#attempt();
   }
 
   /** Stops recording. A proposal in progress ends when the node closes. */
@@ -102,7 +109,7 @@ export class TokenNaming {
   }
 
   get #isDue(): boolean {
-    return this.#hasUnnamed && this.#config.node.cluster.namingKey === undefined;
+    return this.#unnamed.length > 0 && this.#config.node.cluster.namingKey === undefined;
   }
 
   /** Without a rotation, the record can wait indefinitely. */
@@ -118,22 +125,45 @@ export class TokenNaming {
     const { namingKey = this.#key } = this.#config.node.cluster;
     if (namingKey === this.#key || this.#task.isStopped) return;
     this.#key = namingKey;
-    if (this.#hasUnnamed) this.#config.onChange();
+    if (this.#unnamed.length > 0) this.#config.onChange();
   }
 
-  async #record(): Promise<void> {
-    const { node: { cluster }, clock } = this.#config;
-    const whyUnsaved = await this.#save();
-    const deadlineMs = clock.monotonicMs() + callMsMax;
-    const reason = await cluster.recordNamingKey(this.#key, { deadlineMs }).catch(errorText);
+  async #attempt(): Promise<void> {
+    const reason = await this.#record().catch(errorText);
+    const whyUnsaved = this.#isConfirmed && this.#isDue ? await this.#save() : undefined;
     this.#whyUnrecorded = reason && (whyUnsaved ?? reason);
+  }
+
+  /** Returns why no member can record a key yet. @throws {ShardError} */
+  async #record(): Promise<string | undefined> {
+    const { node: { cluster }, clock } = this.#config;
+    const options = { deadlineMs: clock.monotonicMs() + callMsMax };
+    const isAvailable = (): boolean => cluster.features.isAvailable("tokenNaming");
+    if (!this.#isConfirmed || isAvailable()) await cluster.refreshAccess(options);
+    if (!this.#isDue) return undefined;
+    if (!this.#isConfirmed && this.#key !== this.#currentKey) this.#warnOfAssumption();
+    this.#isConfirmed = true;
+    const isYielding = isAvailable() &&
+      this.#yieldCount++ < yieldCountPerMember * cluster.earlierMemberCount;
+    return isYielding ? undefined : await cluster.recordNamingKey(this.#key, options);
+  }
+
+  /** A data directory of an older release does not tell which of the two secrets was in use. */
+  #warnOfAssumption(): void {
+    const idsOf = (key: string): string =>
+      withNames(this.#unnamed, key).map(({ name }) => name).join(", ");
+    this.#config.logger.log("warn", "token_ids_assumed", {
+      reason: `unnamed tokens get the IDs ${idsOf(this.#key)} from the previous cluster secret`,
+      advice: "if the two secret files are swapped, restore the former IDs by naming the tokens " +
+        `${idsOf(this.#currentKey)} in --access-token-file`,
+    });
   }
 
   /** Writes the file if that is due. Returns the reason of a failure. */
   async #save(): Promise<string | undefined> {
     const { disk, dataDirectory: directory } = this.#config;
     const text = this.#unsavedText;
-    if (text === undefined) return undefined;
+    if (text === undefined || this.#task.isStopped) return undefined;
     this.#unsavedText = undefined;
     try {
       await writeText(disk, { directory, name: fileName, text });

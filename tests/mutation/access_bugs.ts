@@ -76,6 +76,13 @@ export const accessBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/peers/greeter_deno_test.ts"],
   },
   {
+    name: "a standby keeps its own IDs for unnamed tokens",
+    file: "sharding/cluster/state/meta_state.ts",
+    find: " && !(command.isInherited && replays)",
+    replace: "",
+    tests: ["tests/sim/switchover/rotated_secrets_test.ts"],
+  },
+  {
     name: "a dialer falls back to plaintext although TLS is required",
     file: "consensus/peers/dialer_deno.ts",
     find: "this.#config.isTlsOptional !== true || ",

@@ -52,7 +52,7 @@ Deno.test({
       const warnings = [
         "previous_cluster_secret_accepted",
         "peer_tls_optional",
-        "token_ids_not_recorded",
+        "token_ids_assumed",
       ];
       deepEqual(warnings.filter((event) => events.has(event)), warnings);
     }),

@@ -31,7 +31,7 @@ import { LayoutPlanner } from "../../../sharding/placement/layout_planner.ts";
 import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { ClusterJournal } from "../../../sharding/cluster/journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
-import { idsCalled } from "../../../sharding/cluster/state/machines.ts";
+import { idsCalled, isThread } from "../../../sharding/cluster/state/machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
@@ -199,6 +199,12 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   /** The recorded key for the IDs of unnamed tokens. `onAccess` reports a change. */
   get namingKey(): string | undefined {
     return this.#parts.machine.state.namingKey;
+  }
+
+  /** The number of nodes that became members before this one. */
+  get earlierMemberCount(): number {
+    const { machine: { state }, identity: { nodeId } } = this.#parts;
+    return state.members.filter((member) => member.nodeId < nodeId && !isThread(member)).length;
   }
 
   /** Records a naming key, unless there is one. Returns why that is not possible yet. @throws as `propose` does. */

@@ -9,7 +9,7 @@
  * audit/                   the trail of the audit (server); it outlasts damage and a restore
  * threads/<number>/        the same once more, for each further thread (machines.ts)
  * CLOCK                    the steps of the wall clocks, if there were any (server)
- * NAMING                   the key for token IDs, if the secret changed before it was recorded (server)
+ * NAMING                   the key for token IDs, until the cluster has recorded it (server)
  * GATHERING                a note that recover-quorum has not ended (thread_folders.ts)
  * DAMAGED                  a note that the log lacks acknowledged entries (damaged_data.ts)
  * *.damaged-<number>       damaged data, put aside (damaged_data.ts)

@@ -4,10 +4,13 @@
  * @module
  */
 import { type Client, connect, type ConnectOptions } from "../../../client/mod.ts";
+import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
+import type { AccessToken } from "../../../server/config/credentials.ts";
 import { type Random, silentLogger } from "../../../storage/env/mod.ts";
 import type { SimMember } from "../../sharding/cluster/sim_members.ts";
-import { type HttpDoor, openDoor } from "../cluster/http_door.ts";
+import { type DoorParts, type HttpDoor, openDoor } from "../cluster/http_door.ts";
 import { type EnterProcess, virtualHost } from "../cluster/virtual_host.ts";
+import { dataDirectory } from "../single_node.ts";
 import type { Site, Sites } from "./sites.ts";
 
 /** The HTTP application of each node process. */
@@ -18,12 +21,19 @@ export function urlsOf(...sites: readonly Site[]): string[] {
   return sites.flatMap(({ names }) => names.map((name) => `http://${name}`));
 }
 
+/** The root tokens and cluster secrets of a node. */
+export interface SiteCredentials extends Pick<TokenNamingConfig, "secret" | "previousSecret"> {
+  readonly tokens: readonly AccessToken[];
+}
+
 /** An application process and its network. */
 export class SiteClients {
   /** Calls a function in the process. Clients must be created and used within it, also after an `await`. */
   readonly enter: EnterProcess;
   /** Decides whether the connection breaks after a node has handled a request. */
   losesResponse: (url: URL, init: RequestInit) => boolean = () => false;
+  /** Asked once per node process. Left out, the API is open. */
+  credentialsOf?: (name: string) => SiteCredentials;
   readonly #sites: Sites;
   readonly #random: Random;
 
@@ -65,6 +75,7 @@ export class SiteClients {
 
   #applicationOf(member: SimMember): HttpDoor {
     const application = applications.get(member) ?? openDoor({
+      ...this.credentialsOf && namedTokens(member, this.credentialsOf(member.name)),
       node: member.node,
       nodeName: member.name,
       clock: member.clock,
@@ -77,6 +88,17 @@ export class SiteClients {
     applications.set(member, application);
     return application;
   }
+}
+
+function namedTokens(
+  { node, clock, disk }: SimMember,
+  { tokens, ...secrets }: SiteCredentials,
+): Pick<DoorParts, "tokens" | "followTokens"> {
+  let renew = (_: readonly AccessToken[]): void => {};
+  const onChange = (): void => renew(naming.name(tokens));
+  const host = { node, clock, disk, dataDirectory, logger: silentLogger };
+  const naming = new TokenNaming({ ...host, ...secrets, onChange });
+  return { tokens: naming.name(tokens), followTokens: (replace) => void (renew = replace) };
 }
 
 /** The connection of one request. It breaks when the client aborts or the node dies. */
