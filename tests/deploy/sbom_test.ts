@@ -53,7 +53,9 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
     textsBelow(root + room)
   ).join("\n");
   const mapped = Object.entries(importMap.imports)
-    .filter(([name]) => source.includes(`from "${name}"`)).map(([, specifier]) => specifier);
+    .filter(([name]) => new RegExp(`(from |import\\()"${name}"`).test(source)).map((
+      [, specifier],
+    ) => specifier);
   const imported = new Set([...mapped, ...source.match(/(?<=")npm:.[^@"]*@[^/"]+/g) ?? []]);
   for (const specifier of new Set([...imported, ...Object.keys(lock.specifiers)])) {
     const { scope } = bill.components.find((one) => `npm:${one["bom-ref"]}` === specifier) ?? {};
