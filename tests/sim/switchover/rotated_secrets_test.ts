@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { sleep } from "../../../client/time.ts";
 import { scenario } from "../../server/backup/switchover/pair.ts";
-import { SiteClients, urlsOf } from "./site_clients.ts";
+import { SiteClients, type SiteCredentials, urlsOf } from "./site_clients.ts";
 
 const token = "the-token-of-the-operator";
 
@@ -11,7 +11,7 @@ scenario(
   (pair) => {
     const { sites, east, west } = pair;
     const clients = new SiteClients(sites);
-    let secrets = { secret: "a" };
+    let secrets: Omit<SiteCredentials, "tokens"> = { secret: "a" };
     clients.credentialsOf = (name) => ({
       tokens: [{ name: "", token }],
       ...east.names.includes(name) ? secrets : { secret: "standby" },
