@@ -95,7 +95,8 @@ if [ "$1" = --inside ]; then
   exec "$@"
 fi
 
-KUBE=$(mktemp -d /tmp/ankylo_kube.XXXXXX) child='' groups=()
+# TMPDIR may be read-only inside the namespaces.
+KUBE=$(mktemp -d -p /tmp ankylo_kube.XXXXXX) child='' groups=()
 export KUBE
 trap clean_up EXIT
 chmod 755 "$KUBE"
