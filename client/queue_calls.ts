@@ -39,10 +39,10 @@ export interface Enqueued {
   readonly outcomes?: readonly (AddedJob["outcome"] | null)[];
 }
 
-/** The response to a take. An acknowledgment that has failed lacks `deleted`. */
+/** The response to a take. An acknowledgment that has failed has `code` instead of `deleted`. */
 export interface Taken<Item = LeasedItem> {
   readonly items: readonly Item[];
-  readonly acks: readonly { readonly deleted?: boolean }[];
+  readonly acks: readonly { readonly deleted?: boolean; readonly code?: string }[];
 }
 
 interface ShownItem extends Partial<Shown> {

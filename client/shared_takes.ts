@@ -11,7 +11,7 @@ import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import { itemCountMax, type QueueCalls, type Taken } from "./queue_calls.ts";
-import { TakeSeries } from "./take_series.ts";
+import { isOverLimit, TakeSeries } from "./take_series.ts";
 import { type Instant, instant, millisecondsOf, now } from "./time.ts";
 import type { Duration, LeasedItem } from "./types.ts";
 
@@ -38,7 +38,7 @@ interface PendingTake {
   reject(error: unknown): void;
 }
 
-/** Whether a take has deleted an item, may have, or has not tried to. */
+/** Whether a take has deleted an item, may have, or has left it unchanged. */
 type AckOutcome = boolean | "unknown" | "unsent";
 
 interface PendingAck {
@@ -187,7 +187,10 @@ export class SharedTakes {
       if (acks.length > 0) await this.#settleAcks(acks, taking);
       distribute(takes, { items: (await taking).items, since });
     } catch (error) {
-      this.#failedSeries.push(series);
+      // A worker may get a long job from its next request, so its own series comes before those of stopped workers.
+      if (takes.some(({ taker }) => taker.mayRetry)) this.#failedSeries.unshift(series);
+      else this.#failedSeries.push(series);
+      if (isSessionLost(error)) throw error;
       for (const take of takes.reverse()) {
         if (isCutShort && take.taker.mayRetry) this.#takes.unshift(take);
         else if (acks.length > 0) take.resolve({ items: [], since });
@@ -220,13 +223,24 @@ export class SharedTakes {
     this.#carried.add(acks);
     try {
       const { acks: results } = await taking;
-      end((at) => results[at]?.deleted ?? "unknown");
+      end((at) => outcomeOf(results[at]));
     } catch (error) {
       const isRejected = error instanceof AnkyloError && /^(invalid|denied)$/.test(error.code);
       if (isRejected) this.#rejectedUntil = now() + rejectedMs;
-      end(() => isRejected ? "unsent" : "unknown");
+      const isUnapplied = isRejected || isSessionLost(error) ||
+        (error instanceof AnkyloError && isOverLimit(error));
+      end(() => isUnapplied ? "unsent" : "unknown");
     }
   }
+}
+
+function outcomeOf({ deleted, code = "outcome_unknown" }: Taken["acks"][number] = {}): AckOutcome {
+  return deleted ?? (code === "outcome_unknown" ? "unknown" : "unsent");
+}
+
+/** Only one request fails after a restore, so a silent retry would hide it from the program. */
+function isSessionLost(error: unknown): boolean {
+  return error instanceof AnkyloError && error.problem?.status === 410;
 }
 
 /** Serves the workers in order. One that has stopped or paused meanwhile gets only what the others cannot run. */
@@ -235,7 +249,11 @@ function distribute(takes: readonly PendingTake[], { items, since }: Share): voi
   const others: PendingTake[] = [];
   for (const take of takes) (take.taker.wantedCount > 0 ? active : others).push(take);
   let end = 0;
-  for (const { count, resolve } of [...active, ...others]) {
-    resolve({ items: items.slice(end, end += count), since });
-  }
+  const parts = [...active, ...others].map(({ count, resolve }) => ({
+    resolve,
+    own: items.slice(end, end += count),
+  }));
+  // Workers ask again in this order, so those without a job come first in the next request.
+  for (const { resolve, own } of parts) if (own.length === 0) resolve({ items: own, since });
+  for (const { resolve, own } of parts) if (own.length > 0) resolve({ items: own, since });
 }

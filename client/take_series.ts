@@ -21,8 +21,13 @@ export class TakeSeries {
     return `take=${this.#name}.${this.#count++}${lost}`;
   }
 
-  /** Notes the failure of the last attempt. Even `read_only` may stand for a discarded response of a former primary. */
-  fail({ problem }: AnkyloError): void {
-    if (problem?.status !== 429 && problem?.status !== 507) this.#firstLost ??= this.#lastSent;
+  /** Notes the failure of the last attempt. */
+  fail(error: AnkyloError): void {
+    if (!isOverLimit(error)) this.#firstLost ??= this.#lastSent;
   }
+}
+
+/** Such a take has had no effect, whereas even `read_only` may stand for a discarded response of a former primary. */
+export function isOverLimit({ problem }: AnkyloError): boolean {
+  return problem?.status === 429 || problem?.status === 507;
 }

@@ -159,3 +159,64 @@ Deno.test("only the worker whose job was cancelled hears that its acknowledgment
     deepEqual([errors, await queue.peek()], [[["gone", 2]], []]);
     await Promise.all(workers.map((worker) => worker.stop()));
   }));
+
+Deno.test("idle workers take turns, so one that always fails does not receive every job", () =>
+  inVirtualWorld(async ({ join }) => {
+    const queue = join().db.queue<number>("jobs");
+    const seen = new Set<number>();
+    const workers = numbersTo(6).map((number) =>
+      queue.work(() => {
+        seen.add(number);
+        throw new Error("Misconfigured");
+      }, { concurrency: 4, onError() {} })
+    );
+    for (const _ of numbersTo(40)) await sleep(170).then(() => fill(queue, 1));
+    await Promise.all(workers.map((worker) => worker.stop()));
+    deepEqual([...seen].sort(), numbersTo(6));
+  }));
+
+Deno.test("a worker retries its own lost take before that of a worker that has stopped", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    const queue = member.db.queue<number>("jobs");
+    await fill(queue, 1);
+    await using _worker = queue.work(() => sleep(100));
+    await sleep(50);
+    const series: unknown[] = [];
+    member.network = async (url, init) => {
+      const tag = /take=([^.]+)/.exec(new Headers(init?.headers).get("prefer") ?? "");
+      if (tag === null || series.push(tag[1]) > 2) return await store(url, init);
+      await sleep(200);
+      return await unreachable(url, init);
+    };
+    await Promise.all([queue.work(() => {}).stop(), sleep(2_000)]);
+    const [stopped, own, ...retried] = series;
+    deepEqual(retried.slice(0, 2), [own, stopped]);
+  }));
+
+const failedAck = (status: number, code: string): typeof fetch =>
+  respond(200, { acks: [{ status, code }], items: [] });
+
+const reports: [string, typeof fetch, string[]][] = [
+  ["overload", respond(429, { code: "overloaded" }), ["not_found"]],
+  ["a full quota", faults["a full quota"], ["not_found"]],
+  ["a refused acknowledgment", failedAck(503, "no_leader"), ["not_found"]],
+  ["an acknowledgment in doubt", failedAck(504, "outcome_unknown"), []],
+  ["a restore", respond(410, { code: "lost", header: "Ankylo-Session" }), ["lost", "not_found"]],
+];
+
+for (const [fault, network, expected] of reports) {
+  Deno.test(`the worker of a cancelled job reports what is certain after ${fault}`, () =>
+    inVirtualWorld(async ({ join, store }) => {
+      const member = join();
+      member.network = (url, init) => (hasAcks(url) ? network : store)(url, init);
+      const queue = member.db.queue<number>("jobs");
+      await fill(queue, 1);
+      const codes: unknown[] = [];
+      await using _worker = queue.work(({ jobId }) => queue.cancel(jobId), {
+        onError: (error) => codes.push((error as AnkyloError).problem?.code),
+      });
+      await sleep(500);
+      deepEqual(codes.sort(), expected);
+    }));
+}

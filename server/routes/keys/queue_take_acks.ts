@@ -10,6 +10,7 @@ import {
   acknowledgeChanged,
   acknowledgeTogether,
   type Delivery,
+  giveBack,
   isAcknowledged,
   type QueueStore,
 } from "../../queues/mod.ts";
@@ -69,7 +70,8 @@ export async function acknowledgeAndTake(
   exchange: Exchange,
   request: AcknowledgingTake,
 ): Promise<{ readonly acks: readonly AckResult[]; readonly items: readonly Delivery[] }> {
-  const { store, ids, isLongPoll, take } = request;
+  const { store, prefix, ids, isLongPoll, take } = request;
+  const { signal } = exchange.request;
   const soon = store.database.versionNow + expiryMarginMicros;
   const isSequential = isLongPoll || ids.some((id) => (parseDeliveryId(id)?.due ?? 0) < soon);
   const acknowledging = acknowledgeAll(exchange, request);
@@ -77,7 +79,11 @@ export async function acknowledgeAndTake(
     ? acknowledging.then((acks) => acks.every(isSuccess) ? take() : [])
     : take();
   const [acks, [taken]] = await Promise.all([acknowledging, Promise.allSettled([taking])]);
-  if (taken.status === "fulfilled") return { acks, items: taken.value };
+  if (taken.status === "fulfilled") {
+    if (!signal.aborted) return { acks, items: taken.value };
+    await giveBack(store, prefix, taken.value);
+    return { acks, items: [] };
+  }
   // A refusal would claim that nothing was applied. The next take reports it.
   const isRefused = isOutOfSpace(taken.reason) || problemOf(taken.reason).problem.retryable;
   if (isRefused && acks.some(mayBeApplied)) return { acks, items: [] };

@@ -94,3 +94,18 @@ Deno.test("a failed acknowledgement strands no job, and a refused take hides no 
   refuse(h, next, "outcome_unknown");
   equal((await h.send("POST", `/v1/queue/jobs/take?ack=${c}`)).status, 504);
 });
+
+Deno.test("a job costs no attempt if the client leaves during a take that acknowledges", async () => {
+  const h = harness();
+  for (const value of "ab") await add(h, value, "?attempts=1");
+  const first = await take(h);
+  const client = new AbortController();
+  const run = h.database.run.bind(h.database);
+  h.database.run = (command, options) => {
+    client.abort();
+    return run(command, options);
+  };
+  await h.send("POST", `/v1/queue/jobs/take?ack=${first?.id}`, { signal: client.signal });
+  deepEqual(await depth(h), [1, 0, 0, 0]);
+  equal((await take(h))?.tries, 1);
+});
