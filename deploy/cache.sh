@@ -9,4 +9,4 @@ deno cache --config server/deno.jsonc server/main.ts storage/compaction/thread_w
   server/threads/front_worker.ts server/threads/data_worker.ts storage/env/reader_worker.ts $on_demand
 
 # `deno cache` succeeds even if it rejects a package for its hash.
-deno run --cached-only --no-prompt --allow-env --config server/deno.jsonc server/main.ts --version >/dev/null
+deno run --cached-only --no-prompt --allow-env --config server/deno.jsonc server/cli/preload.ts

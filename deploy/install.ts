@@ -12,9 +12,8 @@ import project from "../deno.json" with { type: "json" };
 
 const config = fileURLToPath(new URL("../server/deno.jsonc", import.meta.url));
 const main = fileURLToPath(new URL("../server/main.ts", import.meta.url));
+const preload = fileURLToPath(new URL("../server/cli/preload.ts", import.meta.url));
 const flags = project.tasks.ankylo.split(" ").filter((word) => word.startsWith("--"));
-/** With it, Deno reads only the modules that a command runs, and downloads only their packages. */
-const lazyFlag = "--unstable-lazy-dynamic-imports";
 const launcherWords = ["run", ...flags, "--config", config, main];
 
 /** Writes the command into a directory. @returns Its path. */
@@ -38,7 +37,7 @@ if (import.meta.main) {
   const root = resolve(Deno.env.get("INIT_CWD") ?? ".", given);
   const folder = basename(root) === "bin" ? root : join(root, "bin");
   // Downloads a node's packages, and verifies their hashes. `deno cache` succeeds even if it rejects one.
-  const args = [...launcherWords.filter((word) => word !== lazyFlag), "--version"];
+  const args = ["run", "--no-prompt", "--allow-env", "--config", config, preload];
   const { code } = await new Deno.Command(Deno.execPath(), { args, stdout: "null" }).spawn().status;
   if (code !== 0) Deno.exit(code);
   const isOnPath = Deno.env.get("PATH")?.split(delimiter).includes(folder);

@@ -1,0 +1,10 @@
+/**
+ * Loads the packages of a node and of the command line, and does nothing else. Installations run it, because Deno
+ * reports a package with a wrong hash only when a module imports it.
+ *
+ * @module
+ */
+import "cli-table3";
+import "./cluster/serve_run.ts";
+import "./program.ts";
+import "./support/progress.ts";
