@@ -93,3 +93,17 @@ Deno.test("a stop does not wait for a quorum that is lost, or for a shard with o
     await cluster.until(() => released.length === 1, 10_000);
   }
 });
+
+Deno.test("a stop waits while the remaining voters reach each other only through this node", async () => {
+  await using cluster = await unplacedCluster();
+  const [b, c] = [{ nodeId: 2, address: "b" }, { nodeId: 3, address: "c" }];
+  const transport = cluster.world.hub.nodes.get("a");
+  // As if the name of `b` still resolved to its previous address.
+  transport?.setPeers([c]);
+  await cluster.run(5_000);
+  const released = askToStop(cluster, ["c"], 60_000);
+  await cluster.run(5_000);
+  deepEqual(released, []);
+  transport?.setPeers([b, c]);
+  await cluster.until(() => released.length === 1, 30_000);
+});
