@@ -40,6 +40,7 @@ import {
   SeededRandom,
   seedFromHost,
   SystemClock,
+  trimAllocator,
 } from "../storage/env/mod.ts";
 import {
   InlineCompactionExecutor,
@@ -47,6 +48,8 @@ import {
   WorkerCompactionExecutor,
 } from "../storage/mod.ts";
 import { garbageBound, garbageCheckMs, garbageLimits } from "./admission/garbage_bound.ts";
+import { type MemoryPlan, memoryPlan } from "./admission/memory_plan.ts";
+import { memoryTrim } from "./admission/memory_trim.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
@@ -58,7 +61,7 @@ import type { CertificateHealth } from "./config/certificate_health.ts";
 import { TokenNaming } from "./access/token_naming.ts";
 import type { Credentials } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
-import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
+import { memoryLimitOf } from "./config/memory_settings.ts";
 import { tableFileCountMax } from "./config/open_files.ts";
 import { type NumberSettingName, settingBounds } from "./config/settings.ts";
 import { appConfig, type AppContext } from "./http/context.ts";
@@ -334,7 +337,9 @@ function openHost(options: AssembleOptions): Host {
   const logger = parts.logger ?? consoleLogger(config);
   if (setup.machine === undefined) warnOfSettings(config, logger);
   const keys = readKeyRing(config.text("encryptionKeyFile"));
-  filePool.shareWith(config.number("dataThreads"), tableFileCountMax(config));
+  filePool.shareWith(config.number("dataThreads"), tableFileCountMax(config), {
+    threadCountMax: planOf(config).threadCount,
+  });
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
   if (setup.machine === undefined && !disk.exists(`${dataDirectory}/NODE`)) {
@@ -380,7 +385,7 @@ async function openData(options: AssembleOptions, built: Host & Peers & Archives
   const { config, setup, credentials, onFatal } = options;
   const { clock, logger, disk, dataDirectory, transport, hasOwnSecret, archives } = built;
   const threads = new DataThreads({ ...options, disk, dataDirectory, logger });
-  const executor = WorkerCompactionExecutor.isPermitted
+  const executor = WorkerCompactionExecutor.isPermitted && planOf(config).hasCompactionThread
     ? new WorkerCompactionExecutor()
     : new InlineCompactionExecutor({ disk, clock });
   const caller = new HttpLinkCaller(clock, { logger, warningMs: config.number("certWarning") });
@@ -601,10 +606,16 @@ function startGarbageChecks(
     ...hasFronts ? garbageLimits.data : garbageLimits.alone,
     memoryLimitBytes,
   });
+  const trim = memoryTrim(clock, memoryLimitBytes, {
+    trim: () => trimAllocator(config.word("dataDir")),
+  });
   const garbageCheck = new PeriodicTask({
     clock,
     periodMs: garbageCheckMs(memoryLimitBytes),
-    run: boundGarbage,
+    run: () => {
+      boundGarbage();
+      trim();
+    },
   });
   garbageChecks.add(boundGarbage);
   garbageCheck.start();
@@ -701,7 +712,9 @@ function clusterConfig(
 export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[0]["options"] {
   const partOf = (name: NumberSettingName) =>
     Math.ceil(config.number(name) / config.number("dataThreads"));
+  const { isSmall, windowBytes, resultBytes } = planOf(config);
   return {
+    resultSizeBytesMax: Math.max(resultBytes, config.number("valueSizeMax")),
     retentionMs: config.number("retention"),
     historySizeBytesMax: partOf("etcdHistoryMax"),
     keepsLocalSnapshot: config.text("etcdListen") !== undefined,
@@ -712,6 +725,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
       heartbeatMs: config.number("heartbeat"),
       electionTimeoutMs: config.number("electionTimeout"),
       isLeaseOn: config.isOn("leaseReads"),
+      ...isSmall && { inFlightSizeBytesMax: Math.floor(windowBytes / 2) },
     },
     watchCountMax: config.number("watchesMax"),
     watch: {
@@ -761,6 +775,6 @@ export function consoleLogger(config: ServerConfig): Logger {
   });
 }
 
-function memoryLimitOf(config: ServerConfig): number {
-  return Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes());
+function planOf(config: ServerConfig): MemoryPlan {
+  return memoryPlan(memoryLimitOf(config));
 }

@@ -309,7 +309,9 @@ class NodeServer implements Server {
         directory: config.word("dataDir"),
         handle: (request, info) => this.#answer(request, info),
         isOutOfMemory: () =>
-          this.#assembly?.requests.admission.memory.mustDropConnections() === true,
+          this.#assembly?.requests.admission.memory.mustDropConnections(
+            this.#assembly.clock.monotonicMs(),
+          ) === true,
         logger: () => this.#assembly?.logger,
       });
     } catch (error) {

@@ -44,6 +44,10 @@ const baseCosts = {
 /** A kind of request whose members have similar cost and latency. */
 export type Workload = keyof typeof baseCosts;
 
+const readingWorkloads: ReadonlySet<Workload> = new Set(["read", "kvRead", "stream", "query"]);
+/** Size that a small node assumes for a read in progress, by the values that it has seen recently. */
+const assumedReadBytes = { small: 131_072, large: 1_048_576 };
+
 /** Size above which a body waits before it is received. */
 export const smallBodyBytes = 16_384;
 const bytesPerCost = 8_192;
@@ -52,6 +56,8 @@ const uploadBytesMax = 8 * 1_048_576;
 const multiplexedBytesMax = 64 * 1_048_576;
 /** Time after which an unfinished upload stops counting, so that a slow client holds up nobody. */
 const uploadMsMax = 250;
+/** A small node pauses to collect garbage, which must not make every upload look slow. */
+const smallNodeUploadMsMax = 1_000;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
 const workMsMin = 1_000;
 /** The same with a large body. Its window allows more delay, and flushes add to it. */
@@ -113,6 +119,8 @@ export interface AdmissionOptions {
 /** The small or the large requests of a workload. */
 class Flow {
   readonly baseCost: number;
+  readonly isLarge: boolean;
+  readonly readsValues: boolean;
   readonly isHeavy: boolean;
   readonly workMsMin: number;
   readonly window: AdmissionWindow;
@@ -122,8 +130,10 @@ class Flow {
   readonly receiving: Set<Slot> = new Set();
   bufferedBytes = 0;
 
-  constructor(baseCost: number, isLarge: boolean) {
-    this.baseCost = baseCost;
+  constructor(workload: Workload, isLarge: boolean) {
+    const baseCost = this.baseCost = baseCosts[workload];
+    this.isLarge = isLarge;
+    this.readsValues = readingWorkloads.has(workload);
     this.isHeavy = isLarge || baseCost > 1;
     this.workMsMin = isLarge ? bulkWorkMsMin : workMsMin;
     this.window = new AdmissionWindow(this.isHeavy, isLarge);
@@ -189,10 +199,15 @@ export class AdmissionController {
   ): Promise<never> | undefined {
     const slot = this.#newUpload(applicant, workload, sizeBytes);
     const { flow, lane, sinceMs: nowMs } = slot;
-    expireUploads(flow, nowMs);
+    expireUploads(flow, nowMs, this.memory);
     const isFirstOfTenant = lane.activeCount === 0 &&
       flow.work.laneOf(applicant.caller.tenant).items.size === 0;
-    const bytesMax = this.memory.isUnderPressure ? uploadBytesMax : multiplexedBytesMax;
+    if (this.memory.refuses(nowMs)) return Promise.reject(this.#shed());
+    const { isUnderPressure, plan } = this.memory;
+    const bytesMax = Math.min(
+      plan.bufferBytes,
+      isUnderPressure ? uploadBytesMax : multiplexedBytesMax,
+    );
     if (flow.bufferedBytes < bytesMax || isFirstOfTenant) {
       this.#grant(slot, nowMs);
       return undefined;
@@ -269,8 +284,7 @@ export class AdmissionController {
   ): Slot {
     let flows = this.#flows.get(workload);
     if (flows === undefined) {
-      const cost = baseCosts[workload];
-      flows = { small: new Flow(cost, false), large: new Flow(cost, true) };
+      flows = { small: new Flow(workload, false), large: new Flow(workload, true) };
       this.#flows.set(workload, flows);
     }
     const flow = sizeBytes > smallBodyBytes ? flows.large : flows.small;
@@ -294,6 +308,7 @@ export class AdmissionController {
       this.#grant(slot, nowMs);
       return undefined;
     }
+    if (this.#isRefused(slot, nowMs)) return Promise.reject(this.#shed());
     slot.granted = Promise.withResolvers();
     queue.add(slot);
     if (!slot.isUpload) slot.flow.bufferedBytes += slot.sizeBytes;
@@ -307,6 +322,7 @@ export class AdmissionController {
     if (!this.memory.allows(nowMs)) return false;
     const { window, bufferedBytes, work } = flow;
     const limit = this.memory.isUnderPressure ? windowMin : window.limit;
+    if (this.memory.plan.isSmall && !this.#fitsPlan(flow, isUpload)) return false;
     if (isUpload) {
       // Behind a full window, half a window of bodies is enough. Others might be read only to be shed.
       const isFull = work.size > 0 || window.cost >= limit;
@@ -314,6 +330,21 @@ export class AdmissionController {
     }
     // No tenant waits for the requests of others to have one of its own in flight.
     return window.cost < limit || (lane.activeCount === 0 && window.cost < 2 * limit + 256);
+  }
+
+  /** A window grows until requests are delayed, by when a small node has run out of memory. */
+  #fitsPlan(
+    { window, baseCost, bufferedBytes, isLarge, readsValues }: Flow,
+    isUpload: boolean,
+  ): boolean {
+    const { plan: { windowBytes }, hasLargeValues } = this.memory;
+    if (isLarge) return (isUpload ? bufferedBytes : window.cost * bytesPerCost) < windowBytes;
+    const assumedBytes = hasLargeValues ? assumedReadBytes.large : assumedReadBytes.small;
+    return !readsValues || window.cost / baseCost * assumedBytes < windowBytes;
+  }
+
+  #isRefused({ applicant }: Slot, nowMs: number): boolean {
+    return this.memory.refuses(nowMs) && !applicant.isUnsheddable;
   }
 
   #grant(slot: Slot, nowMs: number): void {
@@ -384,11 +415,12 @@ export class AdmissionController {
     const shedAtMs = this.#shedAtMs(slot, nowMs);
     // Ever more rarely: thousands may wait, and each is checked again before it starts.
     slot.reviewAtMs = Math.min(shedAtMs, nowMs + Math.min(nowMs - slot.sinceMs, reviewMsMax));
-    const isStopping = this.#closing?.aborted === true && !slot.applicant.isUnsheddable;
-    if (!isGone && !isStopping && nowMs < shedAtMs) return false;
+    const isRefused = this.#isRefused(slot, nowMs) ||
+      (this.#closing?.aborted === true && !slot.applicant.isUnsheddable);
+    if (!isGone && !isRefused && nowMs < shedAtMs) return false;
     this.#leave(slot, nowMs);
     if (isGone) slot.granted?.reject(this.#abandon());
-    else if (isStopping || !slot.isUpload) slot.granted?.reject(this.#shed());
+    else if (isRefused || !slot.isUpload) slot.granted?.reject(this.#shed());
     else slot.granted?.resolve(this.#shedUpload(slot.applicant, nowMs));
     return true;
   }
@@ -428,7 +460,7 @@ export class AdmissionController {
       const slots = queue.items();
       const [{ flow }] = slots;
       flow.window.widenIfStalled(nowMs);
-      expireUploads(flow, nowMs);
+      expireUploads(flow, nowMs, this.memory);
       for (const slot of slots) if (nowMs >= slot.reviewAtMs) this.#evict(slot, nowMs);
     }
     if (this.#waiting.size > 0) this.#loop.drain();
@@ -447,9 +479,9 @@ function costOf({ flow, sizeBytes }: Slot): number {
   return flow.baseCost + Math.floor(sizeBytes / bytesPerCost);
 }
 
-function expireUploads({ receiving }: Flow, nowMs: number): void {
+function expireUploads({ receiving }: Flow, nowMs: number, { plan }: MemoryGuard): void {
   for (const upload of receiving) {
-    if (nowMs - upload.sinceMs < uploadMsMax) return;
+    if (nowMs - upload.sinceMs < (plan.isSmall ? smallNodeUploadMsMax : uploadMsMax)) return;
     endUpload(upload);
   }
 }

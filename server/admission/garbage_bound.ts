@@ -9,6 +9,7 @@
  */
 import { getHeapStatistics } from "node:v8";
 import { type Clock, collectGarbage } from "../../storage/env/mod.ts";
+import { memoryPlan } from "./memory_plan.ts";
 
 const mebibyte = 1_048_576;
 /** Reading the resident size takes system calls, so a small process does it less often. */
@@ -21,14 +22,14 @@ const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 
-/** Under a smaller limit, the garbage of a few hundred milliseconds can exhaust the memory. */
-const tightLimitBytes = 1_024 * mebibyte;
-/** From this part of a tight limit, a thread collects at once. Incremental marking would finish too late. */
-const urgentRatios = { buffers: 0.6, objects: 0.75 };
+/** From this part of a small limit, a thread blocks to collect. */
+const blockingRatio = 0.6;
+/** A blocking collection is costly. Below this part of a small limit, it waits for twice the growth. */
+const urgentRatio = 0.8;
 
 /** Returns the interval at which a thread should check its bound. */
 export function garbageCheckMs(memoryLimitBytes: number): number {
-  return memoryLimitBytes < tightLimitBytes ? 20 : 100;
+  return memoryPlan(memoryLimitBytes).isSmall ? 20 : 100;
 }
 
 /** When a thread collects. */
@@ -37,7 +38,7 @@ export interface GarbageLimits {
   readonly residentBytesMin: number;
   /** Growth of buffers since the last collection. */
   readonly growthBytesMax: number;
-  /** A small limit of the process lowers the others, so that it collects before it has to drop connections. */
+  /** A small limit of the process lowers the others, so that it collects before it has to throttle. */
   readonly memoryLimitBytes?: number;
 }
 
@@ -80,7 +81,7 @@ export function garbageBound(
   const residentBytesMin = Math.min(limits.residentBytesMin, memoryLimitBytes / 2);
   const growthBytesMax = Math.min(limits.growthBytesMax, memoryLimitBytes / 16);
   const heapGrowthBytes = Math.min(heapGrowthBytesMin, memoryLimitBytes / 16);
-  const isTight = memoryLimitBytes < tightLimitBytes;
+  const { isSmall } = memoryPlan(memoryLimitBytes);
   let liveBytes = 0;
   let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
@@ -93,16 +94,23 @@ export function garbageBound(
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
     if (rss < residentBytesMin) {
-      checkAtMs = isTight ? nowMs : nowMs + smallCheckMs;
+      checkAtMs = isSmall ? nowMs : nowMs + smallCheckMs;
       return;
     }
-    const hasBuffers = external >= liveBytes + growthBytesMax;
-    const hasGrown = hasBuffers ||
-      heapUsed - liveHeapBytes >= Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes);
-    const isUrgent = isTight &&
-      rss >= urgentRatios[hasBuffers ? "buffers" : "objects"] * memoryLimitBytes;
-    if (!hasGrown || (nowMs < restEndMs && !isUrgent)) return;
-    heap.startCollection(isUrgent);
+    const growth = Math.max(
+      (external - liveBytes) / growthBytesMax,
+      (heapUsed - liveHeapBytes) / Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes),
+    );
+    // Incremental marking would finish too late.
+    if (isSmall && rss >= blockingRatio * memoryLimitBytes) {
+      if (growth >= (rss < urgentRatio * memoryLimitBytes ? 2 : 1)) {
+        heap.startCollection(true);
+        ({ external: liveBytes, heapUsed: liveHeapBytes } = heap.usage());
+      }
+      return;
+    }
+    if (growth < 1 || nowMs < restEndMs) return;
+    heap.startCollection();
     liveBytes = external;
     liveHeapBytes = heapUsed;
     restEndMs = nowMs + restMsPerHeapByte * heapUsed;

@@ -1,22 +1,29 @@
 /**
  * Keeps the resident memory of the process below its limit.
  *
- * | resident size          | action                                                             |
- * | ---------------------- | ------------------------------------------------------------------ |
- * | from 80 %, and growing | admission is throttled by the bytes of requests and responses      |
- * | from 90 %, and growing | client connections are dropped                                     |
- * | from 95 %              | throttled; dropped whenever a tenth of the limit has been transferred |
+ * | resident size          | action                                                        |
+ * | ---------------------- | ------------------------------------------------------------- |
+ * | from 80 %, and growing | admission is throttled by the bytes of requests and responses |
+ * | from 95 %              | no request starts; after 2 s, requests are refused at once    |
+ * | still so after 15 s    | the last resort; then throttled, until the size grows again   |
  *
- * Only dropping frees HTTP/2 responses that nobody reads: the runtime holds them and gives no sign.
- * The allocator keeps what was freed, so growth decides: otherwise one incident would slow a node for
- * good. But each drop then comes a little later than the one before, which the last row stops.
+ * The last resort drops the client connections, if their traffic preceded the growth. Requests have ended by then, and
+ * `memory_trim.ts` has returned their memory. What remains may be in the runtime's buffers, which give no sign, and the
+ * runtime cannot close a single connection.
  *
  * @module
  */
+import { countBuffer } from "../../storage/env/mod.ts";
+import { type MemoryPlan, memoryPlan } from "./memory_plan.ts";
 
+const scarceRatio = 0.75;
 const throttleRatio = 0.8;
-const dropRatio = 0.9;
 const criticalRatio = 0.95;
+const refuseAfterMs = 2_000;
+const dropAfterMs = 15_000;
+/** Connections that have transferred less of the limit are not worth dropping. */
+const suspectRatio = 0.02;
+const largeBodyBytes = 65_536;
 /** Time without growth after which throttling ends. */
 const calmMs = 10_000;
 /** Part of the limit that may be transferred between two samples. */
@@ -33,19 +40,28 @@ export interface MemoryStatus {
 export class MemoryGuard {
   /** Set while the last sample was near the limit. */
   isUnderPressure = false;
+  /** Set while the memory does not suffice for responses that nothing counts. */
+  isScarce: boolean;
+  readonly plan: MemoryPlan;
   readonly #limitBytes: number;
   readonly #stepBytes: number;
   readonly #readResidentBytes: () => number;
   #sampledAtMs = -Infinity;
   #transferredBytes = 0;
-  /** Lowest resident size since connections were last dropped. */
-  #droppedAtBytes = 0;
-  #transferredSinceDropBytes = 0;
+  /** Since the process was last far from its limit, or dropped its connections. */
+  #suspectBytes = 0;
+  #exhaustedAtMs = Infinity;
+  /** Lowest resident size since the last resort. Stopping again at that size would stop the node for good. */
+  #toleratedBytes = 0;
+  #isDropDue = false;
+  #largeBodyAtMs = -Infinity;
   /** The last growth, and the lowest resident size since. */
   #grownAtMs = -Infinity;
   #grownToBytes = 0;
 
   constructor(limitBytes: number, readResidentBytes = (): number => Deno.memoryUsage().rss) {
+    this.plan = memoryPlan(limitBytes);
+    this.isScarce = this.plan.isSmall;
     this.#limitBytes = limitBytes;
     this.#stepBytes = stepRatio * limitBytes;
     this.#readResidentBytes = limitBytes === Infinity ? () => 0 : readResidentBytes;
@@ -54,12 +70,16 @@ export class MemoryGuard {
   /** Counts the body of a request or a response. */
   count(sizeBytes: number): void {
     this.#transferredBytes += sizeBytes;
-    this.#transferredSinceDropBytes += sizeBytes;
+    this.#suspectBytes += sizeBytes;
+    if (sizeBytes < largeBodyBytes || !this.plan.isSmall) return;
+    this.#largeBodyAtMs = this.#sampledAtMs;
+    countBuffer(sizeBytes);
   }
 
   /** Tells whether another request may start. */
   allows(nowMs: number): boolean {
     if (nowMs - this.#sampledAtMs < sampleMs) {
+      if (this.#exhaustedAtMs <= nowMs) return false;
       if (this.#transferredBytes < this.#stepBytes) return true;
       if (this.isUnderPressure) return false;
     }
@@ -69,23 +89,26 @@ export class MemoryGuard {
     const debtBytes = Math.min(this.#transferredBytes - this.#stepBytes, 10 * this.#stepBytes);
     this.#transferredBytes = this.isUnderPressure && isBusy ? Math.max(0, debtBytes) : 0;
     this.#sample(nowMs);
+    if (this.#exhaustedAtMs <= nowMs) return false;
     return !this.isUnderPressure || this.#transferredBytes < this.#stepBytes;
   }
 
+  /** True if a small node has recently sent or received a large body. */
+  get hasLargeValues(): boolean {
+    return this.#sampledAtMs - this.#largeBodyAtMs < calmMs;
+  }
+
+  /** Tells whether waiting for memory has become pointless. */
+  refuses(nowMs: number): boolean {
+    return nowMs - this.#exhaustedAtMs >= refuseAfterMs;
+  }
+
   /** Tells whether the caller must drop its client connections now. */
-  mustDropConnections(): boolean {
-    const residentBytes = this.#readResidentBytes();
-    this.#droppedAtBytes = Math.min(this.#droppedAtBytes, residentBytes);
-    const boundBytes = Math.max(
-      dropRatio * this.#limitBytes,
-      this.#droppedAtBytes + this.#stepBytes,
-    );
-    const isCritical = residentBytes >= criticalRatio * this.#limitBytes &&
-      this.#transferredSinceDropBytes >= this.#limitBytes / 10;
-    if (residentBytes < boundBytes && !isCritical) return false;
-    this.#transferredSinceDropBytes = 0;
-    this.#droppedAtBytes = residentBytes;
-    return true;
+  mustDropConnections(nowMs: number): boolean {
+    this.#sample(nowMs);
+    const isDue = this.#isDropDue;
+    this.#isDropDue = false;
+    return isDue;
   }
 
   status(nowMs: number): MemoryStatus {
@@ -101,5 +124,25 @@ export class MemoryGuard {
     if (hasGrown || residentBytes < this.#grownToBytes) this.#grownToBytes = residentBytes;
     const ratio = nowMs - this.#grownAtMs < calmMs ? throttleRatio : criticalRatio;
     this.isUnderPressure = residentBytes >= ratio * this.#limitBytes;
+    const isFar = residentBytes < scarceRatio * this.#limitBytes;
+    this.isScarce = this.plan.isSmall || !isFar;
+    if (isFar) this.#suspectBytes = 0;
+    this.#trackExhaustion(residentBytes, nowMs);
+  }
+
+  #trackExhaustion(residentBytes: number, nowMs: number): void {
+    this.#toleratedBytes = Math.min(this.#toleratedBytes, residentBytes);
+    const boundBytes = Math.max(
+      criticalRatio * this.#limitBytes,
+      this.#toleratedBytes + suspectRatio * this.#limitBytes,
+    );
+    this.#exhaustedAtMs = residentBytes < boundBytes
+      ? Infinity
+      : Math.min(this.#exhaustedAtMs, nowMs);
+    if (nowMs - this.#exhaustedAtMs < dropAfterMs) return;
+    this.#isDropDue = this.#suspectBytes >= suspectRatio * this.#limitBytes;
+    this.#suspectBytes = 0;
+    this.#toleratedBytes = residentBytes;
+    this.#exhaustedAtMs = Infinity;
   }
 }

@@ -1,19 +1,16 @@
 /**
  * Divides the memory that large requests need while they are parsed, replicated and applied.
  *
- * `memory_guard.ts` reacts to memory that is already in use, and its last resort affects every client. One body can
+ * `memory_guard.ts` reacts to memory that is already in use, and that affects every client. One body can
  * grow faster than that. So a large request reserves an estimate first, and is refused if that does not fit.
  *
  * @module
  */
 import { RequestError } from "../wire/errors.ts";
 import { type Heap, ownHeap } from "./garbage_bound.ts";
+import { memoryPlan } from "./memory_plan.ts";
 
 const mebibyte = 1_048_576;
-/** Resident size of an idle node. */
-const runtimeBytes = 128 * mebibyte;
-/** Connections are dropped at 90% of the limit, and storage takes a quarter of it. */
-const freeRatio = 0.65;
 /** Smaller requests reserve nothing: admission control bounds their number. */
 const unreservedBytesMax = 16 * mebibyte;
 /** Admission control sees only the size of a body, so a request with more parsed elements reserves in any case. */
@@ -71,7 +68,7 @@ export class RequestMemory {
   ) {
     this.#limitBytes = memoryLimitBytes;
     this.#heap = heap;
-    this.budgetBytes = Math.max(unreservedBytesMax, freeRatio * memoryLimitBytes - runtimeBytes);
+    this.budgetBytes = memoryPlan(memoryLimitBytes).requestBytes;
     this.unscannedBytesMax = Math.max(unscannedBytesMin, this.budgetBytes / unscannedExpansion);
     this.#supply = supplyOf(this.budgetBytes);
   }

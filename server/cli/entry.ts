@@ -9,8 +9,4 @@ import { runCli } from "./program.ts";
 
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
-if (Deno.args[0] === "serve") {
-  const { lowerHelperPriority } = await import("../config/thread_priority.ts");
-  await lowerHelperPriority();
-}
 Deno.exit(await runCli(Deno.args, processIo()));

@@ -51,6 +51,11 @@ export function hostMemoryLimitBytes(): number {
   );
 }
 
+/** Returns the memory limit of a node. */
+export function memoryLimitOf(config: { number(name: "memoryLimit"): number }): number {
+  return Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes());
+}
+
 /** Returns the host's limit, or an estimate: the runtime limits its heap to about half of a small host. */
 function hostMemoryBytes(): number {
   const limitBytes = hostMemoryLimitBytes();

@@ -11,7 +11,7 @@
  * Over TLS the runtime keeps a connection whose client never says hello, until the client closes it. So
  * the port stays closed until enough descriptors are free, and leaves these to files and other nodes.
  *
- * It also drops its connections when the process is about to run out of memory (`admission/memory_guard.ts`).
+ * It also drops its connections if refusing requests has not freed enough memory (`admission/memory_guard.ts`).
  *
  * New certificates need another server as well. The old one accepts nothing more and finishes its
  * requests. For some milliseconds nobody can connect.

@@ -96,7 +96,7 @@ async function scanAll(
     : await database.hold({ kind: "read", owner }, { version });
   try {
     const found: KvEntry[][] = [];
-    const room = { sizeBytes: answerSizeBytesMax };
+    const room = { sizeBytes: sizeBytesMaxOf(exchange) };
     for (const range of ranges) {
       found.push(await scan(exchange, kv, { ...range, snapshot, room }));
     }
@@ -132,7 +132,7 @@ async function scan(
     }
     if (!hasMore || found.length === limit) return found;
     // Fewer entries than asked for would mean to Deno that there are no more.
-    if (entries.length < wanted || room.sizeBytes <= 0) refuseSize();
+    if (entries.length < wanted || room.sizeBytes <= 0) refuseSize(exchange);
     // Keys of other clients were among them.
     range = rest(range, entries[entries.length - 1], reverse);
     at = snapshot === undefined ? version : undefined;
@@ -140,8 +140,12 @@ async function scan(
   }
 }
 
-function refuseSize(): never {
-  const message = `The response would exceed ${answerSizeBytesMax} bytes: use a smaller ` +
+function sizeBytesMaxOf({ resources }: Exchange): number {
+  return Math.min(answerSizeBytesMax, resources.resultSizeBytesMax);
+}
+
+function refuseSize(exchange: Exchange): never {
+  const message = `The response would exceed ${sizeBytesMaxOf(exchange)} bytes: use a smaller ` +
     "batchSize";
   throw new RequestError("invalid_request", message);
 }

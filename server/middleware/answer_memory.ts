@@ -24,6 +24,12 @@ export const answerSizeBytesSmall = 524_288;
 /** Size of a piece: compressing one takes a millisecond or two. */
 export const pieceSizeBytes = 262_144;
 
+/** The same while memory is scarce: the host keeps up to two pieces for a client that does not read. */
+export const scarcePieceSizeBytes = 65_536;
+
+/** While memory is scarce, an answer that has not been read for this long gives way to a new one. */
+const stalledMs = 5_000;
+
 /** Counts large answers. */
 export class AnswerMemory {
   readonly #context: Pick<AppContext, "clock" | "config">;
@@ -31,6 +37,8 @@ export class AnswerMemory {
   readonly #memory: Shares;
   /** Answers beyond a share that could not be refused. They stop their own client, and no other. */
   readonly #overdrawn: Shares;
+  /** Answers that began while memory was scarce. */
+  readonly #evictable = new Set<TimeLimited>();
 
   /** @param memory Bytes for all large answers together. */
   constructor(
@@ -55,8 +63,19 @@ export class AnswerMemory {
    * @throws {RequestError} `overloaded`.
    */
   admit(client: string, sizeBytes = 0): void {
-    if (this.#memory.hasRoom(client, sizeBytes) && this.#overdrawn.usedBy(client) === 0) return;
+    if (this.#fits(client, sizeBytes)) return;
+    const { clock, config } = this.#context;
+    const stalledEndMs = clock.monotonicMs() - stalledMs + config.streamIdleMs;
+    for (const reading of this.#evictable) {
+      if (reading.endsAtMs > stalledEndMs) continue;
+      reading.onTimeout("expired");
+      if (this.#fits(client, sizeBytes)) return;
+    }
     throw new RequestError("overloaded", "Response buffers are full; retry later");
+  }
+
+  #fits(client: string, sizeBytes: number): boolean {
+    return this.#memory.hasRoom(client, sizeBytes) && this.#overdrawn.usedBy(client) === 0;
   }
 
   /** Returns a body as a stream, compressed by `gzip` if given, and counts it until the client has read it. */
@@ -64,6 +83,7 @@ export class AnswerMemory {
     client: string,
     bytes: Uint8Array,
     gzip?: GzipPieces,
+    isScarce = false,
   ): ReadableStream<Uint8Array<ArrayBuffer>> {
     const { clock, config } = this.#context;
     // Writes that came at once were all admitted. Their client loses the answer, and may repeat them.
@@ -73,13 +93,20 @@ export class AnswerMemory {
     }
     const timeouts = this.#timeouts;
     const memory = this.#memory.hasRoom(client, bytes.length) ? this.#memory : this.#overdrawn;
+    // The host takes a first piece even if it cannot send it.
+    const pieceBytes = isScarce
+      ? Math.min(scarcePieceSizeBytes, Math.ceil(bytes.length / 2))
+      : pieceSizeBytes;
     let position = 0;
     let isEnded = false;
     const end = () => {
       if (isEnded) return;
       isEnded = true;
       timeouts.remove(reading);
+      this.#evictable.delete(reading);
       memory.give(client, bytes.length);
+      // The host may keep the stream.
+      bytes = new Uint8Array(0);
     };
     const nextEndMs = () => clock.monotonicMs() + config.streamIdleMs;
     let controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
@@ -94,6 +121,7 @@ export class AnswerMemory {
     };
     memory.take(client, bytes.length);
     timeouts.add(reading);
+    if (isScarce) this.#evictable.add(reading);
     return new ReadableStream({
       start: (started) => {
         controller = started;
@@ -101,7 +129,7 @@ export class AnswerMemory {
       pull: (controller) => {
         reading.endsAtMs = nextEndMs();
         const start = position;
-        position = Math.min(position + pieceSizeBytes, bytes.length);
+        position = Math.min(position + pieceBytes, bytes.length);
         const isLast = position === bytes.length;
         // A copy: the host takes over the buffer of each piece.
         controller.enqueue(

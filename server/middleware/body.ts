@@ -130,16 +130,20 @@ export class BodyReader {
       const { done, value } = await this.#inTime(owner, reader.read(), (read) => read, cancel);
       if (done) break;
       sizeBytes += value.length;
-      if (sizeBytes > limits.sizeBytesMax) {
+      try {
+        if (sizeBytes > limits.sizeBytesMax) {
+          throw tooLarge(limits, `more than ${limits.sizeBytesMax} bytes`);
+        }
+        if (sizeBytes > fittingBytes) {
+          throw beyondMemory(fittingBytes, `more than ${fittingBytes} bytes`);
+        }
+        this.#reserve(owner, value.length);
+        owner.reserveMemory?.(expansion * sizeBytes);
+      } catch (error) {
+        // The runtime then discards the rest. Many clients read no response until they have sent it all.
         cancel();
-        throw tooLarge(limits, `more than ${limits.sizeBytesMax} bytes`);
+        throw error;
       }
-      if (sizeBytes > fittingBytes) {
-        cancel();
-        throw beyondMemory(fittingBytes, `more than ${fittingBytes} bytes`);
-      }
-      this.#reserve(owner, value.length);
-      owner.reserveMemory?.(expansion * sizeBytes);
       chunks.push(value);
     }
     if (

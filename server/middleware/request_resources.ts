@@ -20,8 +20,8 @@ import {
 } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
-import { batchOperationCountMax } from "../wire/limits.ts";
-import type { AnswerMemory } from "./answer_memory.ts";
+import { batchOperationCountMax, pageSizeBytesMax } from "../wire/limits.ts";
+import { type AnswerMemory, answerSizeBytesSmall, scarcePieceSizeBytes } from "./answer_memory.ts";
 import {
   type BodyLimits,
   type BodyOwner,
@@ -34,6 +34,7 @@ import type { GzipPieces } from "./compression.ts";
 import type { ReadTurns } from "./read_turns.ts";
 import { ResponseMemory, type ResponsePools } from "./response_memory.ts";
 import type { Shares } from "./shares.ts";
+import type { Delivery, UnreadResponses } from "./unread_responses.ts";
 
 /** The resources that the requests of a thread share. */
 export interface ResourcePools extends ResponsePools {
@@ -44,6 +45,7 @@ export interface ResourcePools extends ResponsePools {
   readonly bodies: BodyReader;
   readonly memory: RequestMemory;
   readonly answers: AnswerMemory;
+  readonly unread: UnreadResponses;
   readonly reads: ReadTurns;
   readonly authenticator: { readonly isShared: boolean; look(): void };
   /** Places for requests in progress. */
@@ -58,8 +60,9 @@ export interface ResourcePools extends ResponsePools {
 /** The request that is charged. Admission may extend its deadline, and changes nothing else. */
 export interface ResourceUser extends Pick<BodyOwner, "request" | "startedAtMs" | "header"> {
   readonly caller: Caller;
-  readonly connection: object | undefined;
+  readonly connection: Delivery | undefined;
   readonly hasDefaultTimeout: boolean;
+  readonly hasOnlyRead?: boolean;
   deadlineMs: number;
 }
 
@@ -186,11 +189,15 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     return this.admit(bytes.length, nowMs)?.then(() => bytes) ?? bytes;
   }
 
+  /** HTTP/2 has no `Host`, and a request from another node has no connection. */
+  get #isMultiplexed(): boolean {
+    return this.#user.connection !== undefined && this.header("host") === null;
+  }
+
   /** Receives a large body once there is memory for it. */
   #upload(workload: Workload, sizeBytes: number, limits: BodyLimits): BodyResult {
     const { admission, bodies } = this.#pools;
-    // HTTP/2 has no `Host`, and a request from another node has no connection.
-    if (this.#user.connection !== undefined && this.header("host") === null) {
+    if (this.#isMultiplexed) {
       const shedding = admission.admitMultiplexedUpload(this, workload, sizeBytes);
       if (shedding === undefined) return bodies.read(this, limits);
       return shedding.finally(discardBody(this.request));
@@ -254,8 +261,19 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     this.#pools.answers.admit(this.caller.tenant);
   }
 
+  /** Most bytes of values in a page of a list. */
+  get pageSizeBytesMax(): number {
+    return Math.min(pageSizeBytesMax, this.#pools.admission.memory.plan.windowBytes);
+  }
+
+  /** Most bytes of values that fit into a response within the memory limit. */
+  get resultSizeBytesMax(): number {
+    const { admission, context } = this.#pools;
+    return Math.max(admission.memory.plan.resultBytes, context.config.valueSizeBytesMax);
+  }
+
   /**
-   * Does work that reads up to `count` values, and `sizeBytesMax` of them. Among several tenants it needs a turn.
+   * Does work that reads up to `count` values, and `sizeBytesMax` of them. It may have to wait for a turn.
    *
    * @throws {RequestError} `overloaded`, `unauthorized`: then the work has not begun.
    */
@@ -263,16 +281,33 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     { count, sizeBytesMax }: { readonly count: number; readonly sizeBytesMax: number },
     work: () => Promise<Result>,
   ): Promise<Result> {
-    const { reads, authenticator, context: { config } } = this.#pools;
-    if (count <= 1 || !authenticator.isShared) return work();
+    const { reads, context: { config } } = this.#pools;
+    const mostBytes = Math.min(
+      count * config.valueSizeBytesMax,
+      sizeBytesMax,
+      this.resultSizeBytesMax,
+    );
+    const sizeBytes = Math.floor(mostBytes * this.#turnWeight(count, mostBytes));
+    if (sizeBytes === 0) return work();
     const { caller, deadlineMs } = this;
-    const sizeBytes = Math.min(count * config.valueSizeBytesMax, sizeBytesMax);
     return reads.run({ tenant: caller.tenant, sizeBytes, deadlineMs }, () => {
       // Both may have changed while it has waited.
       this.#checkToken();
       this.admitAnswer();
       return work();
     });
+  }
+
+  /** Returns the part of its largest possible result that a read counts as; 0 if it needs no turn. */
+  #turnWeight(count: number, mostBytes: number): number {
+    const { admission: { memory }, authenticator, context: { config } } = this.#pools;
+    if (memory.hasLargeValues) return 1;
+    if (count <= 1) return 0;
+    if (memory.plan.isSmall) return 1 / 4;
+    if (authenticator.isShared || memory.isScarce) return 1;
+    if (mostBytes <= pageSizeBytesMax || this.#user.hasOnlyRead !== true) return 0;
+    // The largest batches may fill half of the memory.
+    return 2 * config.readSizeBytesInFlightMax / config.memoryLimitBytes;
   }
 
   /**
@@ -364,12 +399,25 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     }
   }
 
+  /** Tells whether a body of this size must be sent with `held`. */
+  mustHold(sizeBytes: number): boolean {
+    if (sizeBytes <= smallBodyBytes) return false;
+    if (!this.#pools.admission.memory.isScarce || this.#user.connection === undefined) {
+      return sizeBytes > answerSizeBytesSmall;
+    }
+    return sizeBytes > scarcePieceSizeBytes || this.#isMultiplexed;
+  }
+
   /** Returns a large body as a stream that counts until the client has read it. @throws {RequestError} */
   held(bytes: Uint8Array, gzip?: GzipPieces): ReadableStream<Uint8Array<ArrayBuffer>> {
-    const { answers } = this.#pools;
+    const { answers, unread, admission: { memory: { isScarce } } } = this.#pools;
+    const { connection } = this.#user;
     // The answer to a write cannot be refused any more.
     const isRead = this.isPostedRead || this.request.method === "GET";
     if (isRead) answers.admit(this.caller.tenant, bytes.length);
-    return answers.hold(this.caller.tenant, bytes, gzip);
+    if (isScarce && connection !== undefined && this.#isMultiplexed) {
+      unread.add(connection, bytes.length, isRead);
+    }
+    return answers.hold(this.caller.tenant, bytes, gzip, isScarce);
   }
 }

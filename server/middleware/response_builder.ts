@@ -10,7 +10,7 @@ import type { RequestHeaders } from "../wire/fast_request.ts";
 import { appendGenerated, okResponse } from "../wire/fast_response.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
 import { versionstampText } from "../wire/times.ts";
-import { answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
+import { pieceSizeBytes } from "./answer_memory.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
 import type { RequestResources } from "./request_resources.ts";
 import type { SharedBody } from "./shared_body.ts";
@@ -22,7 +22,7 @@ export interface Recipient {
   readonly connection: object | undefined;
   readonly requestId: string;
   readonly sendsRequestId: boolean;
-  readonly resources: Pick<RequestResources, "held">;
+  readonly resources: Pick<RequestResources, "held" | "mustHold">;
 }
 
 /** The diagnostics that `Ankylo-Explain` asks for. */
@@ -79,7 +79,7 @@ export class ResponseBuilder {
       const answer = this.#answerCompressed(initOf(status, contentType), body);
       if (answer !== undefined) return answer;
     }
-    if (isWhole && body.length > answerSizeBytesSmall) {
+    if (isWhole && this.#to.resources.mustHold(body.length)) {
       const bytes = typeof body === "string" ? encoder.encode(body) : body;
       return this.#answerLarge(initOf(status, contentType), bytes);
     }
@@ -137,7 +137,7 @@ export class ResponseBuilder {
     const gzip = new GzipPieces();
     const response = this.#completed(
       new Response(
-        bytes.length > pieceSizeBytes
+        bytes.length > pieceSizeBytes || this.#to.resources.mustHold(bytes.length)
           ? this.#to.resources.held(bytes, gzip)
           : gzip.next(bytes, true),
         init,

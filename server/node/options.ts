@@ -31,6 +31,8 @@ export interface NodeOptions {
   readonly watch: Partial<Omit<WatchOptions, "watchCountMax" | "watchLagMsMax">>;
   /** Size of the largest value. */
   readonly valueSizeBytesMax: number;
+  /** Values that one batch or transaction may read within the memory limit. */
+  readonly resultSizeBytesMax: number;
   /** Memory for the memtables of all trees. */
   readonly memoryBudgetBytes: number;
   /** Data threads of the process, which share its disk. */
@@ -82,6 +84,7 @@ export const nodeOptionsDefault: NodeOptions = {
   clockOffsetMsMax: 500,
   watch: {},
   valueSizeBytesMax: valueSizeBytesDefault,
+  resultSizeBytesMax: Infinity,
   // Room for the active memtable and two that are being flushed.
   memoryBudgetBytes: 96 * mebibyte,
   dataThreadCount: 1,

@@ -49,6 +49,7 @@ import { answerDiscovery, isScopeDiscovery, stateRetryScope } from "../middlewar
 import type { Route } from "../middleware/route.ts";
 import type { LatencySeries } from "../middleware/route_traits.ts";
 import { Timeouts } from "../middleware/timeouts.ts";
+import { UnreadResponses } from "../middleware/unread_responses.ts";
 
 const noQuery = {};
 
@@ -87,6 +88,7 @@ export class RequestServer implements ExchangeHost {
   readonly bodies: BodyReader;
   readonly memory: RequestMemory;
   readonly answers: AnswerMemory;
+  readonly unread: UnreadResponses;
   readonly reads: ReadTurns;
   readonly streams: Shares;
   readonly watches: Shares;
@@ -131,16 +133,23 @@ export class RequestServer implements ExchangeHost {
     this.places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
-    this.queries = share(config.querySizeBytesInFlightMax);
+    const { isSmall, requestBytes, resultBytes, bufferBytes } = this.admission.memory.plan;
+    // The largest result must fit into the share of a tenant, also in base64.
+    const resultsBytes = isSmall ? 4 * Math.max(resultBytes, config.valueSizeBytesMax) : Infinity;
+    this.unread = new UnreadResponses(Math.min(bufferBytes, requestBytes / 8));
+    this.queries = share(Math.min(config.querySizeBytesInFlightMax, resultsBytes));
     this.cursors = new Shares(config.cursorCountMax, isShared);
     this.rates = new Rates(clock, commons);
     this.quotas = new Quotas(context);
     this.memory = new RequestMemory(config.memoryLimitBytes, share);
     const bodyMemory = share(Math.min(config.bodySizeBytesInFlightMax, this.memory.budgetBytes));
     this.bodies = new BodyReader(this.timeouts, bodyMemory, clock);
-    const answerMemory = share(config.answerSizeBytesInFlightMax);
+    const answerMemory = share(Math.min(config.answerSizeBytesInFlightMax, resultsBytes));
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
-    this.reads = new ReadTurns(context, share(config.readSizeBytesInFlightMax));
+    this.reads = new ReadTurns(
+      context,
+      share(Math.min(config.readSizeBytesInFlightMax, resultBytes)),
+    );
     const requests = new PassedRequests({
       context,
       timeouts: this.timeouts,

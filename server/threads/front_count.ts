@@ -5,6 +5,8 @@
  */
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
+import { memoryPlan } from "../admission/memory_plan.ts";
+import { memoryLimitOf } from "../config/memory_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
 import { frontModule } from "./fronts.ts";
 
@@ -42,7 +44,10 @@ export function frontCountOf(
   const given = config.word("httpWorkers");
   // The runtime counts the cores that the process may use: it minds affinity and the quota of a container.
   const count = given === "auto"
-    ? autoFrontCount(coreCount, config.number("dataThreads"))
+    ? Math.min(
+      autoFrontCount(coreCount, config.number("dataThreads")),
+      memoryPlan(memoryLimitOf(config)).threadCount,
+    )
     : Number(given);
   const lack = count === 0 ? undefined : lackForFronts(denoVersion);
   if (lack === undefined) return { count };

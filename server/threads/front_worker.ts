@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { SystemClock } from "../../storage/env/mod.ts";
+import { garbageChecks, SystemClock } from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
@@ -34,14 +34,15 @@ function run({ setup, ends, address }: FrontStart): void {
   const ports = ends.map((end) => new Port(end, onFatal));
   const [port] = ports;
   const front = new Front({ setup, ports, clock, meter: new ThreadMeter(clock), onFatal });
-  const { bodies, context: { logger } } = front.server;
+  const { bodies, context: { logger, config: { memoryLimitBytes } } } = front.server;
   for (const kind of ["error", "unhandledrejection"] as const) {
     globalThis.addEventListener(kind, (event) => {
       event.preventDefault();
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  const boundGarbage = garbageBound(clock, garbageLimits.http);
+  const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memoryLimitBytes });
+  garbageChecks.add(boundGarbage);
   setInterval(() => {
     if (!front.server.hasNewFigures) return;
     front.tellFigures();
@@ -53,7 +54,8 @@ function run({ setup, ends, address }: FrontStart): void {
   port.handle("descriptors", (has: boolean) => hasDescriptors = has);
   port.handle("listen", async (tls: ListenerTls) => {
     const reserve = { fill: () => hasDescriptors, release: () => false };
-    const isOutOfMemory = (): boolean => front.server.admission.memory.mustDropConnections();
+    const isOutOfMemory = (): boolean =>
+      front.server.admission.memory.mustDropConnections(clock.monotonicMs());
     const options = { ...address, tls, reserve, isOutOfMemory, directory: "", isShared: true };
     const handle = keepEventSources(front.handle);
     listener = front.ready

@@ -78,6 +78,7 @@ import { queryRead } from "./reads/query.ts";
 import { type RangeAt, readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
+import { readsSizeBytesMax } from "./commands/transaction.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
 import { withoutPositions } from "./documents/positions.ts";
@@ -337,9 +338,16 @@ export class LocalDatabase implements Database, ShardReader {
   #run(command: Command, options: WriteOptions): Promise<CommandResult> {
     if (command.kind !== "transaction") return this.#writer.run(command, options);
     if (hasRanges(command.checks)) return this.#ranges.run(command, options);
-    return command.mutations.length === 0 && options.request === undefined
-      ? this.#readTransaction(command, options)
-      : this.#writer.run(command, options);
+    if (options.request !== undefined) return this.#writer.run(command, options);
+    if (command.mutations.length === 0) return this.#readTransaction(command, options);
+    const { resultSizeBytesMax = Infinity, valueSizeBytesMax } = this.#config;
+    const { kind, reads } = command;
+    if (reads.length * valueSizeBytesMax <= resultSizeBytesMax) {
+      return this.#writer.run(command, options);
+    }
+    // Replicas cannot apply a limit of this node, so it measures the reads before it proposes them.
+    return this.#readTransaction({ kind, checks: [], mutations: [], reads }, options)
+      .then((read) => read.outcome === "invalid" ? read : this.#writer.run(command, options));
   }
 
   lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
@@ -396,8 +404,8 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   history(key: string, options: HistoryOptions): Promise<KeyHistory> {
-    const { freshness, limit, before, withoutValues } = options;
-    const request = { key, freshness, limit, before, withoutValues };
+    const { freshness, limit, sizeBytesMax, before, withoutValues } = options;
+    const request = { key, freshness, limit, sizeBytesMax, before, withoutValues };
     return this.mending(options, (context) => dispatch(historyRead, request, context));
   }
 
@@ -486,9 +494,10 @@ export class LocalDatabase implements Database, ShardReader {
       this.#features.refusal("holderChecks");
     if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
+    const sizeBytesMax = Math.min(readsSizeBytesMax, this.#config.resultSizeBytesMax ?? Infinity);
     return this.#readKeys(
       { ...options, keys },
-      (at, context) => dispatch(transactionRead, { command, keys, at }, context),
+      (at, context) => dispatch(transactionRead, { command, keys, at, sizeBytesMax }, context),
     );
   }
 

@@ -1,5 +1,5 @@
 /**
- * Runs the garbage collector on demand.
+ * Runs the garbage collector, and trims the allocator, on demand.
  *
  * V8 schedules its collections by the size of the heap, so a thread that allocates large buffers can pile up a
  * hundred megabytes of dead ones. The allocator keeps that peak, separately for each thread.
@@ -8,13 +8,20 @@
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { hasRoomForThread } from "./descriptors_deno.ts";
 
 const checkStepBytes = 4 * 1_048_576;
 
 /** Called as this thread reads files, because one long scan can fill the memory before any timer runs. */
 export const garbageChecks: Set<() => void> = new Set();
 let uncheckedBytes = 0;
-let collect: (() => void) | undefined;
+/** Present with `--v8-flags=--expose-gc`. Setting that flag later gives a substitute that takes much longer. */
+const { gc } = globalThis as { gc?: (options?: { readonly type: "minor" }) => void };
+let collect: (() => void) | undefined = gc && (() => {
+  gc();
+  // A helper thread frees the buffers. The next collection waits for it.
+  gc({ type: "minor" });
+});
 
 /** Counts a buffer that may soon be garbage. */
 export function countBuffer(sizeBytes: number): void {
@@ -31,4 +38,16 @@ export function collectGarbage(): boolean {
   }
   collect?.();
   return collect !== undefined;
+}
+
+/**
+ * Has the allocator return its free pages soon. The runtime calls `malloc_trim` whenever a worker exits, and offers
+ * no other way without further permissions.
+ *
+ * @param readablePath Is opened to test for the file descriptors that a thread needs.
+ */
+export function trimAllocator(readablePath: string): void {
+  if (Deno.build.os !== "linux" || !hasRoomForThread(readablePath)) return;
+  const worker = new Worker("data:text/javascript,close()", { type: "module", name: "trim" });
+  worker.onerror = (event) => event.preventDefault();
 }

@@ -89,9 +89,9 @@ export class FilePool {
     const lentCount = 2 * this.#readCountMax - Math.min(this.#readCountMax, reservedCountMax);
     this.#readers?.stop();
     this.#readers = new ReaderThreads({
-      threadCountMax,
       descriptorCount: Math.floor(lentCount / threadCountMax),
       ...readerOptions,
+      threadCountMax: Math.min(threadCountMax, readerOptions?.threadCountMax ?? Infinity),
     });
   }
 

@@ -71,7 +71,8 @@ export class ReaderThreads {
 
   constructor(options: ReaderOptions) {
     this.#options = { ...defaults, ...options };
-    this.#isDisabled = options.descriptorCount <= runtimeDescriptorCount;
+    this.#isDisabled = options.descriptorCount <= runtimeDescriptorCount ||
+      options.threadCountMax === 0;
   }
 
   /** The descriptors that the running threads may use. */

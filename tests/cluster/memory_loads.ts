@@ -19,26 +19,40 @@ const text = value.toBase64().slice(0, 500_000);
 
 /** The loads by name. `puts` writes the keys that the others read. */
 export const memoryLoads = {
-  puts: { count: keyCount, request: (index) => [`/v1/kv/${keyOf(index)}`, { method: "PUT", body: value }] },
+  puts: {
+    count: keyCount,
+    request: (index) => [`/v1/kv/${keyOf(index)}`, { method: "PUT", body: value }],
+  },
   gets: { count: 600, clientCount: 300, request: (index) => [`/v1/kv/${keyOf(index)}`] },
   pages: { count: 32, request: (index) => [`/v1/kv?start=${keyOf(index)}&limit=100`] },
   streams: {
     count: 32,
-    request: (index) => [`/v1/kv?start=${keyOf(index)}&limit=8`, { headers: { accept: "application/x-ndjson" } }],
+    request: (
+      index,
+    ) => [`/v1/kv?start=${keyOf(index)}&limit=8`, { headers: { accept: "application/x-ndjson" } }],
   },
   batchedGets: {
     count: 32,
-    request: (index) => post("/v1/batch", { operations: keysFrom(index, 60).map((key) => ({ op: "get", key })) }),
+    request: (index) =>
+      post("/v1/batch", { operations: keysFrom(index, 60).map((key) => ({ op: "get", key })) }),
   },
   transactionReads: {
     count: 32,
-    request: (index) => post("/v1/txn", { reads: keysFrom(index, index % 2 === 0 ? 2 : 60).map((key) => ({ key })) }),
+    request: (index) =>
+      post("/v1/txn", {
+        reads: keysFrom(index, index % 2 === 0 ? 2 : 60).map((key) => ({ key })),
+        mutations: index % 4 < 2 ? [] : [{ op: "delete", key: "absent" }],
+      }),
   },
   batchedSets: {
     count: 48,
     request: (index) =>
       post("/v1/batch", {
-        operations: keysFrom(index, index % 2 === 0 ? 4 : 8).map((key) => ({ op: "set", key: `batch/${key}`, value: text })),
+        operations: keysFrom(index, index % 2 === 0 ? 4 : 8).map((key) => ({
+          op: "set",
+          key: `batch/${key}`,
+          value: text,
+        })),
       }),
   },
 } as const satisfies Record<string, MemoryLoad>;
@@ -61,8 +75,13 @@ export async function runLoad(
 
 async function outcomeOf(node: NodeProcess, path: string, init: RequestInit = {}): Promise<string> {
   try {
-    const headers = { "accept-encoding": "identity", ...init.headers };
-    const response = await node.ask(path, { ...init, headers, signal: AbortSignal.timeout(120_000) });
+    // On a busy machine, the default timeout would shed the load before it fills the memory.
+    const headers = { "ankylo-timeout": "30s", "accept-encoding": "identity", ...init.headers };
+    const response = await node.ask(path, {
+      ...init,
+      headers,
+      signal: AbortSignal.timeout(120_000),
+    });
     await response.body?.pipeTo(new WritableStream());
     return String(response.status);
   } catch (error) {
@@ -79,5 +98,9 @@ function keysFrom(index: number, count: number): string[] {
 }
 
 function post(path: string, body: object): [string, RequestInit] {
-  return [path, { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) }];
+  return [path, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(body),
+  }];
 }

@@ -5,7 +5,9 @@
  */
 
 const [v1Path, v2Path] = [/^\d+:memory:(.*)$/m, /^0::(.*)$/m]
-  .map((pattern) => pattern.exec(attempt(() => Deno.readTextFileSync("/proc/self/cgroup")) ?? "")?.[1]);
+  .map((pattern) =>
+    pattern.exec(attempt(() => Deno.readTextFileSync("/proc/self/cgroup")) ?? "")?.[1]
+  );
 const parent = v1Path === undefined ? `/sys/fs/cgroup${v2Path}` : `/sys/fs/cgroup/memory${v1Path}`;
 const files = v1Path === undefined
   ? { limit: "memory.max", swap: "memory.swap.max" }

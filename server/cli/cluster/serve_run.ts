@@ -12,9 +12,12 @@
  *
  * @module
  */
+import { memoryPlan } from "../../admission/memory_plan.ts";
 import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
+import { memoryLimitOf } from "../../config/memory_settings.ts";
+import { lowerHelperPriority } from "../../config/thread_priority.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { servedPath } from "../support/caller_paths.ts";
 import { narrowestCommand } from "./permissions.ts";
@@ -43,6 +46,10 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     if (options.output === "json") return await printJson(io, narrowest);
     for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
     return await io.write(`${narrowest.command}\n`);
+  }
+  // A small node blocks to collect garbage, and would then wait for threads that get no CPU time.
+  if (Deno.args[0] === "serve" && !memoryPlan(memoryLimitOf(config)).isSmall) {
+    await lowerHelperPriority();
   }
   const exitCode = await runServer({ config, io });
   if (exitCode !== exitCodes.done) {

@@ -168,7 +168,7 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
       }, () =>
         readsOf(exchange).read(
           "conflicts",
-          { range, after, limit, sizeBytesMax: pageSizeBytesMax },
+          { range, after, limit, sizeBytesMax: exchange.resources.pageSizeBytesMax },
           { deadlineMs: exchange.deadlineMs, freshness },
         ));
       exchange.sawVersion(version, range);

@@ -131,6 +131,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
             deadlineMs: exchange.deadlineMs,
             freshness,
             limit,
+            sizeBytesMax: exchange.resources.pageSizeBytesMax,
             before,
             withoutValues: !values,
           });

@@ -34,7 +34,6 @@ import {
   conditionCountMax,
   orderedCountMax,
   pageEntryCountDefault,
-  pageSizeBytesMax,
   querySizeBytesMax,
   timeoutMsDefault,
 } from "../../wire/limits.ts";
@@ -358,7 +357,12 @@ async function run(
   const { deadlineMs } = exchange;
   const memory = exchange.resources.queryMemory();
   try {
-    const bounded = { ...options, deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
+    const bounded = {
+      ...options,
+      deadlineMs,
+      sizeBytesMax: exchange.resources.pageSizeBytesMax,
+      onStep: memory.need,
+    };
     const found = await readsOf(exchange).query(range, bounded);
     if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
     if (found.ignoresPositions) exchange.warn("positions_ignored", ignoredPositionsWarning);

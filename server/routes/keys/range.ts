@@ -44,7 +44,6 @@ import { escapedBytes, keyDetails, prefixDetails } from "../../wire/keys.ts";
 import {
   pageEntryCountDefault,
   pageEntryCountMax,
-  pageSizeBytesMax,
   rangeDeleteKeyCountMax,
 } from "../../wire/limits.ts";
 import { pageChunks, pageJson } from "../../wire/page_json.ts";
@@ -268,7 +267,7 @@ export function rangeRoutes(
         const valueCount = hasQuery(next) || next.isCount ? 0 : next.limit ?? pageEntryCountDefault;
         // The turn comes first: a lease may end while its page waits.
         return await exchange.resources.inTurn(
-          { count: valueCount, sizeBytesMax: pageSizeBytesMax },
+          { count: valueCount, sizeBytesMax: exchange.resources.pageSizeBytesMax },
           () => answerPage(exchange, leases, { request: next, token, range: asked.range }),
         );
       },
@@ -594,6 +593,7 @@ async function scan(
       : await readsOf(exchange).scan(range, {
         deadlineMs,
         limit,
+        sizeBytesMax: exchange.resources.pageSizeBytesMax,
         reverse: isReverse,
         keysOnly: isKeysOnly,
         snapshot,

@@ -384,8 +384,10 @@ export interface HistoryOptions {
   readonly deadlineMs: number;
   /** Linearizable by default. */
   readonly freshness?: Freshness;
-  /** Most versions to return, from 1; fewer if their values come to more than 16 MiB. */
+  /** Most versions to return, from 1; fewer if their values come to more than `sizeBytesMax`. */
   readonly limit: number;
+  /** 16 MiB by default. */
+  readonly sizeBytesMax?: number;
   /** Returns only versions older than this one. */
   readonly before?: number;
   /** Leaves the values' `bytes` empty. */

@@ -36,7 +36,7 @@ import {
 import { waitForDisk } from "./cold_reads.ts";
 
 const noBytes = new Uint8Array(0);
-const sizeBytesMax = 16_777_216;
+const sizeBytesDefault = 16_777_216;
 const stepsPerLook = 64;
 
 /** A tree, and the version up to which it is read. */
@@ -150,7 +150,7 @@ class HistoryWalk {
     if (entry.source !== expiredTombstone && entry.source !== dropEntry.source) this.#seenCount++;
     this.#hasPassedHorizon ||= entry.version <= this.#horizon;
     this.#hasPassedCount ||= entry.version <= this.#countedFrom;
-    const { before, limit, withoutValues } = this.#options;
+    const { before, limit, withoutValues, sizeBytesMax = sizeBytesDefault } = this.#options;
     const isUncertain = entry.kind === EntryKind.tombstone && entry.version <= this.#horizon;
     if (isUncertain || (before !== undefined && entry.version >= before)) return true;
     const sizeBytes = withoutValues === true ? 0 : entry.valueEnd - entry.valueStart;

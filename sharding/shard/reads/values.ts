@@ -7,7 +7,7 @@ import { runSteps } from "../../../storage/env/mod.ts";
 import { leaseKeyOf, tryRead } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
 import { examinedSizeBytesMax, keyChecksOf } from "../commands/check.ts";
-import { evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
+import { evaluateReadsInSteps } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import { recordEntryOf } from "../model/lease.ts";
 import type { StoreValue } from "../model/replica_store.ts";
@@ -92,13 +92,16 @@ export const valuesRead: ShardRead<
 
 /** Evaluates a transaction without mutations. `keys` are all that it checks or reads. */
 export const transactionRead: ShardRead<
-  KeysAt & { readonly command: Extract<Command, { kind: "transaction" }> },
+  KeysAt & {
+    readonly command: Extract<Command, { kind: "transaction" }>;
+    readonly sizeBytesMax: number;
+  },
   CommandResult
 > = {
   call: valuesCall,
-  read({ command, keys, at: version }, { replica, clock, cached }) {
+  read({ command, keys, at: version, sizeBytesMax }, { replica, clock, cached }) {
     const store = cached?.(replica.store) ?? replica.store;
-    const source = { store, version, sizeBytesMax: readsSizeBytesMax };
+    const source = { store, version, sizeBytesMax };
     let held: SnapshotHold | undefined;
     const result = runSteps(evaluateReadsInSteps(command, source), {
       monotonicMs: () => clock.monotonicMs(),
@@ -109,8 +112,7 @@ export const transactionRead: ShardRead<
     });
     return result instanceof Promise ? result.finally(() => held?.release()) : result;
   },
-  async gather({ command, at }, placed, context) {
-    const sizeBytesMax = readsSizeBytesMax;
+  async gather({ command, at, sizeBytesMax }, placed, context) {
     const checks = keyChecksOf(command.checks);
     const keysOf = (needsValue: boolean) =>
       checks.filter((check) =>

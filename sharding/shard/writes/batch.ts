@@ -30,6 +30,7 @@ import type {
 } from "../api/database.ts";
 import { patchedSizesOf } from "./batch_weights.ts";
 import { payloadSizeOf, traitsOf } from "../commands/mutation_traits.ts";
+import { valueSizeBytesDefault } from "../../../storage/mod.ts";
 import { readsSizeBytesMax } from "../commands/transaction.ts";
 import { ShardError } from "../model/errors.ts";
 
@@ -67,6 +68,8 @@ const startCountPerCheck = 8;
 /** Dependencies of {@linkcode runBatch}. */
 export interface BatchTarget extends Pick<Database, "get"> {
   readonly clock: Clock;
+  /** Further gets fail with `overloaded` once this many bytes are read. */
+  readonly resultSizeBytesMax?: number;
   /** Pins the version that a read of some keys sees now. */
   hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
   /** Proposes a command, also one that only reads. */
@@ -181,15 +184,22 @@ async function readEarly(
   const snapshot = await target.hold({ kind: "read", owner: "batch" }, keys);
   try {
     let sizeBytes = 0;
-    for (let count = 0; count < indexes.length; count += readCountAtOnce) {
-      if (count > 0 && count % readCountPerYield === 0) await target.clock.yield();
-      const some = indexes.slice(count, count + readCountAtOnce);
-      const found = sizeBytes > readsSizeBytesMax ? [] : await Promise.all(
+    const { resultSizeBytesMax = Infinity } = target;
+    const sizeBytesMax = Math.min(readsSizeBytesMax, resultSizeBytesMax);
+    const refusal = sizeBytesMax < readsSizeBytesMax ? responseFull : readsTooLarge;
+    const stepCount = Math.min(
+      readCountAtOnce,
+      Math.ceil(resultSizeBytesMax / valueSizeBytesDefault),
+    );
+    for (let count = 0; count < indexes.length; count += stepCount) {
+      if (count > 0 && count % readCountPerYield < stepCount) await target.clock.yield();
+      const some = indexes.slice(count, count + stepCount);
+      const found = sizeBytes > sizeBytesMax ? [] : await Promise.all(
         some.map((index) => readOne(operations[index].key, { deadlineMs, snapshot, target })),
       );
       for (const [place, index] of some.entries()) {
-        const result = sizeBytes > readsSizeBytesMax
-          ? { kind: "failed" as const, error: readsTooLarge() }
+        const result = sizeBytes > sizeBytesMax
+          ? { kind: "failed" as const, error: refusal() }
           : found[place];
         if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
         results[index] = result;
@@ -229,6 +239,8 @@ async function runInOrder(
   const weighing = patchedSizesOf(operations, target.source, target.deadlineMs);
   const patchedSizes = weighing && await weighing;
   const pending: { readonly settled: Promise<void>; readonly sizeBytes: number }[] = [];
+  const { resultSizeBytesMax = Infinity } = target.source;
+  const windowBytes = Math.min(inFlightSizeBytesMax, resultSizeBytesMax / 4);
   let oldest = 0;
   let sizeBytesInFlight = 0;
   let readSizeBytes = 0;
@@ -238,7 +250,7 @@ async function runInOrder(
     const sizeBytes = weightOf(operation, patchedSizes?.[index] ?? 0);
     while (
       pending.length - oldest >= inFlightCountMax ||
-      (pending.length > oldest && sizeBytesInFlight + sizeBytes > inFlightSizeBytesMax)
+      (pending.length > oldest && sizeBytesInFlight + sizeBytes > windowBytes)
     ) {
       await pending[oldest].settled;
       sizeBytesInFlight -= pending[oldest].sizeBytes;
@@ -247,7 +259,7 @@ async function runInOrder(
     const isCheckDue = sizeBytes > smallSizeBytes ||
       pending.length % startCountPerCheck === startCountPerCheck - 1;
     if (isCheckDue && slices.isOver) await slices.pause();
-    if (operation.op === "get" && readSizeBytes > readsSizeBytesMax) {
+    if (operation.op === "get" && readSizeBytes > Math.min(readsSizeBytesMax, resultSizeBytesMax)) {
       target.results[index] = { kind: "failed", error: responseFull() };
       continue;
     }

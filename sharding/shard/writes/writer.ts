@@ -67,6 +67,8 @@ export interface CommandWriterConfig {
   readonly gate: Pick<ReadGate, "version">;
   readonly clock: Clock;
   readonly valueSizeBytesMax: number;
+  /** Lowers the size of the values that one request may read, on a node with little memory. */
+  readonly resultSizeBytesMax?: number;
   /** The name of this node, which is stored with the writer of each value. */
   readonly nodeName: string;
   /** Absent in a database that serves no clients. */
@@ -173,6 +175,7 @@ export class CommandWriter {
     );
     return runBatch(operations, options, {
       clock: this.#config.clock,
+      resultSizeBytesMax: this.#config.resultSizeBytesMax,
       get: (key, readOptions) => this.#reader.get(key, readOptions),
       hold: async (holder, keys) => {
         const fresh = () => this.#config.gate.version({ ...options, keys });
