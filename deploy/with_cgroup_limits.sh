@@ -26,12 +26,16 @@ limits=
   done
 done </proc/self/cgroup
 
-# Lowers the priority of V8's helper threads once they exist, as server/config/thread_priority.ts does with more
-# permissions. After the exec below, $$ is the node. Below 1 GiB, a node waits for them while it collects garbage.
 size=large
 for limit in $limits; do
   [ "$limit" -lt 1073741824 ] 2>/dev/null && size=small
 done
+
+# Makes glibc return large buffers to the system as soon as they are freed.
+[ $size = large ] || export MALLOC_MMAP_THRESHOLD_="${MALLOC_MMAP_THRESHOLD_:-131072}"
+
+# Lowers the priority of V8's helper threads once they exist, as server/config/thread_priority.ts does with more
+# permissions. After the exec below, $$ is the node. Below 1 GiB, a node waits for them while it collects garbage.
 case "$size $* " in
   large*" serve "*)
     for _ in 1 2 3 4 5 6 7 8 9 10; do

@@ -318,8 +318,11 @@ export class AdmissionController {
     return slot.granted.promise;
   }
 
-  #fits({ flow, lane, isUpload }: Slot, nowMs: number): boolean {
-    if (!this.memory.allows(nowMs)) return false;
+  #fits({ flow, lane, isUpload, applicant }: Slot, nowMs: number): boolean {
+    // A response that has begun frees its memory only by ending.
+    if (!this.memory.allows(nowMs) && !(applicant.isUnsheddable && this.memory.refuses(nowMs))) {
+      return false;
+    }
     const { window, bufferedBytes, work } = flow;
     const limit = this.memory.isUnderPressure ? windowMin : window.limit;
     if (this.memory.plan.isSmall && !this.#fitsPlan(flow, isUpload)) return false;

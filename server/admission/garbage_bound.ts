@@ -97,19 +97,18 @@ export function garbageBound(
       checkAtMs = isSmall ? nowMs : nowMs + smallCheckMs;
       return;
     }
-    const growth = Math.max(
-      (external - liveBytes) / growthBytesMax,
-      (heapUsed - liveHeapBytes) / Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes),
-    );
+    const buffers = (external - liveBytes) / growthBytesMax;
+    const objects = (heapUsed - liveHeapBytes) /
+      Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes);
     // Incremental marking would finish too late.
     if (isSmall && rss >= blockingRatio * memoryLimitBytes) {
-      if (growth >= (rss < urgentRatio * memoryLimitBytes ? 2 : 1)) {
+      if (buffers + objects >= (rss < urgentRatio * memoryLimitBytes ? 2 : 1)) {
         heap.startCollection(true);
         ({ external: liveBytes, heapUsed: liveHeapBytes } = heap.usage());
       }
       return;
     }
-    if (growth < 1 || nowMs < restEndMs) return;
+    if (Math.max(buffers, objects) < 1 || nowMs < restEndMs) return;
     heap.startCollection();
     liveBytes = external;
     liveHeapBytes = heapUsed;

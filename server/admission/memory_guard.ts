@@ -79,7 +79,7 @@ export class MemoryGuard {
   /** Tells whether another request may start. */
   allows(nowMs: number): boolean {
     if (nowMs - this.#sampledAtMs < sampleMs) {
-      if (this.#exhaustedAtMs <= nowMs) return false;
+      if (this.isExhausted) return false;
       if (this.#transferredBytes < this.#stepBytes) return true;
       if (this.isUnderPressure) return false;
     }
@@ -89,13 +89,18 @@ export class MemoryGuard {
     const debtBytes = Math.min(this.#transferredBytes - this.#stepBytes, 10 * this.#stepBytes);
     this.#transferredBytes = this.isUnderPressure && isBusy ? Math.max(0, debtBytes) : 0;
     this.#sample(nowMs);
-    if (this.#exhaustedAtMs <= nowMs) return false;
+    if (this.isExhausted) return false;
     return !this.isUnderPressure || this.#transferredBytes < this.#stepBytes;
   }
 
   /** True if a small node has recently sent or received a large body. */
   get hasLargeValues(): boolean {
     return this.#sampledAtMs - this.#largeBodyAtMs < calmMs;
+  }
+
+  /** True while no request may start. */
+  get isExhausted(): boolean {
+    return this.#exhaustedAtMs < Infinity;
   }
 
   /** Tells whether waiting for memory has become pointless. */

@@ -27,7 +27,7 @@ const componentBytes = { min: componentBytesMin, max: componentBytesMax };
 const defaultFraction = 1 / 4;
 /** Much of that rest does not shrink with the limit, so a small node gets a third of what exceeds this. */
 const fixedBytes = 256 * mebibyte;
-const defaultBytes = { min: 32 * mebibyte, max: 1_024 * mebibyte };
+const defaultBytes = { min: 16 * mebibyte, max: 1_024 * mebibyte };
 /**
  * A default budget gives everything above this to table metadata. The other components fill whatever they get, for
  * little gain beside the page cache. Metadata takes only what the data needs, and is expensive to reload.

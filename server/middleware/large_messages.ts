@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { finishSteps, joinInSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
+import {
+  countBuffer,
+  finishSteps,
+  joinInSteps,
+  runSteps,
+  type Steps,
+} from "../../storage/env/mod.ts";
 import { bodyExpansions } from "../admission/request_memory.ts";
 import { BodySurvey, type SurveyLimits } from "../wire/body_survey.ts";
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
@@ -149,6 +155,7 @@ export function* jsonAnswer(
     if (typeof text === "string" && (pending += text).length < chunkLength) continue;
     chunks.push(encoder.encode(pending));
     if (typeof text !== "string") chunks.push(text);
+    countBuffer(2 * pending.length);
     pending = "";
     yield;
   }

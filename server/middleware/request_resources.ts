@@ -72,6 +72,8 @@ const longQueryMs = 500;
 const chunkedSizeBytes = 65_536;
 /** Requests in progress above which uploads are read so as to keep connection buffers small. */
 const crowdedCount = 32;
+/** Memory of a stream of large values whose client is slow. */
+const largeStreamBytes = 3 * 1_048_576;
 
 /** The resources of one request. `release` must follow once it has been answered. */
 export class RequestResources implements Applicant, BodyOwner, MemoryUser {
@@ -225,6 +227,11 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     return this.#pools.admission.runChunk(this.caller, work);
   }
 
+  /** Tells the memory guard about a chunk. */
+  countChunk(sizeBytes: number): void {
+    this.#pools.admission.memory.count(sizeBytes);
+  }
+
   /** Checks the token after a wait. On a quiet node nobody else sees it expire. */
   #checkToken(): void {
     this.#pools.authenticator.look();
@@ -291,9 +298,12 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     if (sizeBytes === 0) return work();
     const { caller, deadlineMs } = this;
     return reads.run({ tenant: caller.tenant, sizeBytes, deadlineMs }, () => {
-      // Both may have changed while it has waited.
+      // These may have changed while it has waited.
       this.#checkToken();
       this.admitAnswer();
+      if (this.#pools.admission.memory.isExhausted) {
+        throw new RequestError("overloaded", "The node is at its memory limit; retry later");
+      }
       return work();
     });
   }
@@ -316,7 +326,11 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
    * @throws {RequestError} `overloaded`.
    */
   admitStream(kind: "streams" | "watches", count = 1): void {
-    if (this.#pools[kind].hasRoom(this.caller.tenant, count)) return;
+    const { hasLargeValues, plan } = this.#pools.admission.memory;
+    const shares = this.#pools[kind];
+    const isFull = kind === "streams" && hasLargeValues &&
+      shares.used * largeStreamBytes >= plan.requestBytes;
+    if (!isFull && shares.hasRoom(this.caller.tenant, count)) return;
     throw new RequestError("overloaded", `Cannot serve the request: too many ${kind} are open`);
   }
 

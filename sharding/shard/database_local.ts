@@ -468,7 +468,11 @@ export class LocalDatabase implements Database, ShardReader {
       (version, context) =>
         tryGets((cached) => read(version, { ...context, cached }), async () => {
           const keys = options.keys.map((key) => treeKeyOf(key));
-          using _pins = await prefetchKeys(this.#replica, keys, { ...context, version });
+          using _pins = await prefetchKeys(this.#replica, keys, {
+            ...context,
+            version,
+            sizeBytesMax: this.#config.resultSizeBytesMax,
+          });
           this.#config.checkServing?.();
           return await this.#look(options, (at) => read(at, context));
         }),

@@ -113,8 +113,12 @@ export class ReadTask implements Disposable {
   }
 
   /** Loads in parallel what `read` needs for each item, and pins it until disposal. Ignores storage errors. */
-  async prefetch<Item>(items: readonly Item[], read: (item: Item) => unknown): Promise<void> {
-    const pins = new BlockPins(lastingSizeBytesMax, { holdsShared: true });
+  async prefetch<Item>(
+    items: readonly Item[],
+    read: (item: Item) => unknown,
+    sizeBytesMax = Infinity,
+  ): Promise<void> {
+    const pins = new BlockPins(Math.min(sizeBytesMax, lastingSizeBytesMax), { holdsShared: true });
     this.#kept.push(pins);
     for (let start = 0; start < items.length && !pins.isFull; start += batchCountMax) {
       this.waitFor(loadAll(pins, items.slice(start, start + batchCountMax), read));

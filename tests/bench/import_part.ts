@@ -146,7 +146,12 @@ async function runImport(
   const [startMs, startSeconds] = [performance.now(), cpuSeconds(Deno.pid)];
   const child = new Deno.Command(Deno.execPath(), {
     args: [
-      ...["run", "-A", "--v8-flags=--max-semi-space-size=8", resolve(source, "server/main.ts")],
+      ...[
+        "run",
+        "-A",
+        "--v8-flags=--max-semi-space-size=8,--expose-gc",
+        resolve(source, "server/main.ts"),
+      ],
       ...["import", path, "--url", `http://127.0.0.1:${port}`, "-o", "json"],
       ...textFormats[format]?.needsKey ? ["--key", "user/{id}"] : [],
     ],

@@ -20,7 +20,7 @@ export interface MeteredNode {
 type Output = ReadableStream<Uint8Array>;
 
 const main = new URL("../../server/main.ts", import.meta.url).pathname;
-const program = ["run", "--v8-flags=--max-semi-space-size=8", "-A", main];
+const program = ["run", "--v8-flags=--max-semi-space-size=8,--expose-gc", "-A", main];
 const sampleMs = 100;
 
 /** The processes of one benchmark. */

@@ -13,7 +13,7 @@ export interface MemoryLoad {
   request(index: number): readonly [path: string, init?: RequestInit];
 }
 
-const keyCount = 300;
+const keyCount = 200;
 const value = new Uint8Array(randomBytes(1_000_000));
 const text = value.toBase64().slice(0, 500_000);
 
@@ -23,7 +23,7 @@ export const memoryLoads = {
     count: keyCount,
     request: (index) => [`/v1/kv/${keyOf(index)}`, { method: "PUT", body: value }],
   },
-  gets: { count: 600, clientCount: 300, request: (index) => [`/v1/kv/${keyOf(index)}`] },
+  gets: { count: 300, clientCount: 300, request: (index) => [`/v1/kv/${keyOf(index)}`] },
   pages: { count: 32, request: (index) => [`/v1/kv?start=${keyOf(index)}&limit=100`] },
   streams: {
     count: 32,

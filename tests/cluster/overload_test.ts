@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { equal, match, ok } from "node:assert/strict";
+import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { until } from "../bench/ankylo_node.ts";
 import { withServers } from "../support/server_process.ts";
 import { isLongRun } from "../support/share.ts";
@@ -53,28 +53,42 @@ async function leaveUnread(port: number): Promise<Deno.Conn> {
 
 for (const fronts of ["0", "2"]) {
   Deno.test(
-    `unread HTTP/2 responses cost their connections, not the node (${fronts} fronts)`,
+    `unread HTTP/2 responses disturb no other connection (${fronts} fronts)`,
     { ignore: !isLongRun },
     () =>
-      withServers(["--memory-limit", "512MiB", "--fronts", fronts], async (start) => {
-        const server = await start();
-        const url = `${server.url}/v1/kv/a`;
-        await (await fetch(url, { method: "PUT", body: new Uint8Array(400_000) })).text();
-        using connections = new DisposableStack();
-        let count = 0;
-        await until("dropped connections", async () => {
-          if (count++ < 60) connections.use(await leaveUnread(server.port).catch(() => null));
-          return server.output.includes("connections_dropped");
-        }, 200);
-        match(server.output, /near its memory limit/);
-        connections.dispose();
-        let sizeBytes = 0;
-        await until("a response", async () => {
-          const response = await fetch(url).catch(() => undefined);
-          sizeBytes = (await response?.bytes().catch(() => undefined))?.length ?? 0;
-          return response?.ok === true && sizeBytes > 0;
-        });
-        equal(sizeBytes, 400_000);
-      }),
+      withServers(
+        ["--memory-limit", fronts === "0" ? "512MiB" : "768MiB", "--fronts", fronts],
+        async (start) => {
+          const server = await start();
+          const url = `${server.url}/v1/kv/a`;
+          await (await fetch(url, { method: "PUT", body: new Uint8Array(400_000) })).text();
+          using connections = new DisposableStack();
+          const watch = await fetch(`${server.url}/v1/watch?key=last`);
+          // Together they ask for more than the limit.
+          for (let count = 0; count < 14; count++) connections.use(await leaveUnread(server.port));
+          await until("a response to every request", async () => {
+            const metrics = await (await fetch(`${server.url}/metrics`)).text();
+            const counts = metrics.matchAll(/^ankylo_http_requests_total.*"getKey".* (\d+)$/gm);
+            return counts.reduce((sum, [, count]) => sum + Number(count), 0) >= 14 * 200;
+          }, 200);
+          let sizeBytes = 0;
+          await until("a response", async () => {
+            const response = await fetch(url).catch(() => undefined);
+            sizeBytes = (await response?.bytes().catch(() => undefined))?.length ?? 0;
+            return response?.ok === true && sizeBytes > 0;
+          });
+          equal(sizeBytes, 400_000);
+          await until("a write", async () => {
+            const response = await fetch(`${server.url}/v1/kv/last`, { method: "PUT", body: "1" });
+            return (await response.text(), response.ok);
+          });
+          let text = "";
+          for await (const more of watch.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+            if ((text += more).includes('"last"')) break;
+          }
+          match(text, /"last"/);
+          doesNotMatch(server.output, /connections_dropped/);
+        },
+      ),
   );
 }

@@ -117,7 +117,14 @@ function startNode(io: CliIo, options: ClusterOptions, index: number): LocalNode
   );
   const child = new Deno.Command(Deno.execPath(), {
     args: [
-      ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", main, "serve"],
+      ...[
+        "run",
+        "--v8-flags=--max-semi-space-size=8,--expose-gc",
+        "-A",
+        "--no-prompt",
+        main,
+        "serve",
+      ],
       ...["--name", name, "--listen", `127.0.0.1:${port}`, "--log-level", "warn"],
       ...["--data-dir", `${givenPath(io, options.dataDir)}/${name}`],
       ...["--cluster", peers.join(","), "--data-threads", String(options.dataThreads)],

@@ -97,7 +97,7 @@ export function narrowestCommand(
       ? [Deno.execPath(), "run", "--no-config", "--no-lock", "--unstable-no-legacy-abort"]
       : ["deno", "run"],
     ...isPacked && hasFronts ? ["--unstable-net"] : [],
-    "--v8-flags=--max-semi-space-size=8",
+    "--v8-flags=--max-semi-space-size=8,--expose-gc",
     "--no-prompt",
     addresses === undefined
       ? "--allow-net"

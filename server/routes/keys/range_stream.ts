@@ -144,6 +144,7 @@ export class RangePieces implements Pieces {
         if (this.#isEnded) throw new ShardError("stopped", "Cannot read: the stream has ended");
       },
     });
+    this.#exchange.resources.countChunk(entries.reduce((sum, { bytes }) => sum + bytes.length, 0));
     const last = entries.at(-1);
     this.#leftCount -= entries.length;
     this.isOver = !hasMore || last === undefined || this.#leftCount === 0;

@@ -30,7 +30,7 @@ export function waitForDisk(
 export async function prefetchKeys(
   source: { readonly store: Pick<ReadStore, "get"> },
   keys: readonly string[],
-  options: WaitLimits & { readonly version: number },
+  options: WaitLimits & { readonly version: number; readonly sizeBytesMax?: number },
 ): Promise<Disposable> {
   const limitWait = (wait: Promise<unknown>) => waitForDisk(wait, options);
   const task = new ReadTask({ slices: new Slices(options.clock), limitWait });
@@ -43,7 +43,7 @@ export async function prefetchKeys(
     }
   };
   try {
-    await task.prefetch(keys, read);
+    await task.prefetch(keys, read, options.sizeBytesMax);
     return task;
   } catch (error) {
     task[Symbol.dispose]();

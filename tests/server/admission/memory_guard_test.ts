@@ -13,21 +13,27 @@ Deno.test("MemoryGuard throttles by bytes near the limit, and only there", () =>
   deepEqual([320, 321, 322].map(transfer), [true, true, true]);
 });
 
-Deno.test("MemoryGuard drops connections again only if memory grows again", () => {
-  let resident = 0;
+Deno.test("MemoryGuard drops connections only after refusing requests has freed nothing", () => {
+  let resident = 940;
   const guard = new MemoryGuard(1_000, () => resident);
-  const dropsAt = [890, 910, 910, 912, 920, 920, 500, 901]
-    .filter((bytes) => (resident = bytes, guard.mustDropConnections()));
-  deepEqual(dropsAt, [910, 920, 901]);
+  const stateAt = (nowMs: number): string => {
+    if (guard.mustDropConnections(nowMs)) return "drops";
+    return guard.allows(nowMs) ? "allows" : guard.refuses(nowMs) ? "refuses" : "waits";
+  };
+  guard.count(100);
+  deepEqual([0, 20_000].map(stateAt), ["allows", "allows"]);
+  resident = 960;
+  deepEqual([30_000, 32_000, 44_000].map(stateAt), ["waits", "refuses", "refuses"]);
+  deepEqual([45_000, 46_000, 90_000].map(stateAt), ["drops", "allows", "allows"]);
+  // No client has caused this growth.
+  resident = 990;
+  deepEqual([100_000, 102_000, 115_000].map(stateAt), ["waits", "refuses", "allows"]);
 });
 
 Deno.test("MemoryGuard relaxes once memory has stopped growing, except at the very limit", () => {
   for (const [resident, isCritical] of [[920, false], [960, true]] as const) {
     const guard = new MemoryGuard(1_000, () => resident);
-    deepEqual([guard.status(0).memoryPressure, guard.mustDropConnections()], [true, true]);
-    equal(guard.mustDropConnections(), false);
-    guard.count(100);
+    equal(guard.status(0).memoryPressure, true);
     equal(guard.status(11_000).memoryPressure, isCritical);
-    equal(guard.mustDropConnections(), isCritical);
   }
 });

@@ -12,7 +12,7 @@ function sizesOf(host: number, given: Record<string, number> = {}): number[] {
 }
 
 Deno.test("The default memory budget follows the memory limit up to a cap", () => {
-  deepEqual(sizesOf(256), [12, 8, 8, 4, 32]);
+  deepEqual(sizesOf(256), [6, 4, 4, 2, 16]);
   deepEqual(sizesOf(640), [48, 32, 32, 16, 128]);
   deepEqual(sizesOf(1_024), [96, 64, 64, 32, 256]);
   deepEqual(sizesOf(65_536, { memoryLimit: 512 }), sizesOf(512));

@@ -143,3 +143,16 @@ Deno.test("a large error is refused like any large answer, and its request ends"
   deepEqual(servers.filter(({ inWorkCount }) => inWorkCount > 0), []);
   await unread.cancel();
 });
+
+Deno.test("while memory is scarce, a stalled answer gives way, and one that is being read does not", async () => {
+  const { answers, clock } = memory();
+  const [read, stalled] = [0, 1].map(() =>
+    answers.hold("", someBytes(), undefined, true).getReader()
+  );
+  throws(() => answers.admit("", size), RequestError);
+  clock.advance(5_000);
+  await read.read();
+  answers.admit("", size);
+  await rejects(stalled.read());
+  equal((await read.read()).done, false);
+});

@@ -1,0 +1,106 @@
+/**
+ * Three nodes, each in a cgroup whose memory limit the kernel enforces.
+ *
+ * @module
+ */
+import { deepEqual, doesNotMatch, ok } from "node:assert/strict";
+import { certificates, hasOpenssl } from "../support/certificates.ts";
+import { MemoryCgroup } from "../support/memory_cgroup.ts";
+import { isSweep } from "../support/share.ts";
+import { until } from "./cluster_life.ts";
+import { ClusterProcesses } from "./cluster_processes.ts";
+import { memoryLoads, runLoad } from "./memory_loads.ts";
+import type { NodeProcess } from "./node_process.ts";
+
+const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
+/** A busy machine adds timeouts to the refusals. */
+const statuses = ["200", "404", "408", "429", "503", "504"];
+
+for (const limitMebibytes of [256, 512]) {
+  for (const isSecured of [false, true]) {
+    const setup = isSecured ? "TLS and an archive" : "plain HTTP";
+    Deno.test({
+      name:
+        `nodes of ${limitMebibytes} MiB with ${setup} survive large values, and answer every request`,
+      ignore,
+      sanitizeOps: false,
+      sanitizeResources: false,
+      async fn() {
+        await using stack = new AsyncDisposableStack();
+        const cluster = await start(stack, { limitMebibytes, isSecured });
+        const check = async (name: keyof typeof memoryLoads): Promise<void> => {
+          const outcomes = await runLoad(cluster.running, memoryLoads[name]);
+          const report = `${name}: ${JSON.stringify(outcomes)}`;
+          console.log(report);
+          deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
+          const allowed = name === "transactionReads" ? [...statuses, "400"] : statuses;
+          ok(
+            outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)),
+            report,
+          );
+        };
+        const leader = await cluster.leader();
+        const [late, follower] = cluster.nodes.filter((node) => node !== leader);
+        await until("a write", () => follower.takesWrite());
+        const watches = await Promise.all(
+          [leader, follower].map((node) => node.ask("/v1/watch?key=last")),
+        );
+        await late.kill();
+        await check("puts");
+        late.start();
+        await late.whenReady();
+        for (const name of Object.keys(memoryLoads)) await check(name as keyof typeof memoryLoads);
+        await until(
+          "the last write",
+          () => succeeds(late, "/v1/kv/last", { method: "PUT", body: "1" }),
+        );
+        await until(
+          "the follower to catch up",
+          () => succeeds(late, "/v1/kv/last?consistency=eventual"),
+        );
+        for (const watch of watches) ok(await reports(watch, '"last"'), "A watch has ended");
+        doesNotMatch(cluster.nodes.flatMap(({ lines }) => lines).join("\n"), /connections_dropped/);
+      },
+    });
+  }
+}
+
+async function start(
+  stack: AsyncDisposableStack,
+  { limitMebibytes, isSecured }: { limitMebibytes: number; isSecured: boolean },
+): Promise<ClusterProcesses> {
+  const directory = Deno.makeTempDirSync({ prefix: "ankylo_memory_" });
+  const flags = ["--election-timeout", "2s"];
+  const tls = isSecured ? await certificates("memory", "IP:127.0.0.1") : undefined;
+  for (const [name, text] of Object.entries(tls ?? {})) {
+    Deno.writeTextFileSync(`${directory}/${name}`, text);
+    flags.push(`--peer-tls-${name}`, `${directory}/${name}`);
+    if (name !== "ca") flags.push(`--tls-${name}`, `${directory}/${name}`);
+  }
+  if (isSecured) flags.push("--archive", `file://${directory}/archive`);
+  const cluster = await ClusterProcesses.start({
+    directory,
+    nodeCount: 3,
+    shardCount: isSecured ? 4 : 1,
+    isDirect: true,
+    arguments: flags,
+    tlsClient: tls && stack.use(Deno.createHttpClient({ caCerts: [tls.ca] })),
+    wrapperOf: () => stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper,
+  });
+  return stack.adopt(cluster, () => cluster.remove());
+}
+
+async function succeeds(node: NodeProcess, path: string, init?: RequestInit): Promise<boolean> {
+  const response = await node.ask(path, init);
+  await response.bytes();
+  return response.ok;
+}
+
+async function reports(watch: Response, wanted: string): Promise<boolean> {
+  let text = "";
+  const signal = AbortSignal.timeout(120_000);
+  for await (const more of watch.body?.pipeThrough(new TextDecoderStream(), { signal }) ?? []) {
+    if ((text += more).includes(wanted)) return true;
+  }
+  return false;
+}

@@ -1,0 +1,94 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { readConfig } from "../../../server/config/config.ts";
+import { frontCountOf } from "../../../server/threads/front_count.ts";
+import { servingCount } from "../../support/server/application.ts";
+import { harness, problem } from "../../support/server/harness.ts";
+import { heldUp, settled } from "../../support/server/held_calls.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
+
+const memoryLimitBytes = 256 * 1_048_576;
+const body = new Uint8Array(1_000_000);
+const large = { body, headers: { "content-length": String(body.length) } };
+
+/** Replaces the size of the test's process. */
+function residentSize(rss: number): Disposable {
+  const { memoryUsage } = Deno;
+  Deno.memoryUsage = () => ({ ...memoryUsage(), rss });
+  return { [Symbol.dispose]: () => void (Deno.memoryUsage = memoryUsage) };
+}
+
+Deno.test("a small node works on few large writes at once, and lists them in short pages", async () => {
+  using _ = residentSize(0);
+  const h = harness({ memoryLimitBytes });
+  const calls = heldUp(h, "run");
+  const sent = Array.from({ length: 12 }, (_, at) => h.send("PUT", `/v1/kv/k${at}`, large));
+  // The window of a larger node would widen meanwhile.
+  for (let step = 0; step < 7; step++) {
+    await settled();
+    h.clock.advance(250);
+  }
+  ok(calls.count <= 3 * servingCount(), `${calls.count} writes`);
+  calls.open();
+  ok((await Promise.all(sent)).every(({ ok }) => ok));
+  h.clock.yield = () => Promise.resolve();
+  const { entries, cursor } = await (await h.send("GET", "/v1/kv")).json();
+  deepEqual([entries.length, typeof cursor], [2, "string"]);
+});
+
+Deno.test("a node without free memory refuses data requests until it has some", async () => {
+  using _full = residentSize(memoryLimitBytes);
+  const h = harness({ memoryLimitBytes });
+  const sent = [h.send("PUT", "/v1/kv/k", large), h.send("GET", "/v1/kv/k")];
+  await settled();
+  h.clock.advance(4_000);
+  for (const response of sent) await problem(await response, 429, "overloaded");
+  equal((await h.send("GET", "/livez")).status, 200);
+  using _free = residentSize(0);
+  h.clock.advance(1_000);
+  equal((await h.send("GET", "/v1/kv/k")).status, 404);
+});
+
+Deno.test("a body that is refused while it arrives is cancelled, so that its client can finish sending", async () => {
+  using _ = residentSize(0);
+  const h = harness({ memoryLimitBytes });
+  let cancelCount = 0;
+  const sent = [0, 1].map(() =>
+    h.send("POST", "/v1/batch", {
+      headers: { "content-type": "application/json" },
+      body: new ReadableStream({
+        start: (stream) => stream.enqueue(new Uint8Array(4_000_000)),
+        cancel: () => void cancelCount++,
+      }),
+    })
+  );
+  await problem(await Promise.race(sent), 429, "overloaded");
+  equal(cancelCount, 1);
+  h.clock.advance(60_000);
+  await Promise.all(sent);
+});
+
+Deno.test("a small node reads no more for a batch or a transaction than its limit", async () => {
+  await using node = await TestNode.open({ resultSizeBytesMax: 2_500 });
+  const { database } = node;
+  const options = { deadlineMs: Infinity };
+  await database.run(putText("k", "x".repeat(1_000)), options);
+  const reads = ["k", "k", "k", "k"];
+  for (const mutations of [[], [{ op: "delete", key: "k" }]] as const) {
+    equal((await database.run(transaction({ reads, mutations }), options)).outcome, "invalid");
+  }
+  const results = await database.batch(reads.map((key) => ({ op: "get", key })), options);
+  deepEqual(
+    results.map((one) => one.kind === "failed" ? (one.error as { code: string }).code : one.kind),
+    ["read", "read", "read", "overloaded"],
+  );
+});
+
+Deno.test("the memory limit bounds the automatic HTTP workers", {
+  ignore: Deno.build.os !== "linux",
+}, () => {
+  const countOf = (memoryLimit: string): number =>
+    frontCountOf(readConfig({ flags: { memoryLimit, httpWorkers: "auto" } }), { coreCount: 16 })
+      .count;
+  deepEqual(["256MiB", "512MiB", "1GiB", "2GiB"].map(countOf), [0, 0, 2, 4]);
+});
