@@ -23,7 +23,9 @@ const refuseAfterMs = 2_000;
 const dropAfterMs = 15_000;
 /** Connections that have transferred less of the limit are not worth dropping. */
 const suspectRatio = 0.02;
-const largeBodyBytes = 65_536;
+/** A body of this size suggests large values, for `largeValuesMs`. */
+const largeBodyBytes = 300_000;
+const largeValuesMs = 60_000;
 /** Time without growth after which throttling ends. */
 const calmMs = 10_000;
 /** Part of the limit that may be transferred between two samples. */
@@ -71,8 +73,8 @@ export class MemoryGuard {
   count(sizeBytes: number): void {
     this.#transferredBytes += sizeBytes;
     this.#suspectBytes += sizeBytes;
-    if (sizeBytes < largeBodyBytes || !this.plan.isSmall) return;
-    this.#largeBodyAtMs = this.#sampledAtMs;
+    if (!this.plan.isSmall) return;
+    if (sizeBytes >= largeBodyBytes) this.#largeBodyAtMs = this.#sampledAtMs;
     countBuffer(sizeBytes);
   }
 
@@ -95,7 +97,7 @@ export class MemoryGuard {
 
   /** True if a small node has recently sent or received a large body. */
   get hasLargeValues(): boolean {
-    return this.#sampledAtMs - this.#largeBodyAtMs < calmMs;
+    return this.#sampledAtMs - this.#largeBodyAtMs < largeValuesMs;
   }
 
   /** True while no request may start. */

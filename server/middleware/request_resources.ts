@@ -313,7 +313,7 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     const { admission: { memory }, authenticator, context: { config } } = this.#pools;
     if (memory.hasLargeValues) return 1;
     if (count <= 1) return 0;
-    if (memory.plan.isSmall) return 1 / 4;
+    if (memory.plan.isSmall) return mostBytes < this.resultSizeBytesMax ? 1 / 4 : 1 / 2;
     if (authenticator.isShared || memory.isScarce) return 1;
     if (mostBytes <= pageSizeBytesMax || this.#user.hasOnlyRead !== true) return 0;
     // The largest batches may fill half of the memory.

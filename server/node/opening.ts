@@ -141,6 +141,7 @@ export async function openParts(
     shards: () => shards.serving,
     placed,
     ownsTimeline: () => role().ownsTimeline && !isRehearsal(machine.state),
+    pieceSizeBytesMax: options.resultSizeBytesMax / 3,
     guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,

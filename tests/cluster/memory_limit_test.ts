@@ -31,7 +31,6 @@ for (const limitMebibytes of [256, 512]) {
         const check = async (name: keyof typeof memoryLoads): Promise<void> => {
           const outcomes = await runLoad(cluster.running, memoryLoads[name]);
           const report = `${name}: ${JSON.stringify(outcomes)}`;
-          console.log(report);
           deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
           const allowed = name === "transactionReads" ? [...statuses, "400"] : statuses;
           ok(

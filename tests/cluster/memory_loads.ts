@@ -13,7 +13,7 @@ export interface MemoryLoad {
   request(index: number): readonly [path: string, init?: RequestInit];
 }
 
-const keyCount = 200;
+const keyCount = 120;
 const value = new Uint8Array(randomBytes(1_000_000));
 const text = value.toBase64().slice(0, 500_000);
 

@@ -59,6 +59,8 @@ export interface JobRunner {
 
 /** The node as the archivers use it. */
 export interface ArchivingNode extends HostedFolder {
+  /** Lowers the size of a piece of the log, on a node with little memory. */
+  readonly pieceSizeBytesMax?: number;
   readonly identity: NodeIdentity;
   readonly random: Random;
   readonly machine: MetaMachine;
@@ -428,6 +430,7 @@ export class Archiver {
     const shipping = new LogShipping({
       archive,
       work: given,
+      pieceSizeBytesMax: node.pieceSizeBytesMax,
       retryScope: () => retryScopeOf(node),
       state,
       isNew,

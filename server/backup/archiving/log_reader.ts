@@ -79,6 +79,11 @@ const writesPerStep = 32;
 /** The part of the thread that shipping may take, so that requests hardly feel it. */
 export const shippingThreadShare = 0.25;
 
+/** Returns the `share` that keeps a part within a size. */
+export function shareWithin(sizeBytes: number = Infinity): number {
+  return Math.min(1, sizeBytes / sizeBytesMax);
+}
+
 const logCall: ShardCall<LogSpan & { owner: string; share: number }, LogPart | undefined> = {
   name: "log",
   async answer({ after, through, owner, share }, { shard, clock, deadlineMs }) {

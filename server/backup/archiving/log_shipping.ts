@@ -53,6 +53,7 @@ import {
   isEmptyPart,
   type LogPart,
   readLog,
+  shareWithin,
   shippingThreadShare as threadShare,
 } from "./log_reader.ts";
 import { PatientStore } from "./patient_store.ts";
@@ -64,6 +65,8 @@ export interface ShippingConfig {
   readonly archive: Omit<ArchiveTarget, "schedule">;
   /** The means of all jobs, but for those that the shipping itself gives. */
   readonly work: Omit<ArchiveWork, "state" | "archived" | "isProtected" | "shippedBytes">;
+  /** Lowers the size of a piece of the log, on a node with little memory. */
+  readonly pieceSizeBytesMax?: number;
   /** The state with which the work begins. */
   readonly state: ArchiveState;
   /** True in a past that has just begun: there is nothing to compare. */
@@ -742,7 +745,8 @@ export class LogShipping {
 
   get #reading() {
     const { replica, placed, clock } = this.#config.work;
-    return { replica, placed, clock, owner: this.#state.target };
+    const share = shareWithin(this.#config.pieceSizeBytesMax);
+    return { replica, placed, clock, owner: this.#state.target, share };
   }
 
   async #pause(delayMs: number): Promise<void> {

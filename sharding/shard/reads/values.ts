@@ -54,7 +54,7 @@ const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> 
       const getPrefetched = async () => {
         isPrefetched = true;
         const rest = keys.slice(values.length).map((key) => entryOf(key));
-        const limits = { version: at, clock, deadlineMs, sizeBytesMax };
+        const limits = { version: at, clock, deadlineMs, sizeBytesMax: sizeBytesMax / 2 };
         pinned.use(await prefetchKeys({ store: shard.engine }, rest, limits));
         await reachHere(shard, at, { deadlineMs });
         return await getRepaired();

@@ -30,6 +30,10 @@ Deno.test("a small node works on few large writes at once, and lists them in sho
   }
   ok(calls.count <= 3 * servingCount(), `${calls.count} writes`);
   calls.open();
+  for (let step = 0; step < 100 && calls.count < sent.length; step++) {
+    await settled();
+    h.clock.advance(1);
+  }
   ok((await Promise.all(sent)).every(({ ok }) => ok));
   h.clock.yield = () => Promise.resolve();
   const { entries, cursor } = await (await h.send("GET", "/v1/kv")).json();
