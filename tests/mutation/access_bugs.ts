@@ -225,7 +225,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: the gets behind a write of their key read without a bound",
     file: "sharding/shard/writes/batch.ts",
-    find: "readSizeBytes > readsSizeBytesMax",
+    find: "readSizeBytes > Math.min(readsSizeBytesMax, resultSizeBytesMax)",
     replace: "false",
     tests: ["tests/sharding/shard/writes/batch_test.ts"],
   },

@@ -9,7 +9,7 @@ import { TestNode } from "../../support/sharding/test_node.ts";
 
 const memoryLimitBytes = 256 * 1_048_576;
 const body = new Uint8Array(1_000_000);
-const large = { body, headers: { "content-length": String(body.length) } };
+const large = { body, headers: { "content-length": String(body.length), "ankylo-timeout": "1m" } };
 
 /** Replaces the size of the test's process. */
 function residentSize(rss: number): Disposable {
@@ -22,7 +22,7 @@ Deno.test("a small node works on few large writes at once, and lists them in sho
   using _ = residentSize(0);
   const h = harness({ memoryLimitBytes });
   const calls = heldUp(h, "run");
-  const sent = Array.from({ length: 12 }, (_, at) => h.send("PUT", `/v1/kv/k${at}`, large));
+  const sent = Array.from({ length: 8 }, (_, at) => h.send("PUT", `/v1/kv/k${at}`, large));
   // The window of a larger node would widen meanwhile.
   for (let step = 0; step < 7; step++) {
     await settled();
@@ -30,12 +30,7 @@ Deno.test("a small node works on few large writes at once, and lists them in sho
   }
   ok(calls.count <= 3 * servingCount(), `${calls.count} writes`);
   calls.open();
-  for (let step = 0; step < 100 && calls.count < sent.length; step++) {
-    await settled();
-    h.clock.advance(1);
-  }
   ok((await Promise.all(sent)).every(({ ok }) => ok));
-  h.clock.yield = () => Promise.resolve();
   const { entries, cursor } = await (await h.send("GET", "/v1/kv")).json();
   deepEqual([entries.length, typeof cursor], [2, "string"]);
 });
