@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, doesNotMatch, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, match, ok } from "node:assert/strict";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { MemoryCgroup } from "../support/memory_cgroup.ts";
 import { isSweep } from "../support/share.ts";
@@ -15,6 +15,8 @@ import type { NodeProcess } from "./node_process.ts";
 const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
 /** A busy machine adds timeouts to the refusals. */
 const statuses = ["200", "404", "408", "429", "503", "504"];
+/** The status of those requests of a load that are too large for the node. */
+const tooLarge: Record<string, string> = { transactionReads: "400", batchedSets: "413" };
 
 for (const limitMebibytes of [256, 512]) {
   for (const isSecured of [false, true]) {
@@ -32,7 +34,7 @@ for (const limitMebibytes of [256, 512]) {
           const outcomes = await runLoad(cluster.running, memoryLoads[name]);
           const report = `${name}: ${JSON.stringify(outcomes)}`;
           deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
-          const allowed = name === "transactionReads" ? [...statuses, "400"] : statuses;
+          const allowed = [...statuses, tooLarge[name]];
           ok(
             outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)),
             report,
@@ -57,7 +59,10 @@ for (const limitMebibytes of [256, 512]) {
           "the follower to catch up",
           () => succeeds(late, "/v1/kv/last?consistency=eventual"),
         );
-        for (const watch of watches) ok(await reports(watch, '"last"'), "A watch has ended");
+        // A dropped connection fails the read. A follower that lags far behind sends its watches elsewhere.
+        for (const watch of watches) {
+          match(await readUntil(watch, '"last"'), /"last"|^: no_leader/m);
+        }
         doesNotMatch(cluster.nodes.flatMap(({ lines }) => lines).join("\n"), /connections_dropped/);
       },
     });
@@ -95,11 +100,11 @@ async function succeeds(node: NodeProcess, path: string, init?: RequestInit): Pr
   return response.ok;
 }
 
-async function reports(watch: Response, wanted: string): Promise<boolean> {
+async function readUntil(watch: Response, wanted: string): Promise<string> {
   let text = "";
   const signal = AbortSignal.timeout(120_000);
   for await (const more of watch.body?.pipeThrough(new TextDecoderStream(), { signal }) ?? []) {
-    if ((text += more).includes(wanted)) return true;
+    if ((text += more).includes(wanted)) break;
   }
-  return false;
+  return text;
 }
