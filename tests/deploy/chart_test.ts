@@ -160,6 +160,8 @@ Deno.test("values reach the node as they were written", withHelm, () => {
   const env = environmentOf(objects);
   deepEqual([env.NO, env.N, env.ON, env.ANKYLO_FOLLOW], [text, "10000000", "false", follow]);
   match(JSON.stringify(objects), /"secret":\{"name":"123"\}/);
+  const restored = render({ restore: { from: "s3://old", to: 1_798_713_600_000_001 } });
+  equal(containerOf(restored, "Job/shop-ankylo-restore").args[3], "--to=1798713600000001");
 });
 
 Deno.test(

@@ -69,7 +69,7 @@ resources:
   limits:
     memory: 2Gi
 
-# Further variables, such as `ANKYLO_SHARDS: 4`.
+# Further variables, such as `ANKYLO_SHARDS: 4`. Quote "off" and "0123", which YAML reads as false and 83.
 env: {}
 
 # `required` puts every pod on its own machine. `preferred` is for test clusters.

@@ -23,7 +23,7 @@
       {{- fail "archive.secretName and archive.claimName need archive.url, restore.from or standby.follow" }}
     {{- else if and .restore.from .standby.follow }}
       {{- fail "restore.from and standby.follow cannot be combined: a standby loads the archive itself" }}
-    {{- else if and (not .restore.from) (or .restore.withTokens (ne .restore.to "latest")) }}
+    {{- else if and (not .restore.from) (or .restore.withTokens (ne (toString .restore.to) "latest")) }}
       {{- fail "restore.to and restore.withTokens need restore.from" }}
     {{- else if and .standby.delay (not .standby.follow) }}
       {{- fail "standby.delay needs standby.follow" }}
@@ -42,11 +42,9 @@
   {{- $peerMode := empty .Values.tls.secretName | ternary "off" .Values.tls.peerMode }}
   {{- /* Helm creates the policies last, too late for the first pod of this rollout. */}}
   {{- $isUnguarded := and .Values.admissionPolicy (not (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s-rollout.%s" $name $namespace))) }}
-  {{- $hasPods := false }}
   {{- range (lookup "v1" "Pod" $namespace "").items }}
     {{- $pod := .metadata.name }}
     {{- if and (regexMatch (printf "^%s-[0-9]+$" $name) $pod) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $name) }}
-      {{- $hasPods = true }}
       {{- $isReady := false }}
       {{- range .status.conditions }}
         {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
@@ -75,22 +73,28 @@
     {{- end }}
   {{- end }}
 
-  {{- $surplus := printf "data-%s-%d" $name $replicas }}
-  {{- if and (not $live) (lookup "v1" "PersistentVolumeClaim" $namespace $surplus) }}
-    {{- fail (printf "The claim %s shows that the cluster had more than %d members. Raise replicas, or delete the claim if its member was removed" $surplus $replicas) }}
+  {{- $lastClaim := -1 }}
+  {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+    {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
+      {{- $lastClaim = splitList "-" .metadata.name | last | atoi | max $lastClaim }}
+    {{- end }}
+  {{- end }}
+  {{- if and (not $live) (ge $lastClaim $replicas) }}
+    {{- fail (printf "The claim data-%s-%d shows that the cluster had more than %d members. Raise replicas, or delete the claim if its member was removed" $name $lastClaim $replicas) }}
   {{- end }}
   {{- $storage := dig "metadata" "annotations" "ankylo/storage" "" $live }}
   {{- if and $storage (ne $storage (toJson .Values.storage)) }}
     {{- fail (printf "Kubernetes cannot change the storage of a StatefulSet, which is %s. Enlarge each claim, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $storage $name) }}
   {{- end }}
   {{- if .Values.restore.from }}
-    {{- $isRestored := eq (dig "metadata" "annotations" "ankylo/restore" "" $live) (toJson .Values.restore | sha256sum) }}
-    {{- $hasData := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-1" $name) }}
-    {{- $hasFailed := and .Release.IsUpgrade (not (or $live $hasPods $hasData)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) }}
-    {{- if $hasFailed }}
-      {{- fail "The restore did not finish, and an upgrade does not repeat it. Uninstall the release, and install it again" }}
-    {{- else if or (and $live (not $isRestored)) (and .Release.IsInstall $hasData) }}
-      {{- fail (printf "restore.from needs a new release, but %s already has volumes. Install under another name, or omit restore.from to keep their data" $name) }}
+    {{- /* The Service appears after the restore, and outlives the StatefulSet in a recovery. */}}
+    {{- $service := lookup "v1" "Service" $namespace $name }}
+    {{- $isRestored := eq (dig "metadata" "annotations" "ankylo/restore" "" $service) (toJson .Values.restore | sha256sum) }}
+    {{- if and .Release.IsUpgrade $isRestored }}
+    {{- else if or $service $live (gt $lastClaim 0) }}
+      {{- fail (printf "restore.from needs a new release, but %s is installed or has volumes. Install under another name, or set restore.from to \"\" to keep the data" $name) }}
+    {{- else if and .Release.IsUpgrade (eq $lastClaim 0) (not (dig "status" "succeeded" 0 (lookup "batch/v1" "Job" $namespace (print $name "-restore")))) }}
+      {{- fail (printf "The restore did not finish, and an upgrade does not repeat it. If the Job %s-restore is running, wait for it. Otherwise uninstall the release, and install it again" $name) }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -42,7 +42,8 @@ spec:
             - restore
             - --data-dir=/data/node
             - {{ include "ankylo.literal" (print "--from=" .Values.restore.from) }}
-            - {{ include "ankylo.literal" (print "--to=" .Values.restore.to) }}
+            {{- $to := .Values.restore.to }}
+            - {{ include "ankylo.literal" (print "--to=" (kindIs "string" $to | ternary $to (toJson $to))) }}
             {{- if .Values.restore.withTokens }}
             - --with-tokens
             {{- end }}

@@ -15,6 +15,11 @@ spec:
 apiVersion: v1
 kind: Service
 {{ include "ankylo.metadata" (list . "") }}
+  {{- if .Values.restore.from }}
+  # The next upgrade compares its values with this.
+  annotations:
+    ankylo/restore: {{ toJson .Values.restore | sha256sum | quote }}
+  {{- end }}
 spec:
   selector:
     {{ include "ankylo.label" . }}

@@ -6,10 +6,9 @@ apiVersion: apps/v1
 kind: StatefulSet
 {{ include "ankylo.metadata" (list . "") }}
   {{- if not .Values.plainManifest }}
-  # The next upgrade compares its values with these.
+  # The next upgrade compares its values with this.
   annotations:
     ankylo/storage: {{ toJson .Values.storage | quote }}
-    ankylo/restore: {{ toJson .Values.restore | sha256sum | quote }}
   {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
