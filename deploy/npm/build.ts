@@ -29,6 +29,13 @@ const packageFolder = /[^\s"]*\/npm\/[^/\s]+\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d[^/\s
 
 const bundleArguments: readonly string[] = ["bundle", "--quiet", "--lock=deno.lock", "--frozen"];
 
+/**
+ * The AWS SDK is the only code of the command that a node can import after it is ready, when an upgrade may have
+ * replaced the package. It is therefore one self-contained file, whose name must be the same in every release.
+ */
+const sdkFile = "aws_sdk.js";
+const sdkPackage = "npm:@aws-sdk/credential-provider-node";
+
 const clientExports = 'export * from "./client/mod.js";\n';
 const embeddingTypes = `${clientExports}
 /** The data directory, and any other setting by name. */
@@ -72,12 +79,18 @@ async function buildCommand(stage: string, source: string): Promise<string> {
   const folder = `${stage}/lib/command`;
   // The chunks of an earlier build have other names.
   rmSync(folder, { recursive: true, force: true });
-  await run(Deno.execPath(), [...bundleArguments, "--code-splitting", "--outdir", folder, source]);
+  const importer = Deno.readTextFileSync(`${root}server/archive/credential_chain.ts`);
+  const sdk = importer.match(`${sdkPackage}@[^"]+`)?.[0];
+  if (sdk === undefined) throw new Error(`Cannot pack: found no import of ${sdkPackage}`);
+  const splitting = ["--code-splitting", `--external=${sdk}`, "--outdir", folder];
+  await run(Deno.execPath(), [...bundleArguments, ...splitting, source]);
+  await run(Deno.execPath(), [...bundleArguments, "--output", `${folder}/${sdkFile}`, sdk]);
   const chunks = new Map(
     readdirSync(folder).sort().map((name) => [name, Deno.readTextFileSync(`${folder}/${name}`)]),
   );
   for (const [name, code] of chunks) {
-    Deno.writeTextFileSync(`${folder}/${name}`, relocated(withNamedExports(code, chunks), ".."));
+    const linked = withNamedExports(code.replaceAll(`"${sdk}"`, `"./${sdkFile}"`), chunks);
+    Deno.writeTextFileSync(`${folder}/${name}`, relocated(linked, ".."));
   }
   Deno.writeTextFileSync(`${stage}/lib/main.mjs`, 'import "./command/entry.js";\n');
   return [...chunks.values()].join("\n");
@@ -85,7 +98,7 @@ async function buildCommand(stage: string, source: string): Promise<string> {
 
 /**
  * Returns code whose dynamic imports of CommonJS packages get their named exports. The bundler gives the chunk of
- * such a package only a default export, which would break the Redis client and the AWS SDK's roles.
+ * such a package only a default export, which would break the Redis client.
  */
 export function withNamedExports(code: string, chunks: ReadonlyMap<string, string>): string {
   return code.replaceAll(

@@ -52,6 +52,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const cwd = await install(file, { home });
       await useCommand(cwd);
       await useSavedCommand(cwd);
+      await checkLateImports(cwd);
       await embed(cwd);
       await useTestServer(cwd);
       // Yarn 2 and later start the command with Node.
@@ -148,6 +149,15 @@ async function useCommand(cwd: string): Promise<void> {
   match(await sh(`npx --no ankylo import ${source} 2>&1 || true`, options), /ECONNREFUSED/);
   match(await (await fetch(`${url}/dashboard/uplot.js`)).text(), /uPlot/);
   doesNotMatch(node.lines.join("\n"), /"level":"error"/);
+}
+
+/** A running node may import the AWS SDK after an upgrade has replaced all chunks. */
+async function checkLateImports(cwd: string): Promise<void> {
+  const options = { cwd: `${cwd}/node_modules/ankylo/lib/command` };
+  match(await sh(`grep -lF 'import("./aws_sdk.js")' *.js`, options), /\.js/);
+  equal(Deno.readTextFileSync(`${options.cwd}/aws_sdk.js`).match(/(from |import[ (])"\..*/g), null);
+  const program = 'console.log(typeof (await import("./aws_sdk.js")).defaultProvider)';
+  equal(await sh(`${deno} eval --no-config --no-lock '${program}'`, options), "function\n");
 }
 
 /** Starts a node with the permissions that 0.3.0 printed, which name no chunk of the command. */
