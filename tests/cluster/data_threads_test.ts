@@ -7,7 +7,7 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
@@ -239,6 +239,32 @@ Deno.test(
     }
   },
 );
+
+Deno.test("All threads of a node keep serving while its stop waits for the quorum", {
+  ignore: !isSweep,
+}, async () => {
+  const cluster = await ClusterProcesses.start({
+    directory: Deno.makeTempDirSync({ prefix: "ankylo_threads_" }),
+    ...{ nodeCount: 3, shardCount: 2, threadCount: 2, isDirect: true },
+    arguments: ["--http-workers", "1", "--stop-quorum-wait", "3m"],
+  });
+  try {
+    const [first, second, third] = cluster.nodes;
+    await setAll(first, "before");
+    await untilSpread(first, 6);
+    equal(await first.stop(), 0);
+    const stopped = second.stop();
+    await untilLogged(second, /stop_waits/);
+    await setAll(second, "waiting");
+    await start(first);
+    equal(await stopped, 0);
+    equal(await valueOfAll(third), "waiting");
+    deepEqual(await Promise.all([first.stop(), third.stop()]), [0, 0]);
+    ok(!cluster.nodes.some(({ lines }) => lines.join().includes("stop_loses_quorum")));
+  } finally {
+    await cluster.remove();
+  }
+});
 
 Deno.test("A machine with threads is backed up, followed and restored", long, async () => {
   await using site = new Site();

@@ -21,17 +21,19 @@ import { machineOf } from "../../../sharding/cluster/state/machines.ts";
 import { memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 
-/** Sent on the wire. A node is `unready` while it catches up, cannot store, or is connected but does not respond. */
-type StopState = "running" | "unready" | "waiting" | "stopping";
+/** Sent on the wire. Only the first thread of a node leaves `running`. */
+type StopState = "running" | "waiting" | "stopping";
 
 /** Sent on the wire. */
 interface Report {
   readonly state: StopState;
+  /** False while the thread catches up, cannot store, or is connected but does not respond. */
+  readonly isReady: boolean;
   /** Voters to which the node has no direct connection. A relayed one may end with the stop. */
   readonly unlinkedIds: readonly NodeId[];
 }
 
-/** The reports of the other connected nodes, by the ID of their first thread. */
+/** The reports of the connected threads of the other nodes. */
 type Survey = ReadonlyMap<NodeId, Report>;
 
 interface NodeStatus {
@@ -41,7 +43,8 @@ interface NodeStatus {
 }
 
 const stateKind = jsonKind<null, Report>("stop_state", { isForMembers: true });
-const unready: Report = { state: "unready", unlinkedIds: [] };
+const healthy: Report = { state: "running", isReady: true, unlinkedIds: [] };
+const silent: Report = { ...healthy, isReady: false };
 const responseMsMax = 1_000;
 const retryMs = 250;
 const logEveryMs = 10_000;
@@ -61,11 +64,11 @@ export class StopGuard {
   serve(): void {
     this.#parts.calls.handle(stateKind, this.#parts.metaGroup, () => {
       const { whyJoining, cannotStore } = this.#status;
-      const isUnready = this.#state === "running" && (whyJoining !== undefined || cannotStore);
+      const isReady = whyJoining === undefined && !cannotStore;
       const { channel } = this.#parts;
       const unlinkedIds = this.#otherVoters()
         .filter((nodeId) => !channel.isConnected(nodeId) || channel.relaysTo(nodeId).length > 0);
-      return Promise.resolve(isUnready ? unready : { state: this.#state, unlinkedIds });
+      return Promise.resolve({ state: this.#state, isReady, unlinkedIds });
     });
   }
 
@@ -104,47 +107,49 @@ export class StopGuard {
     return this.#missingVoters(await this.#survey(first));
   }
 
-  /** @param previous Its unready nodes are not asked again, because that could take long. */
+  /** @param previous Its silent threads are not asked again, because that could take long. */
   async #survey(previous?: Survey): Promise<Survey> {
     const connected = this.#otherVoters().filter((id) => this.#parts.channel.isConnected(id));
     const reports = await Promise.all(
-      connected.map((id) => previous?.get(id)?.state === "unready" ? unready : this.#reportOf(id)),
+      connected.map((id) => previous?.get(id) === silent ? silent : this.#reportOf(id)),
     );
     return new Map(connected.map((id, index) => [id, reports[index]]));
   }
 
-  /** Returns the first threads of the other nodes that vote in any group. */
+  /** Returns the threads of other nodes that vote in any group, and the first threads of those nodes. */
   #otherVoters(): NodeId[] {
     const voters = knownGroupsOf(this.#parts).flatMap(({ membership }) => votersOf(membership));
-    return [...new Set(voters.map((voter) => this.#firstThreadOf(voter)))]
-      .filter((nodeId) => nodeId !== this.#parts.identity.nodeId);
+    const own = this.#firstThreadOf(this.#parts.identity.nodeId);
+    return [...new Set(voters.flatMap((voter) => [voter, this.#firstThreadOf(voter)]))]
+      .filter((nodeId) => this.#firstThreadOf(nodeId) !== own);
   }
 
   async #reportOf(nodeId: NodeId): Promise<Report> {
     const { channel, calls, clock, metaGroup: group } = this.#parts;
-    if (!peerSupports(channel, nodeId, "stopStates")) return { state: "running", unlinkedIds: [] };
+    if (!peerSupports(channel, nodeId, "stopStates")) return healthy;
     try {
       const call = { kind: stateKind, group, question: null, isUrgent: true };
       return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax });
     } catch (error) {
       if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
-      return unready;
+      return silent;
     }
   }
 
   #missingVoters(survey: Survey): string[] {
-    if (survey.values().every(({ state }) => state === "waiting" || state === "stopping")) {
-      return [];
-    }
+    const stateOf = (voter: NodeId): StopState =>
+      survey.get(this.#firstThreadOf(voter))?.state ?? "stopping";
+    if (survey.keys().every((voter) => stateOf(voter) !== "running")) return [];
     const { identity, channel, machine } = this.#parts;
     const isOwn = (voter: NodeId): boolean => this.#firstThreadOf(voter) === identity.nodeId;
     const stays = (voter: NodeId): boolean => {
-      const state = survey.get(this.#firstThreadOf(voter))?.state;
-      return channel.isConnected(voter) && (state === "running" || state === "waiting");
+      const first = survey.get(this.#firstThreadOf(voter));
+      return channel.isConnected(voter) && survey.get(voter)?.isReady === true &&
+        first !== silent && stateOf(voter) !== "stopping";
     };
     const reaches = (from: NodeId, to: NodeId): boolean =>
       stays(from) && stays(to) &&
-      !survey.get(this.#firstThreadOf(from))?.unlinkedIds.includes(this.#firstThreadOf(to));
+      !survey.get(from)?.unlinkedIds.includes(to);
     const missing = knownGroupsOf(this.#parts).flatMap(({ membership }) => {
       const voters = votersOf(membership);
       const isNeeded = voters.some(isOwn) &&
@@ -158,7 +163,7 @@ export class StopGuard {
     return [...new Set(missing)].map((id) => memberOfId(machine.state, id)?.name ?? `node ${id}`);
   }
 
-  /** The threads of a process stop together, and the first one responds for them. */
+  /** The threads of a process stop together, and the first one decides for them. */
   #firstThreadOf(nodeId: NodeId): NodeId {
     const { state } = this.#parts.machine;
     const member = memberOfId(state, nodeId);

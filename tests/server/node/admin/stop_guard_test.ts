@@ -3,6 +3,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
+import * as threads from "../../../sharding/cluster/threaded_cluster.ts";
 import { setAll } from "../../../sharding/resharding/resharded_cluster.ts";
 import {
   holdersOf,
@@ -19,6 +20,11 @@ function askToStop(cluster: ArchivedCluster, names: readonly string[], waitMs = 
     cluster.member(name).node.cluster.stopGuard.wait(waitMs).then(() => released.push(name));
   }
   return released;
+}
+
+function setCannotStore(cluster: ArchivedCluster, name: string, cannotStore: boolean): void {
+  const control = cluster.member(name).node.cluster;
+  Object.defineProperty(control, "cannotStore", { get: () => cannotStore, set: () => {} });
 }
 
 async function fiveNodes(): Promise<ArchivedCluster> {
@@ -106,4 +112,41 @@ Deno.test("a stop waits while the remaining voters reach each other only through
   deepEqual(released, []);
   transport?.setPeers([b, c]);
   await cluster.until(() => released.length === 1, 30_000);
+});
+
+Deno.test("a node that cannot store is not counted on while it waits to stop", async () => {
+  await using cluster = await unplacedCluster();
+  const image = cluster.kill("a");
+  const released = askToStop(cluster, ["b"]);
+  await cluster.run(2_000);
+  await cluster.start([["a", image]], { isArchiving: false });
+  for (const name of ["a", "b"]) setCannotStore(cluster, name, true);
+  await cluster.run(3_000);
+  deepEqual(released, []);
+  const second = askToStop(cluster, ["a"]);
+  await cluster.run(2_000);
+  deepEqual(second, []);
+  setCannotStore(cluster, "b", false);
+  await cluster.until(() => second.length === 1, 2_000);
+});
+
+Deno.test("a stop considers every data thread of the other nodes", async () => {
+  await using cluster = await threads.threadedCluster({ a: 2, b: 2, c: 2 }, { shardCount: 2 });
+  await threads.spread(cluster);
+  const image = cluster.kill("b.2");
+  const released = askToStop(cluster, ["c"], 60_000);
+  await cluster.run(4_000);
+  deepEqual(released, [], "a thread is silent");
+  await threads.start(cluster, [["b.2", image]]);
+  setCannotStore(cluster, "b.2", true);
+  await cluster.run(3_000);
+  deepEqual(released, [], "a thread cannot store");
+  setCannotStore(cluster, "b.2", false);
+  await cluster.until(() => released.length === 1, 3_000);
+
+  const second = askToStop(cluster, ["b"]);
+  await cluster.run(1_000);
+  deepEqual(second, [], "threads stop with their node");
+  const third = askToStop(cluster, ["a"]);
+  await cluster.until(() => second.length + third.length === 2, 2_000);
 });
