@@ -85,7 +85,8 @@ END
   daemon coredns
 }
 
-# A machine is a kubelet and a containerd with their own mounts. The machines are spread over three zones.
+# A machine is a kubelet and a containerd with their own mounts. Each is a zone, so that a drain never forces two
+# pods of a release into one.
 start_machines() {
   cat >containerd.toml <<END
 version = 2
@@ -126,7 +127,7 @@ END
       daemon containerd --config containerd.toml
       await test -S /run/containerd/containerd.sock
       daemon kubelet --config kubelet.yaml --kubeconfig config --hostname-override node$node --node-ip $host \
-        --port $((21250 + node)) --node-labels topology.kubernetes.io/zone=zone$((node % 3)) \
+        --port $((21250 + node)) --node-labels topology.kubernetes.io/zone=zone$node \
         --housekeeping-interval 60s' &
   done
 }

@@ -185,7 +185,7 @@ async function installRelease(
   match(await site.run("kubectl exec $NAME-0 -- ankylo members"), /voter/);
   for (const member of (await site.view()).members) {
     equal(member.url, `https://${member.name}.${domain}:4512`);
-    match(member.zone, /^zone\d$/);
+    match(member.zone, /^zone\d+$/);
   }
 }
 
