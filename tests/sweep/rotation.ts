@@ -20,6 +20,8 @@ export interface Job {
   readonly name: string;
   /** The expected duration, until one is measured. */
   readonly seconds: number;
+  /** Ignores measured durations, so that one slow run does not exclude the job from later sweeps. */
+  readonly hasFixedEstimate?: boolean;
   /** @param seed Increases by one with each run that passes. */
   run(seed: number, signal: AbortSignal): Promise<JobResult>;
 }
@@ -133,7 +135,8 @@ export class Rotation {
     return this.#historyOf(job).seconds;
   }
 
-  #historyOf({ name, seconds }: Job): JobHistory {
-    return this.#state.jobs[name] ?? { passCount: 0, turn: 0, seconds };
+  #historyOf({ name, seconds, hasFixedEstimate }: Job): JobHistory {
+    const history = this.#state.jobs[name] ?? { passCount: 0, turn: 0, seconds };
+    return hasFixedEstimate ? { ...history, seconds } : history;
   }
 }

@@ -81,8 +81,14 @@ Deno.test("the sweep has one job for each mutant, and jobs for the tests that th
   ok(names.includes("tests/sim/cluster/simulate_cluster_test.ts, tier sweep"));
 });
 
-Deno.test("a sweep of 20 minutes starts with the Kubernetes trial", () => {
+Deno.test("a sweep of 20 minutes starts with the Kubernetes trial, also after a slow run", () => {
   using runner = new MutantRunner();
-  const rotation = new Rotation(sweepTracks(runner), { state: newState(), jobSecondsMax: 600 });
-  equal(rotation.take(1_200)?.job.name, "tests/deploy/kubernetes_test.ts, tier sweep");
+  const [tracks, state] = [sweepTracks(runner), newState()];
+  for (let count = 0; count < 2; count++) {
+    const rotation = new Rotation(tracks, { state, jobSecondsMax: 600 });
+    const first = rotation.take(1_200);
+    ok(first);
+    equal(first.job.name, "tests/deploy/kubernetes_test.ts, tier sweep");
+    rotation.finish(first, { outcome: "passed", seconds: 700 });
+  }
 });

@@ -60,7 +60,10 @@ export function sweepTracks(runner: MutantRunner): Track[] {
     {
       name: "kubernetes",
       weight: 1,
-      jobs: [testJob(kubernetesTest, { tier: "sweep", seconds: 540 })],
+      jobs: [{
+        ...testJob(kubernetesTest, { tier: "sweep", seconds: 540 }),
+        hasFixedEstimate: true,
+      }],
     },
     {
       name: "samples",
