@@ -458,7 +458,7 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["etcdClientCa", "tlsCert"],
   ] as const;
   for (const [given, missing] of pairs) {
-    const isGiven = config.text(given) !== undefined && config.source(given) !== "default";
+    const isGiven = config.text(given) !== (given === "peerTlsMode" ? "auto" : undefined);
     if (!isGiven || config.text(missing) !== undefined) continue;
     throw new ConfigError(
       "invalid_config",

@@ -538,10 +538,10 @@ const securityFields = [
     name: "peerTlsMode",
     kind: "choice",
     shape: "MODE",
-    description: "with --peer-tls-cert, required allows only TLS between members; " +
+    description: "required allows only TLS between members, as does auto with --peer-tls-cert; " +
       "optional also allows plaintext, for turning TLS on or off in a rolling restart",
-    choices: ["required", "optional"],
-    default: "required",
+    choices: ["auto", "required", "optional"],
+    default: "auto",
   },
   {
     name: "certWarning",
