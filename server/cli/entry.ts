@@ -5,7 +5,7 @@
  */
 import { exemptLoopback } from "../wire/proxy.ts";
 import { processIo } from "./cli_io.ts";
-import { runCli } from "./program.ts";
+import { runCli } from "./run.ts";
 
 // Before any thread or request, and for the life of the process.
 exemptLoopback();

@@ -6,5 +6,5 @@
  */
 import "cli-table3";
 import "./cluster/serve_run.ts";
-import "./program.ts";
+import "./run.ts";
 import "./support/progress.ts";

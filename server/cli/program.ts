@@ -1,177 +1,35 @@
 /**
- * The command line: all verbs, help, errors and exit codes.
- *
- * Commander parses the arguments and prints help, but never ends the process. An error is one line on
- * stderr: `ankylo: CODE: MESSAGE`.
+ * The complete command line as an object, for completion scripts, references and compatibility checks. Importing this
+ * module loads every command, so `run.ts` imports it only on demand.
  *
  * @module
  */
-import { Command, CommanderError } from "commander";
-import { ConfigError } from "../config/config_error.ts";
-import { productVersion } from "../wire/version.ts";
-import { CliError, exitCodes, oneLine } from "./support/cli_error.ts";
+import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
-import { type CommandLine, helpWidth } from "./support/command_line.ts";
-import { type CommandEntry, commandGroups, hiddenCommands } from "./commands.ts";
-import { permissionAdvice } from "../config/permission_advice.ts";
+import { addKeyForms } from "./keys/key_forms.ts";
+import { addSummaries, commandEntries, programOutline, takesKeys } from "./outline.ts";
 
-/** Runs a command line and returns the exit code. Never rejects. */
-export async function runCli(args: readonly string[], io: CliIo): Promise<number> {
-  // Commander prints synchronously. Its text is written at the end.
-  let printed = "";
-  const { program, load } = commandLine(io, (text) => printed += text);
-  try {
-    try {
-      // A `preSubcommand` hook would be too late: by then, commander has set the defaults of `--no-` options.
-      await load(args);
-      // Without a verb there is nothing to run but help; with a wrong one commander suggests another.
-      await program.parseAsync(args.length === 0 ? ["--help"] : [...args], { from: "user" });
-    } finally {
-      if (printed !== "") await io.write(printed);
-    }
-    return exitCodes.done;
-  } catch (error) {
-    const { code, message, exitCode } = failureOf(error);
-    const meant = meantVerbs.get(args[0]);
-    const text = meant === undefined
-      ? withAdvice(code, message)
-      : `unknown command '${args[0]}' (Did you mean ${meant}?)`;
-    if (message !== "") io.writeError(`ankylo: ${code}: ${text}\n`);
-    return exitCode;
-  }
-}
+const definitions = new Map(
+  await Promise.all(
+    [...commandEntries].map(async ([name, entry]) => [name, await entry.load()] as const),
+  ),
+);
 
-/** Returns a command line whose commands are not loaded yet. `print` receives help and version. */
-export function commandLine(io: CliIo, print: (text: string) => void = () => {}): CommandLine {
-  const program = emptyProgram(print);
-  const loaders = new Map<string, () => Promise<void>>();
-  const line: CommandLine = {
+/** Returns the program with all its commands and options. `print` receives help and version. */
+export function buildProgram(io: CliIo, print: (text: string) => void = () => {}): Command {
+  const program = programOutline(print);
+  const run = (): Promise<number> =>
+    Promise.reject(new Error("This program is only for inspection"));
+  const line = {
     program,
-    // No option of the program takes a value.
-    load: async (args) => await loaders.get(args.find((word) => !word.startsWith("-")) ?? "")?.(),
-    async loadAll() {
-      await Promise.all(loaders.values().map((load) => load()));
-      return program;
-    },
-    run: runCli,
+    run,
+    load: () => Promise.resolve(),
+    loadAll: () => Promise.resolve(program),
   };
-  const register = (command: Command, entry: CommandEntry): void => {
-    addSummaries(command.description(entry.description));
-    let loaded: Promise<void> | undefined;
-    loaders.set(command.name(), () => loaded ??= define(command, { entry, io, line }));
-  };
-  for (const [heading, commands] of Object.entries(commandGroups)) {
-    for (const [name, entry] of Object.entries(commands)) {
-      register(program.command(name).helpGroup(`${heading}:`), entry);
-    }
+  for (const command of program.commands) {
+    definitions.get(command.name())?.(command, io, line);
+    addSummaries(command);
+    if (takesKeys(command)) addKeyForms(command, io);
   }
-  for (const [name, entry] of Object.entries(hiddenCommands)) {
-    register(program.command(name, { hidden: true }), entry);
-  }
-  // Commands that are added later would inherit this.
-  program.configureHelp({ subcommandTerm: (command) => command.name() });
-  return line;
-}
-
-async function define(
-  command: Command,
-  { entry, io, line }: {
-    readonly entry: CommandEntry;
-    readonly io: CliIo;
-    readonly line: CommandLine;
-  },
-): Promise<void> {
-  (await entry.load())(command, io, line);
-  addSummaries(command);
-  if (takesKeys(command)) (await import("./keys/key_forms.ts")).addKeyForms(command, io);
-}
-
-function takesKeys({ options, commands }: Command): boolean {
-  return options.some(({ long }) => long === "--key-base64") || commands.some(takesKeys);
-}
-
-/** A list of commands shows only the first sentence of each description. */
-function addSummaries(command: Command): void {
-  command.summary(command.description().split(". ")[0]).commands.forEach(addSummaries);
-}
-
-function emptyProgram(print: (text: string) => void): Command {
-  return new Command("ankylo")
-    .description("Ankylo, a distributed key-value database server")
-    .version(productVersion, "-V, --version", "print the version")
-    .helpCommand(false)
-    .exitOverride()
-    .configureOutput({
-      writeOut: print,
-      // `runCli` prints the message of commander's error.
-      outputError: () => {},
-      // The help of a command that lacks its subcommand.
-      writeErr: print,
-      getOutHelpWidth: () => helpWidth,
-      getErrHelpWidth: () => helpWidth,
-      // Commander would read variables of the environment without permission.
-      getOutHasColors: () => false,
-      getErrHasColors: () => false,
-    })
-    .showHelpAfterError(false)
-    .addHelpText(
-      "after",
-      "\nRun `ankylo help COMMAND` for options and examples, or `ankylo help config` for server settings.",
-    );
-}
-
-/** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */
-const advices: readonly (readonly [RegExp, string])[] = [
-  [/^key_missing: /, "specify the correct key file with --encryption-key-file or --key-file"],
-  [/^unauthorized: /, "provide a token with --token or ANKYLO_TOKEN"],
-  [/^unreachable: .*UnknownIssuer/, "provide the CA certificate with --tls-ca or ANKYLO_TLS_CA"],
-  [/^unreachable: .*invalid HTTP version/, "the server may require https://"],
-  [/^unreachable: .*InvalidContentType/, "the server may require http://"],
-];
-
-/** Verbs of other programs. By its letters alone, `delete` is nearest to `undelete`. */
-const meantVerbs: ReadonlyMap<string, string> = new Map([["delete", "del"], ["rm", "del"], [
-  "set",
-  "put",
-]]);
-
-/** Names the flag that helps. The runtime's advice about permissions is for those who call deno themselves. */
-function withAdvice(code: string, message: string): string {
-  const advice = advices.find(([pattern]) => pattern.test(`${code}: ${message}`));
-  if (advice !== undefined) return `${message}; ${advice[1]}`;
-  return message.replace(
-    /, run again with the (--allow-\w+) flag/,
-    (_, flag) => `: ${permissionAdvice(flag)}`,
-  );
-}
-
-function failureOf(error: unknown): { code: string; message: string; exitCode: number } {
-  if (error instanceof CliError) {
-    // The code before the message already says so.
-    const message = oneLine(error.message).replace(/^Operation refused: /, "");
-    return { code: error.code, message, exitCode: error.exitCode };
-  }
-  if (error instanceof ConfigError) {
-    return { code: error.code, message: oneLine(error.message), exitCode: exitCodes.usage };
-  }
-  if (error instanceof CommanderError) {
-    if (error.exitCode === 0) return { code: error.code, message: "", exitCode: exitCodes.done };
-    const message = error.code === "commander.help"
-      ? "missing subcommand"
-      : oneLine(error.message.replace(/^error: /, ""));
-    return { code: "invalid_usage", message, exitCode: exitCodes.usage };
-  }
-  if (error instanceof Deno.errors.BrokenPipe) {
-    // Whoever read our output has seen enough, as with `| head`.
-    return { code: "output_closed", message: "", exitCode: exitCodes.failed };
-  }
-  const message = oneLine(error instanceof Error ? error.message : String(error));
-  return { code: codeOf(error), message, exitCode: exitCodes.failed };
-}
-
-function codeOf(error: unknown): string {
-  if (error instanceof Deno.errors.NotFound) return "file_not_found";
-  if (error instanceof Deno.errors.NotCapable) return "not_permitted";
-  const code = (error as { code?: unknown } | null)?.code;
-  return typeof code === "string" ? code : "failed";
+  return program;
 }

@@ -15,7 +15,7 @@ export interface CommandLine {
   readonly program: Command;
   /** Loads the top-level command that these arguments name, if there is one. */
   load(args: readonly string[]): Promise<void>;
-  /** Loads every command, and returns the program. */
+  /** Returns a copy of the program with every command loaded. */
   loadAll(): Promise<Command>;
   /** Runs another command line, and returns its exit code. */
   run(args: readonly string[], io: CliIo): Promise<number>;

@@ -5,7 +5,7 @@
  */
 import { silentLogger } from "../../../storage/env/mod.ts";
 import type { CliIo } from "../../../server/cli/cli_io.ts";
-import { runCli } from "../../../server/cli/program.ts";
+import { runCli } from "../../../server/cli/run.ts";
 import { createServer, readConfig, type Server } from "../../../server/mod.ts";
 import { ways } from "../../support/server/application.ts";
 

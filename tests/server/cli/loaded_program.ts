@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { commandLine } from "../../../server/cli/program.ts";
+import { buildProgram } from "../../../server/cli/program.ts";
 import { fakeIo } from "./harness.ts";
 
 /** It has no environment and no terminal, so its help is the same on every machine. */
-export const program: Command = await commandLine(fakeIo().io).loadAll();
+export const program: Command = buildProgram(fakeIo().io);

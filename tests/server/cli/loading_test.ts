@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { commandGroups, hiddenCommands } from "../../../server/cli/commands.ts";
-import { commandLine } from "../../../server/cli/program.ts";
+import { commandLine } from "../../../server/cli/run.ts";
 import { resolvePath } from "../../lint/layers.ts";
 import { isLongRun } from "../../support/share.ts";
 import { fakeIo, withNode } from "./harness.ts";

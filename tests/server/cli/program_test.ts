@@ -42,7 +42,7 @@ Deno.test("ankylo names the flag for a token, and the scheme that a server speak
 
 Deno.test("runCli() does not print what a reader that has gone cannot read", async () => {
   const { io, outcome } = fakeIo();
-  const { runCli } = await import("../../../server/cli/program.ts");
+  const { runCli } = await import("../../../server/cli/run.ts");
   const broken = { ...io, write: () => Promise.reject(new Deno.errors.BrokenPipe("gone")) };
   const found = outcome(await runCli(["--version"], broken));
   deepEqual([found.exitCode, found.stderr], [1, ""]);

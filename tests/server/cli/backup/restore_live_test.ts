@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { runCli } from "../../../../server/cli/program.ts";
+import { runCli } from "../../../../server/cli/run.ts";
 import { parseVersionstamp, timeText } from "../../../../server/wire/times.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { isLongRun } from "../../../support/share.ts";

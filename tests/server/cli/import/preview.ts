@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { runCli } from "../../../../server/cli/program.ts";
+import { runCli } from "../../../../server/cli/run.ts";
 import { type CliOutcome, fakeIo } from "../harness.ts";
 
 export type Input = string | Uint8Array;

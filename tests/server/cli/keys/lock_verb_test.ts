@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { memory } from "../../../../client/memory.ts";
 import { type Client, connect } from "../../../../client/mod.ts";
-import { runCli } from "../../../../server/cli/program.ts";
+import { runCli } from "../../../../server/cli/run.ts";
 import { withOlderLock } from "../../../client/older_lock.ts";
 import { untilPasses } from "../../../support/installed_programs.ts";
 import { cli, type CliOutcome, fakeIo, withNode } from "../harness.ts";
