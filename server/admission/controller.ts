@@ -325,7 +325,9 @@ export class AdmissionController {
     }
     const { window, bufferedBytes, work } = flow;
     const limit = this.memory.isUnderPressure ? windowMin : window.limit;
-    if (this.memory.plan.isSmall && !this.#fitsPlan(flow, isUpload)) return false;
+    // The first request of a tenant may exceed the plan, as it may the window.
+    const planCount = lane.activeCount === 0 && !isUpload ? 2 : 1;
+    if (this.memory.plan.isSmall && !this.#fitsPlan(flow, isUpload, planCount)) return false;
     if (isUpload) {
       // Behind a full window, half a window of bodies is enough. Others might be read only to be shed.
       const isFull = work.size > 0 || window.cost >= limit;
@@ -339,8 +341,10 @@ export class AdmissionController {
   #fitsPlan(
     { window, baseCost, bufferedBytes, isLarge, readsValues }: Flow,
     isUpload: boolean,
+    planCount: number,
   ): boolean {
-    const { plan: { windowBytes }, hasLargeValues } = this.memory;
+    const { plan, hasLargeValues } = this.memory;
+    const windowBytes = planCount * plan.windowBytes;
     if (isLarge) return (isUpload ? bufferedBytes : window.cost * bytesPerCost) < windowBytes;
     const assumedBytes = hasLargeValues ? assumedReadBytes.large : assumedReadBytes.small;
     return !readsValues || window.cost / baseCost * assumedBytes < windowBytes;

@@ -9,6 +9,7 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import { type Heap, ownHeap } from "./garbage_bound.ts";
 import { memoryPlan } from "./memory_plan.ts";
+import { acceptingBytesMax } from "./request_memory.ts";
 
 const trimRatio = 0.75;
 const growthRatio = 1 / 16;
@@ -23,6 +24,8 @@ export function memoryTrim(
   { heap = ownHeap, trim }: { readonly heap?: Heap; trim(): void },
 ): () => void {
   const { isSmall } = memoryPlan(limitBytes);
+  // Otherwise freed memory could keep a large body out for good.
+  const trimBytes = Math.min(trimRatio * limitBytes, acceptingBytesMax(limitBytes));
   let lowestBytes = 0;
   let trimmedAtMs = -Infinity;
   let checkAtMs = -Infinity;
@@ -33,7 +36,7 @@ export function memoryTrim(
     checkAtMs = nowMs + (isSmall ? restMsMin / 10 : restMsMin);
     const { rss } = heap.usage();
     lowestBytes = Math.min(lowestBytes, rss);
-    if (rss < trimRatio * limitBytes) return;
+    if (rss < trimBytes) return;
     const hasGrown = rss >= lowestBytes + growthRatio * limitBytes;
     if (nowMs - trimmedAtMs < (hasGrown ? restMsMin : restMs)) return;
     restMs = hasGrown ? restMsMin : Math.min(2 * restMs, restMsMax);

@@ -7,6 +7,7 @@
  * @module
  */
 import { RequestError } from "../wire/errors.ts";
+import { batchSizeBytesMax } from "../wire/limits.ts";
 import { type Heap, ownHeap } from "./garbage_bound.ts";
 import { memoryPlan } from "./memory_plan.ts";
 
@@ -22,6 +23,8 @@ const unscannedBytesMin = 32_768;
 const residentRatioMax = 0.88;
 /** V8 may enlarge its young generation during a large request. */
 const heapGrowthBytes = 16 * mebibyte;
+/** Within this time, `memory_trim.ts` has returned all that it can. */
+const shortageMsMax = 90_000;
 /** No token has this name. */
 const connectionsTenant = "(connections)";
 
@@ -60,6 +63,8 @@ export class RequestMemory {
   readonly #heap: Heap;
   /** Memory that has become garbage since the last collection. */
   #releasedBytes = 0;
+  /** The current series of refusals by `checkResident`, and the lowest resident size during it. */
+  readonly #shortage = { sinceMs: 0, lastMs: -Infinity, lowestBytes: 0 };
 
   constructor(
     memoryLimitBytes: number,
@@ -121,18 +126,33 @@ export class RequestMemory {
   /**
    * Checks a reservation against the resident size, before the body is parsed. The budget assumes a typical process.
    *
-   * @throws {RequestError} `overloaded` if other large requests are running, otherwise `request_too_large`.
+   * @throws {RequestError} `overloaded`; `request_too_large` once retrying has proved useless.
    */
-  checkResident({ workingSizeBytes }: MemoryUser): void {
+  checkResident({ workingSizeBytes }: MemoryUser, nowMs: number): void {
     if (workingSizeBytes <= unreservedBytesMax) return;
-    // The body is resident already, and some freed memory is reused.
-    const expectedBytes = this.#heap.usage().rss + workingSizeBytes / 2 + heapGrowthBytes;
-    if (expectedBytes <= residentRatioMax * this.#limitBytes) return;
-    if (this.#supply.used > workingSizeBytes) throw overloaded();
-    // The allocator may never return what it has, so only a smaller request is sure to succeed.
+    const { rss } = this.#heap.usage();
+    const boundBytes = residentBytesMax(this.#limitBytes, workingSizeBytes);
+    const shortage = this.#shortage;
+    shortage.lowestBytes = Math.min(shortage.lowestBytes, rss);
+    if (rss <= boundBytes) return;
+    if (this.#supply.used - this.#supply.usedBy(connectionsTenant) > workingSizeBytes) {
+      throw overloaded();
+    }
+    if (shortage.lowestBytes <= boundBytes || nowMs - shortage.lastMs >= shortageMsMax) {
+      shortage.sinceMs = nowMs;
+      shortage.lowestBytes = rss;
+    }
+    shortage.lastMs = nowMs;
+    if (nowMs - shortage.sinceMs < shortageMsMax) {
+      throw new RequestError(
+        "overloaded",
+        "The node is too near its memory limit for a body of that size; retry later, or split the request",
+      );
+    }
+    // The memory is in use for good. Clients retry `overloaded` without limit, but split a body that is too large.
     throw new RequestError(
       "request_too_large",
-      "Cannot accept the body: this node is too near its memory limit for one of that size; " +
+      "Cannot accept the body: this node stays too near its memory limit for one of that size; " +
         "split the request, or raise the limit",
     );
   }
@@ -160,6 +180,18 @@ export class RequestMemory {
     // The next request counts on this memory, which V8 might not free until much later.
     if (this.#heap.usage().rss >= this.#limitBytes / 2) this.#heap.startCollection();
   }
+}
+
+/** Returns the resident size up to which a node accepts its largest body. */
+export function acceptingBytesMax(limitBytes: number): number {
+  const { stored } = bodyExpansions;
+  const bodyBytes = Math.min(batchSizeBytesMax, memoryPlan(limitBytes).requestBytes / stored);
+  return residentBytesMax(limitBytes, stored * bodyBytes) - bodyBytes;
+}
+
+function residentBytesMax(limitBytes: number, workingSizeBytes: number): number {
+  // The body is resident already, and some freed memory is reused.
+  return residentRatioMax * limitBytes - workingSizeBytes / 2 - heapGrowthBytes;
 }
 
 function overloaded(): RequestError {

@@ -177,7 +177,7 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
 
   /** @throws {RequestError} as {@linkcode RequestMemory.checkResident} does. */
   checkResidentMemory(): void {
-    this.#pools.memory.checkResident(this);
+    this.#pools.memory.checkResident(this, this.#pools.context.clock.monotonicMs());
   }
 
   /** Size of the largest body that may be parsed without an estimate of its elements. */
@@ -328,7 +328,7 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
   admitStream(kind: "streams" | "watches", count = 1): void {
     const { hasLargeValues, plan } = this.#pools.admission.memory;
     const shares = this.#pools[kind];
-    const isFull = kind === "streams" && hasLargeValues &&
+    const isFull = kind === "streams" && hasLargeValues && shares.usedBy(this.caller.tenant) > 0 &&
       shares.used * largeStreamBytes >= plan.requestBytes;
     if (!isFull && shares.hasRoom(this.caller.tenant, count)) return;
     throw new RequestError("overloaded", `Cannot serve the request: too many ${kind} are open`);

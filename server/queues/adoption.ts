@@ -54,13 +54,13 @@ export async function adopt(
 }
 
 async function findPage(
-  { clock, database, deadlineMs }: QueueStore,
+  { clock, database, deadlineMs, pageSizeBytesMax: sizeBytesMax }: QueueStore,
   prefix: string,
   { from, limit, after: previous }: AdoptOptions,
 ): Promise<Pick<Adoption, "after" | "otherOwner"> & { readonly chosen: readonly StoredEntry[] }> {
   // The commits need the rest of the time.
   const endMs = (clock.monotonicMs() + deadlineMs) / 2;
-  const options = { deadlineMs, limit: queueItemCountMax, withOwners: true };
+  const options = { deadlineMs, limit: queueItemCountMax, sizeBytesMax, withOwners: true };
   const slices = new Slices(clock);
   const chosen: StoredEntry[] = [];
   let after = previous;

@@ -10,7 +10,6 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
-import { pageSizeBytesMax } from "../wire/limits.ts";
 import { deadFolder, isOnLastAttempt, type ItemName, parseItemName } from "../wire/queue_item.ts";
 import { type Job, jobOf, withReason } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
@@ -114,7 +113,7 @@ export async function oldestAgeMs(
 /** Returns the first jobs of a queue, with their reasons. */
 export async function peek(store: QueueStore, prefix: string, limit: number): Promise<Job[]> {
   const { deadlineMs, database } = store;
-  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax, withOwners: true };
+  const options = { deadlineMs, limit, sizeBytesMax: store.pageSizeBytesMax, withOwners: true };
   const { entries, version } = await database.scan(itemsOf(prefix), options);
   const now = Math.max(version, database.versionNow);
   const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])

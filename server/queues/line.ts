@@ -260,7 +260,7 @@ export class QueueLine {
 
   /** Reads the items that are due, up to as many as the workers want. */
   async #look(): Promise<Look> {
-    const { clock, database } = this.#store;
+    const { clock, database, pageSizeBytesMax: sizeBytesMax } = this.#store;
     const nowMs = clock.monotonicMs();
     const isWhole = nowMs - this.#wholeAtMs >= wholeMs;
     if (isWhole) {
@@ -279,7 +279,8 @@ export class QueueLine {
       const wantedCount = this.#takers.reduce((sum, { countMax }) => sum + countMax, 0);
       const limit = Math.min(wantedCount, Math.max(queueItemCountMax, this.#takers.length)) + 1;
       const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
-      const page = await database.scan({ start, end }, { deadlineMs, limit, withOwners: true });
+      const options = { deadlineMs, limit, sizeBytesMax, withOwners: true };
+      const page = await database.scan({ start, end }, options);
       const { entries, hasMore } = page;
       version ??= page.version;
       const head = entries.find((entry) => parseItemName(entry.key.slice(this.#prefix.length)));

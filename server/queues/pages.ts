@@ -40,12 +40,12 @@ export async function changeJobs(
   store: QueueStore,
   { prefix, range, limit, isChosen, change }: JobChanges,
 ): Promise<Progress> {
-  const { database, clock, deadlineMs } = store;
+  const { database, clock, deadlineMs, pageSizeBytesMax: sizeBytesMax } = store;
   const slices = new Slices(clock);
   let [count, skippedCount, version] = [0, 0, 0];
   let remoteOwner: string | undefined;
   for (let { start } = range, pageLimit = limit;; pageLimit = queueItemCountMax) {
-    const options = { deadlineMs, limit: pageLimit, withOwners: true };
+    const options = { deadlineMs, limit: pageLimit, sizeBytesMax, withOwners: true };
     const page = await database.scan({ ...range, start }, options);
     const found = page.entries.flatMap((entry) => jobOf(prefix, entry) ?? []).filter(isChosen);
     const chosen = found.filter(({ entry }) => isLocal(entry));

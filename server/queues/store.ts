@@ -48,6 +48,8 @@ export interface QueueStore {
   readonly grace: LeaseGrace;
   readonly shardMap: ShardMap;
   readonly valueSizeBytesMax: number;
+  /** Most bytes of jobs that one scan reads. */
+  readonly pageSizeBytesMax: number;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** The same object for all stores that have the same permissions and write under the same name. */

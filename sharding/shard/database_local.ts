@@ -78,7 +78,7 @@ import { queryRead } from "./reads/query.ts";
 import { type RangeAt, readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
-import { readsSizeBytesMax } from "./commands/transaction.ts";
+import { readsSizeBytesMax, rememberedReadsSizeBytesMax } from "./commands/transaction.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
 import { withoutPositions } from "./documents/positions.ts";
@@ -337,17 +337,36 @@ export class LocalDatabase implements Database, ShardReader {
 
   #run(command: Command, options: WriteOptions): Promise<CommandResult> {
     if (command.kind !== "transaction") return this.#writer.run(command, options);
-    if (hasRanges(command.checks)) return this.#ranges.run(command, options);
-    if (options.request !== undefined) return this.#writer.run(command, options);
-    if (command.mutations.length === 0) return this.#readTransaction(command, options);
     const { resultSizeBytesMax = Infinity, valueSizeBytesMax } = this.#config;
-    const { kind, reads } = command;
-    if (reads.length * valueSizeBytesMax <= resultSizeBytesMax) {
-      return this.#writer.run(command, options);
+    const { kind, reads, mutations } = command;
+    const isKeyed = options.request !== undefined;
+    const mostBytes = Math.min(
+      reads.length * valueSizeBytesMax,
+      isKeyed ? rememberedReadsSizeBytesMax : readsSizeBytesMax,
+    );
+    if (mostBytes <= resultSizeBytesMax || (!isKeyed && mutations.length === 0)) {
+      return this.#runTransaction(command, options);
     }
     // Replicas cannot apply a limit of this node, so it measures the reads before it proposes them.
     return this.#readTransaction({ kind, checks: [], mutations: [], reads }, options)
-      .then((read) => read.outcome === "invalid" ? read : this.#writer.run(command, options));
+      .then((read) => {
+        if (read.outcome !== "invalid") return this.#runTransaction(command, options);
+        if (!isKeyed) return read;
+        // The retry of an applied request still gets its recorded result.
+        const refusal = new ShardError("request_too_large", read.reason);
+        return this.#runTransaction(command, { ...options, refusalOf: () => refusal })
+          .catch((error) => error === refusal ? read : Promise.reject(error));
+      });
+  }
+
+  #runTransaction(
+    command: Extract<Command, { kind: "transaction" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
+    if (hasRanges(command.checks)) return this.#ranges.run(command, options);
+    return options.request === undefined && command.mutations.length === 0
+      ? this.#readTransaction(command, options)
+      : this.#writer.run(command, options);
   }
 
   lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {

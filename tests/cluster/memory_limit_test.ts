@@ -16,7 +16,7 @@ const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
 /** A busy machine adds timeouts to the refusals. */
 const statuses = ["200", "404", "408", "429", "503", "504"];
 /** The status of those requests of a load that are too large for the node. */
-const tooLarge: Record<string, string> = { transactionReads: "400", batchedSets: "413" };
+const tooLarge: Record<string, string> = { transactionReads: "400", keyedReads: "400" };
 
 for (const limitMebibytes of [256, 512]) {
   for (const isSecured of [false, true]) {
@@ -59,9 +59,9 @@ for (const limitMebibytes of [256, 512]) {
           "the follower to catch up",
           () => succeeds(late, "/v1/kv/last?consistency=eventual"),
         );
-        // A dropped connection fails the read. A follower that lags far behind sends its watches elsewhere.
+        // A dropped connection fails the read.
         for (const watch of watches) {
-          match(await readUntil(watch, '"last"'), /"last"|^: no_leader/m);
+          match(await readUntil(watch, '"last"'), /"last"/);
         }
         doesNotMatch(cluster.nodes.flatMap(({ lines }) => lines).join("\n"), /connections_dropped/);
       },

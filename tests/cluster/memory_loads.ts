@@ -44,6 +44,22 @@ export const memoryLoads = {
         mutations: index % 4 < 2 ? [] : [{ op: "delete", key: "absent" }],
       }),
   },
+  keyedReads: {
+    count: 24,
+    request: (index) =>
+      post("/v1/txn", {
+        reads: keysFrom(index, index % 2 === 0 ? 2 : 15).map((key) => ({ key })),
+        mutations: [{ op: "delete", key: "absent" }],
+      }, { "idempotency-key": `keyed-reads-${index}` }),
+  },
+  enqueues: {
+    count: 64,
+    request: (index) => [`/v1/queue/q${index % 4}`, { method: "POST", body: value }],
+  },
+  takes: {
+    count: 24,
+    request: (index) => [`/v1/queue/q${index % 4}/take?limit=100`, { method: "POST" }],
+  },
   batchedSets: {
     count: 48,
     request: (index) =>
@@ -97,10 +113,10 @@ function keysFrom(index: number, count: number): string[] {
   return Array.from({ length: count }, (_, at) => keyOf(7 * index + at));
 }
 
-function post(path: string, body: object): [string, RequestInit] {
+function post(path: string, body: object, headers = {}): [string, RequestInit] {
   return [path, {
     method: "POST",
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", ...headers },
     body: JSON.stringify(body),
   }];
 }

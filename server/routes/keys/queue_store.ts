@@ -31,6 +31,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     clock,
     shardMap: cluster.shardMap,
     valueSizeBytesMax,
+    pageSizeBytesMax: exchange.resources.pageSizeBytesMax,
     deadlineMs: exchange.deadlineMs,
     caller,
     owner: exchange.owner,

@@ -83,6 +83,56 @@ Deno.test("a small node reads no more for a batch or a transaction than its limi
   );
 });
 
+Deno.test("the read limit of a small node covers a keyed transaction, but not its retry", async () => {
+  await using node = await TestNode.open({ resultSizeBytesMax: 2_500 });
+  const { database } = node;
+  const options = { deadlineMs: Infinity };
+  const command = transaction({ reads: ["k", "k", "k"], mutations: [{ op: "delete", key: "k" }] });
+  const run = async (number: number): Promise<string> => {
+    const request = { id: new Uint8Array(16).fill(number), fingerprint: new Uint8Array(16) };
+    return (await database.run(command, { ...options, request })).outcome;
+  };
+  equal(await run(1), "committed");
+  await database.run(putText("k", "x".repeat(1_000)), options);
+  deepEqual([await run(1), await run(2)], ["committed", "invalid"]);
+  ok((await database.get("k", options)).value !== undefined);
+});
+
+Deno.test("a take on a small node leases no more than a page", async () => {
+  using _ = residentSize(0);
+  const h = harness({ memoryLimitBytes });
+  for (let count = 0; count < 4; count++) ok((await h.send("POST", "/v1/queue/q", large)).ok);
+  for (let count = 0; count < 2; count++) {
+    const { items } = await (await h.send("POST", "/v1/queue/q/take?limit=9")).json();
+    equal(items.length, 2);
+  }
+});
+
+Deno.test("the slow queries of one tenant do not keep another out of a small node", async () => {
+  using _ = residentSize(0);
+  const h = harness({
+    memoryLimitBytes,
+    tokens: ["a", "b"].map((name) => ({ name, token: name })),
+  });
+  const as = (token: string) => ({ headers: { authorization: `Bearer ${token}` } });
+  for (let count = 0; count < servingCount(); count++) {
+    await h.send("PUT", "/v1/kv/k", { body, ...as("a") });
+  }
+  const calls = heldUp(h, "count");
+  const sent = Array.from({ length: 20 }, () => h.send("GET", "/v1/kv?count_only", as("a")));
+  for (let step = 0; step < 7; step++) {
+    await settled();
+    h.clock.advance(250);
+  }
+  await settled();
+  const before = calls.count;
+  sent.push(h.send("GET", "/v1/kv?count_only", as("b")));
+  await settled();
+  equal(calls.count, before + 1);
+  calls.open();
+  await Promise.all(sent);
+});
+
 Deno.test("the memory limit bounds the automatic HTTP workers", {
   ignore: Deno.build.os !== "linux",
 }, () => {

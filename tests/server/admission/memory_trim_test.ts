@@ -5,14 +5,26 @@ Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely 
   let second = 0;
   const trimmedAt: number[] = [];
   const usage = () => ({
-    rss: second < 2 ? 700 : second < 20 ? 800 : 900,
+    rss: (second < 2 ? 700 : second < 20 ? 800 : 900) * 1e7,
     heapUsed: 0,
     external: 0,
   });
-  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, 1_000, {
+  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, 1e10, {
     heap: { usage, startCollection() {} },
     trim: () => void trimmedAt.push(second),
   });
   for (; second <= 20; second++) check();
   deepEqual(trimmedAt, [2, 3, 5, 9, 17, 20]);
+});
+
+Deno.test("memoryTrim() trims at a size that keeps the largest body out", () => {
+  const trimmed: number[] = [];
+  for (const mebibytes of [280, 340]) {
+    const usage = () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 0 });
+    memoryTrim({ monotonicMs: () => 0 }, 512 * 2 ** 20, {
+      heap: { usage, startCollection() {} },
+      trim: () => void trimmed.push(mebibytes),
+    })();
+  }
+  deepEqual(trimmed, [340]);
 });

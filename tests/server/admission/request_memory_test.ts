@@ -56,10 +56,26 @@ Deno.test("RequestMemory refuses a reservation that the resident size leaves no 
   const [user, other] = [userOf("a"), userOf("b")];
   memory.reserve(user, 150 * mebibyte);
   heap.rss = 300 * mebibyte;
-  memory.checkResident(user);
+  memory.checkResident(user, 0);
   heap.rss = 400 * mebibyte;
-  throws(() => memory.checkResident(user), { code: "request_too_large" });
+  throws(() => memory.checkResident(user, 0), { code: "overloaded" });
   memory.reserve(other, 20 * mebibyte);
-  throws(() => memory.checkResident(user), { code: "overloaded" });
-  memory.checkResident(other);
+  throws(() => memory.checkResident(user, 0), { code: "overloaded" });
+  memory.checkResident(other, 0);
+});
+
+Deno.test("RequestMemory refuses a body finally only if the resident size never falls", () => {
+  const { memory, heap } = setUp();
+  const user = userOf("a");
+  memory.reserve(user, 150 * mebibyte);
+  memory.countConnections(mebibyte);
+  const checkAt = (second: number, mebibytes = 400): void => {
+    heap.rss = mebibytes * mebibyte;
+    memory.checkResident(user, 1_000 * second);
+  };
+  for (const second of [0, 60]) throws(() => checkAt(second), { code: "overloaded" });
+  checkAt(70, 300);
+  for (const second of [100, 160]) throws(() => checkAt(second), { code: "overloaded" });
+  throws(() => checkAt(190), { code: "request_too_large" });
+  throws(() => checkAt(1_000), { code: "overloaded" });
 });
