@@ -44,9 +44,12 @@ const baseCosts = {
 /** A kind of request whose members have similar cost and latency. */
 export type Workload = keyof typeof baseCosts;
 
-const readingWorkloads: ReadonlySet<Workload> = new Set(["read", "kvRead", "stream", "query"]);
+/** Values that a request has in memory. A chunk of a stream reads a block from every table that it merges. */
+const readCounts: Partial<Record<Workload, number>> = { read: 1, kvRead: 1, query: 1, stream: 3 };
 /** Size that a small node assumes for a read in progress, by the values that it has seen recently. */
 const assumedReadBytes = { small: 131_072, large: 1_048_576 };
+/** After this time without a start, a small node starts one more read: the others may wait for an unavailable shard. */
+const stalledReadsMs = 2_000;
 
 /** Size above which a body waits before it is received. */
 export const smallBodyBytes = 16_384;
@@ -120,7 +123,8 @@ export interface AdmissionOptions {
 class Flow {
   readonly baseCost: number;
   readonly isLarge: boolean;
-  readonly readsValues: boolean;
+  /** Reads that one request counts as on a small node. */
+  readonly readCount: number;
   readonly isHeavy: boolean;
   readonly workMsMin: number;
   readonly window: AdmissionWindow;
@@ -129,11 +133,12 @@ class Flow {
   /** Uploads that count in `bufferedBytes`. */
   readonly receiving: Set<Slot> = new Set();
   bufferedBytes = 0;
+  lastStartMs = 0;
 
   constructor(workload: Workload, isLarge: boolean) {
     const baseCost = this.baseCost = baseCosts[workload];
     this.isLarge = isLarge;
-    this.readsValues = readingWorkloads.has(workload);
+    this.readCount = readCounts[workload] ?? 0;
     this.isHeavy = isLarge || baseCost > 1;
     this.workMsMin = isLarge ? bulkWorkMsMin : workMsMin;
     this.window = new AdmissionWindow(this.isHeavy, isLarge);
@@ -318,16 +323,15 @@ export class AdmissionController {
     return slot.granted.promise;
   }
 
-  #fits({ flow, lane, isUpload, applicant }: Slot, nowMs: number): boolean {
+  #fits(slot: Slot, nowMs: number): boolean {
+    const { flow, lane, isUpload, applicant } = slot;
     // A response that has begun frees its memory only by ending.
     if (!this.memory.allows(nowMs) && !(applicant.isUnsheddable && this.memory.refuses(nowMs))) {
       return false;
     }
     const { window, bufferedBytes, work } = flow;
     const limit = this.memory.isUnderPressure ? windowMin : window.limit;
-    // The first request of a tenant may exceed the plan, as it may the window.
-    const planCount = lane.activeCount === 0 && !isUpload ? 2 : 1;
-    if (this.memory.plan.isSmall && !this.#fitsPlan(flow, isUpload, planCount)) return false;
+    if (this.memory.plan.isSmall && !this.#fitsPlan(slot, nowMs)) return false;
     if (isUpload) {
       // Behind a full window, half a window of bodies is enough. Others might be read only to be shed.
       const isFull = work.size > 0 || window.cost >= limit;
@@ -338,16 +342,15 @@ export class AdmissionController {
   }
 
   /** A window grows until requests are delayed, by when a small node has run out of memory. */
-  #fitsPlan(
-    { window, baseCost, bufferedBytes, isLarge, readsValues }: Flow,
-    isUpload: boolean,
-    planCount: number,
-  ): boolean {
+  #fitsPlan({ flow, lane, isUpload }: Slot, nowMs: number): boolean {
+    const { window, baseCost, bufferedBytes, isLarge, readCount } = flow;
     const { plan, hasLargeValues } = this.memory;
-    const windowBytes = planCount * plan.windowBytes;
+    // The first request of a tenant may exceed the plan, as it may the window.
+    const windowBytes = (lane.activeCount === 0 && !isUpload ? 2 : 1) * plan.windowBytes;
     if (isLarge) return (isUpload ? bufferedBytes : window.cost * bytesPerCost) < windowBytes;
     const assumedBytes = hasLargeValues ? assumedReadBytes.large : assumedReadBytes.small;
-    return !readsValues || window.cost / baseCost * assumedBytes < windowBytes;
+    return window.cost / baseCost * readCount * assumedBytes < windowBytes ||
+      nowMs - flow.lastStartMs >= stalledReadsMs;
   }
 
   #isRefused({ applicant }: Slot, nowMs: number): boolean {
@@ -364,6 +367,7 @@ export class AdmissionController {
       flow.receiving.add(slot);
       flow.bufferedBytes += sizeBytes;
     } else {
+      flow.lastStartMs = nowMs;
       flow.window.start(costOf(slot), nowMs);
       this.memory.count(sizeBytes);
     }

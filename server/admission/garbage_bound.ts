@@ -8,7 +8,7 @@
  * @module
  */
 import { getHeapStatistics } from "node:v8";
-import { type Clock, collectGarbage } from "../../storage/env/mod.ts";
+import { type Clock, collectGarbage, collectYoungGarbage } from "../../storage/env/mod.ts";
 import { memoryPlan } from "./memory_plan.ts";
 
 const mebibyte = 1_048_576;
@@ -26,6 +26,8 @@ const ballastBytes = 1_024 * mebibyte;
 const blockingRatio = 0.6;
 /** A blocking collection is costly. Below this part of a small limit, it waits for twice the growth. */
 const urgentRatio = 0.8;
+/** Part of the allowed growth that may survive a collection of the young generation. */
+const survivingRatioMax = 0.9;
 
 /** Returns the interval at which a thread should check its bound. */
 export function garbageCheckMs(memoryLimitBytes: number): number {
@@ -54,11 +56,13 @@ export interface Heap {
   usage(): Pick<Deno.MemoryUsage, "rss" | "heapUsed" | "external">;
   /** @param isUrgent Blocks the thread until the collection is complete. */
   startCollection(isUrgent?: boolean): void;
+  collectYoung?(): void;
 }
 
 /** The heap of this thread. */
 export const ownHeap: Heap = {
   usage: () => Deno.memoryUsage(),
+  collectYoung: collectYoungGarbage,
   // `gc()` would block the thread for the whole collection. A large allocation starts incremental marking instead,
   // and never becomes resident because it is released untouched.
   startCollection(isUrgent) {
@@ -86,6 +90,12 @@ export function garbageBound(
   let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
   let checkAtMs = -Infinity;
+  /** Returns the growth of buffers and of objects, as parts of their limits. */
+  const growthOf = (usage: Pick<Deno.MemoryUsage, "heapUsed" | "external">): [number, number] => [
+    (usage.external - liveBytes) / growthBytesMax,
+    (usage.heapUsed - liveHeapBytes) /
+    Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes),
+  ];
   return () => {
     const nowMs = clock.monotonicMs();
     if (nowMs < checkAtMs) return;
@@ -97,15 +107,17 @@ export function garbageBound(
       checkAtMs = isSmall ? nowMs : nowMs + smallCheckMs;
       return;
     }
-    const buffers = (external - liveBytes) / growthBytesMax;
-    const objects = (heapUsed - liveHeapBytes) /
-      Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes);
+    const [buffers, objects] = growthOf({ heapUsed, external });
     // Incremental marking would finish too late.
     if (isSmall && rss >= blockingRatio * memoryLimitBytes) {
-      if (buffers + objects >= (rss < urgentRatio * memoryLimitBytes ? 2 : 1)) {
-        heap.startCollection(true);
-        ({ external: liveBytes, heapUsed: liveHeapBytes } = heap.usage());
-      }
+      const growthMax = rss < urgentRatio * memoryLimitBytes ? 2 : 1;
+      if (buffers + objects < growthMax) return;
+      // Frequent full collections would delay the exchanges with peers until they time out.
+      heap.collectYoung?.();
+      const [oldBuffers, oldObjects] = growthOf(heap.usage());
+      if (oldBuffers + oldObjects < survivingRatioMax * growthMax) return;
+      heap.startCollection(true);
+      ({ external: liveBytes, heapUsed: liveHeapBytes } = heap.usage());
       return;
     }
     if (Math.max(buffers, objects) < 1 || nowMs < restEndMs) return;

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { countBuffer } from "../../storage/env/mod.ts";
+import { countBuffer, hasJustCollected } from "../../storage/env/mod.ts";
 import { type MemoryPlan, memoryPlan } from "./memory_plan.ts";
 
 const scarceRatio = 0.75;
@@ -80,6 +80,8 @@ export class MemoryGuard {
 
   /** Tells whether another request may start. */
   allows(nowMs: number): boolean {
+    // If every iteration of the event loop had a collection, exchanges with peers would time out.
+    if (this.plan.isSmall && hasJustCollected()) return false;
     if (nowMs - this.#sampledAtMs < sampleMs) {
       if (this.isExhausted) return false;
       if (this.#transferredBytes < this.#stepBytes) return true;

@@ -15,6 +15,7 @@ const checkStepBytes = 4 * 1_048_576;
 /** Called as this thread reads files, because one long scan can fill the memory before any timer runs. */
 export const garbageChecks: Set<() => void> = new Set();
 let uncheckedBytes = 0;
+let recoveredAtMs = 0;
 /** Present with `--v8-flags=--expose-gc`. Setting that flag later gives a substitute that takes much longer. */
 const { gc } = globalThis as { gc?: (options?: { readonly type: "minor" }) => void };
 let collect: (() => void) | undefined = gc && (() => {
@@ -36,8 +37,24 @@ export function collectGarbage(): boolean {
     setFlagsFromString("--expose-gc");
     collect = runInNewContext("globalThis.gc");
   }
+  const startMs = performance.now();
   collect?.();
+  const endMs = performance.now();
+  recoveredAtMs = endMs + (endMs - startMs) / 2;
   return collect !== undefined;
+}
+
+/** Frees the short-lived buffers, in a small fraction of the time of a full collection. Needs `--expose-gc`. */
+export function collectYoungGarbage(): void {
+  gc?.({ type: "minor" });
+  // Waits for the helper thread.
+  gc?.({ type: "minor" });
+}
+
+/** True after a collection has blocked this thread, for half as long as it took. */
+export function hasJustCollected(): boolean {
+  if (recoveredAtMs > 0 && performance.now() >= recoveredAtMs) recoveredAtMs = 0;
+  return recoveredAtMs > 0;
 }
 
 /**

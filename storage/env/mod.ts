@@ -12,7 +12,14 @@ export { filePool } from "./file_pool_deno.ts";
 export { DescriptorReserve, hasRoomForThread } from "./descriptors_deno.ts";
 export * from "./disk.ts";
 export { countedBlockBytes } from "./block_size.ts";
-export { collectGarbage, countBuffer, garbageChecks, trimAllocator } from "./collector_deno.ts";
+export {
+  collectGarbage,
+  collectYoungGarbage,
+  countBuffer,
+  garbageChecks,
+  hasJustCollected,
+  trimAllocator,
+} from "./collector_deno.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";

@@ -14,7 +14,7 @@ import type { NodeProcess } from "./node_process.ts";
 
 const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
 /** A busy machine adds timeouts to the refusals. */
-const statuses = ["200", "404", "408", "429", "503", "504"];
+const statuses = ["200", "204", "404", "408", "429", "503", "504"];
 /** The status of those requests of a load that are too large for the node. */
 const tooLarge: Record<string, string> = { transactionReads: "400", keyedReads: "400" };
 

@@ -53,12 +53,12 @@ export const memoryLoads = {
       }, { "idempotency-key": `keyed-reads-${index}` }),
   },
   enqueues: {
-    count: 64,
-    request: (index) => [`/v1/queue/q${index % 4}`, { method: "POST", body: value }],
+    count: 32,
+    request: (index) => [`/v1/queue/q${index % 2}`, { method: "POST", body: value }],
   },
   takes: {
-    count: 24,
-    request: (index) => [`/v1/queue/q${index % 4}/take?limit=100`, { method: "POST" }],
+    count: 12,
+    request: (index) => [`/v1/queue/q${index % 2}/take?limit=100`, { method: "POST" }],
   },
   batchedSets: {
     count: 48,

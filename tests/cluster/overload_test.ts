@@ -5,8 +5,9 @@
  */
 import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { until } from "../bench/ankylo_node.ts";
+import { residentMebibytes } from "../bench/process_meter.ts";
 import { withServers } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test(
@@ -51,13 +52,15 @@ async function leaveUnread(port: number): Promise<Deno.Conn> {
   return connection;
 }
 
-for (const fronts of ["0", "2"]) {
+const connectionCount = isSweep ? 60 : 14;
+
+for (const [fronts, limitMebibytes] of [["0", 512], ["2", 768]] as const) {
   Deno.test(
     `unread HTTP/2 responses disturb no other connection (${fronts} fronts)`,
     { ignore: !isLongRun },
     () =>
       withServers(
-        ["--memory-limit", fronts === "0" ? "512MiB" : "768MiB", "--fronts", fronts],
+        ["--memory-limit", `${limitMebibytes}MiB`, "--fronts", fronts],
         async (start) => {
           const server = await start();
           const url = `${server.url}/v1/kv/a`;
@@ -65,11 +68,14 @@ for (const fronts of ["0", "2"]) {
           using connections = new DisposableStack();
           const watch = await fetch(`${server.url}/v1/watch?key=last`);
           // Together they ask for more than the limit.
-          for (let count = 0; count < 14; count++) connections.use(await leaveUnread(server.port));
+          for (let count = 0; count < connectionCount; count++) {
+            connections.use(await leaveUnread(server.port));
+          }
           await until("a response to every request", async () => {
             const metrics = await (await fetch(`${server.url}/metrics`)).text();
             const counts = metrics.matchAll(/^ankylo_http_requests_total.*"getKey".* (\d+)$/gm);
-            return counts.reduce((sum, [, count]) => sum + Number(count), 0) >= 14 * 200;
+            return counts.reduce((sum, [, count]) => sum + Number(count), 0) >=
+              connectionCount * 200;
           }, 200);
           let sizeBytes = 0;
           await until("a response", async () => {
@@ -88,6 +94,10 @@ for (const fronts of ["0", "2"]) {
           }
           match(text, /"last"/);
           doesNotMatch(server.output, /connections_dropped/);
+          if (Deno.build.os !== "linux") return;
+          const peak = residentMebibytes(server.pid, "VmHWM");
+          console.log("PEAK", peak);
+          ok(peak < limitMebibytes, `${peak} MiB`);
         },
       ),
   );

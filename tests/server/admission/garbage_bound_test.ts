@@ -56,3 +56,16 @@ Deno.test("garbageBound() collects well below a small memory limit", () => {
   }
   deepEqual(collectedAt, 300e6);
 });
+
+Deno.test("a small node blocks for a full collection only if the young generation frees too little", () => {
+  for (const [survivingMebibytes, expectedCount] of [[2, 0], [18, 1]]) {
+    let [external, fullCount] = [20 * 2 ** 20, 0];
+    const limits = { residentBytesMin: 0, growthBytesMax: Infinity, memoryLimitBytes: 2 ** 28 };
+    garbageBound({ monotonicMs: () => 0 }, limits, {
+      usage: () => ({ rss: 220 * 2 ** 20, heapUsed: 0, external }),
+      collectYoung: () => void (external = survivingMebibytes * 2 ** 20),
+      startCollection: () => void fullCount++,
+    })();
+    deepEqual(fullCount, expectedCount);
+  }
+});

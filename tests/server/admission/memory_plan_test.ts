@@ -129,6 +129,11 @@ Deno.test("the slow queries of one tenant do not keep another out of a small nod
   sent.push(h.send("GET", "/v1/kv?count_only", as("b")));
   await settled();
   equal(calls.count, before + 1);
+  // Nor do they block their own tenant for as long as they last.
+  h.clock.advance(2_050);
+  sent.push(h.send("GET", "/v1/kv?count_only", as("a")));
+  await settled();
+  ok(calls.count > before + 1);
   calls.open();
   await Promise.all(sent);
 });

@@ -1,9 +1,11 @@
 /**
- * A node whose connections take every file descriptor that its process may have.
+ * A node whose connections take every file descriptor that its process may have, or all its memory.
  *
  * @module
  */
-import { equal, match } from "node:assert/strict";
+import { equal, match, rejects } from "node:assert/strict";
+import { ApiListener } from "../../../server/http/api_listener.ts";
+import { until } from "../../bench/ankylo_node.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { type ServerProcess, spawnLimited } from "../../support/server_process.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
@@ -112,4 +114,36 @@ Deno.test("the signal of a request that was answered stays quiet, and so does th
   await server.shutdown();
   // Else the runtime prints a notice that is no line of the log.
   equal(signal?.aborted, false);
+});
+
+Deno.test("a listener that is out of memory drops its connections, and listens again", async () => {
+  let dropCount = 0;
+  const listener = new ApiListener({
+    hostname: "127.0.0.1",
+    port: 0,
+    tls: {},
+    reserve: { fill: () => true, release() {} },
+    directory: "",
+    handle: ({ url }) =>
+      new Response(
+        url.endsWith("/endless")
+          ? new ReadableStream({ start: (stream) => stream.enqueue(new Uint8Array(1)) })
+          : "ok",
+      ),
+    isOutOfMemory: () => dropCount-- > 0,
+    logger: () => undefined,
+  });
+  try {
+    const url = `http://127.0.0.1:${listener.address.port}`;
+    const endless = await fetch(`${url}/endless`);
+    dropCount = 1;
+    await rejects(endless.bytes());
+    await until(
+      "a response",
+      () =>
+        fetch(url).then((response) => response.text()).then((text) => text === "ok", () => false),
+    );
+  } finally {
+    await listener.shutdown();
+  }
 });
