@@ -273,6 +273,14 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
     return Math.min(pageSizeBytesMax, this.#pools.admission.memory.plan.windowBytes);
   }
 
+  /** Most bytes of values to read and write again at once. No window counts them, because they are in no body. */
+  get movedSizeBytesMax(): number {
+    return Math.min(
+      pageSizeBytesMax,
+      Math.floor(this.#pools.admission.memory.plan.windowBytes / 4),
+    );
+  }
+
   /** Most bytes of values that fit into a response within the memory limit. */
   get resultSizeBytesMax(): number {
     const { admission, context } = this.#pools;

@@ -54,7 +54,7 @@ export async function adopt(
 }
 
 async function findPage(
-  { clock, database, deadlineMs, pageSizeBytesMax: sizeBytesMax }: QueueStore,
+  { clock, database, deadlineMs, movedSizeBytesMax: sizeBytesMax }: QueueStore,
   prefix: string,
   { from, limit, after: previous }: AdoptOptions,
 ): Promise<Pick<Adoption, "after" | "otherOwner"> & { readonly chosen: readonly StoredEntry[] }> {

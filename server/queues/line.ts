@@ -260,7 +260,7 @@ export class QueueLine {
 
   /** Reads the items that are due, up to as many as the workers want. */
   async #look(): Promise<Look> {
-    const { clock, database, pageSizeBytesMax: sizeBytesMax } = this.#store;
+    const { clock, database, movedSizeBytesMax: sizeBytesMax } = this.#store;
     const nowMs = clock.monotonicMs();
     const isWhole = nowMs - this.#wholeAtMs >= wholeMs;
     if (isWhole) {

@@ -40,7 +40,7 @@ export async function changeJobs(
   store: QueueStore,
   { prefix, range, limit, isChosen, change }: JobChanges,
 ): Promise<Progress> {
-  const { database, clock, deadlineMs, pageSizeBytesMax: sizeBytesMax } = store;
+  const { database, clock, deadlineMs, movedSizeBytesMax: sizeBytesMax } = store;
   const slices = new Slices(clock);
   let [count, skippedCount, version] = [0, 0, 0];
   let remoteOwner: string | undefined;

@@ -50,6 +50,8 @@ export interface QueueStore {
   readonly valueSizeBytesMax: number;
   /** Most bytes of jobs that one scan reads. */
   readonly pageSizeBytesMax: number;
+  /** The same for jobs that are then written again, as by a take. */
+  readonly movedSizeBytesMax: number;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** The same object for all stores that have the same permissions and write under the same name. */

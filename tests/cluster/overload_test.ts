@@ -96,7 +96,6 @@ for (const [fronts, limitMebibytes] of [["0", 512], ["2", 768]] as const) {
           doesNotMatch(server.output, /connections_dropped/);
           if (Deno.build.os !== "linux") return;
           const peak = residentMebibytes(server.pid, "VmHWM");
-          console.log("PEAK", peak);
           ok(peak < limitMebibytes, `${peak} MiB`);
         },
       ),

@@ -32,6 +32,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     shardMap: cluster.shardMap,
     valueSizeBytesMax,
     pageSizeBytesMax: exchange.resources.pageSizeBytesMax,
+    movedSizeBytesMax: exchange.resources.movedSizeBytesMax,
     deadlineMs: exchange.deadlineMs,
     caller,
     owner: exchange.owner,

@@ -98,13 +98,13 @@ Deno.test("the read limit of a small node covers a keyed transaction, but not it
   ok((await database.get("k", options)).value !== undefined);
 });
 
-Deno.test("a take on a small node leases no more than a page", async () => {
+Deno.test("a take on a small node leases few large jobs at once", async () => {
   using _ = residentSize(0);
   const h = harness({ memoryLimitBytes });
   for (let count = 0; count < 4; count++) ok((await h.send("POST", "/v1/queue/q", large)).ok);
   for (let count = 0; count < 2; count++) {
     const { items } = await (await h.send("POST", "/v1/queue/q/take?limit=9")).json();
-    equal(items.length, 2);
+    equal(items.length, 1);
   }
 });
 
