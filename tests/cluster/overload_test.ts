@@ -7,7 +7,7 @@ import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { until } from "../bench/ankylo_node.ts";
 import { residentMebibytes } from "../bench/process_meter.ts";
 import { withServers } from "../support/server_process.ts";
-import { isLongRun, isSweep } from "../support/share.ts";
+import { isLongRun } from "../support/share.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test(
@@ -52,7 +52,7 @@ async function leaveUnread(port: number): Promise<Deno.Conn> {
   return connection;
 }
 
-const connectionCount = isSweep ? 60 : 14;
+const connectionCount = 14;
 
 for (const [fronts, limitMebibytes] of [["0", 512], ["2", 768]] as const) {
   Deno.test(

@@ -122,7 +122,7 @@ Deno.test("a listener that is out of memory drops its connections, and listens a
     hostname: "127.0.0.1",
     port: 0,
     tls: {},
-    reserve: { fill: () => true, release() {} },
+    reserve: { fill: () => true, release: () => true },
     directory: "",
     handle: ({ url }) =>
       new Response(
