@@ -127,9 +127,13 @@ async function judgeQueue(
   node: NodeProcess,
   { queued, taken, finishedAtMs }: Features,
 ): Promise<number> {
-  const items = (await readAll(node, `prefix=${queueName}/`)).map(({ value }) => value);
+  // Jobs that have been taken also have records and markers, which are no items.
+  const entries = (await readAll(node, `prefix=${queueName}/`)).filter(({ key }) =>
+    !/\/0[~x]\{/.test(key)
+  );
+  const items = entries.map(({ value }) => value);
   const waiting = new Set(items);
-  equal(waiting.size, items.length, "An item is in the queue twice");
+  equal(waiting.size, items.length, `An item is in the queue twice: ${JSON.stringify(entries)}`);
   const lost = [...queued.difference(taken).difference(waiting)];
   ok(lost.length === 0, `Items are lost: ${lost}`);
   const returned = [...waiting.intersection(finishedAtMs)];
