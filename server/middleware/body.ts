@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { type Clock, joinInSteps, runSteps } from "../../storage/env/mod.ts";
+import { type Clock, countBuffer, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { bodyExpansions } from "../admission/request_memory.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -144,7 +144,10 @@ export class BodyReader {
         cancel();
         throw error;
       }
-      chunks.push(value);
+      // The runtime gives each read a buffer of 64 KiB, even for one TLS record or one byte. Only the body is counted.
+      const bufferBytes = value.buffer.byteLength;
+      chunks.push(bufferBytes > 1.25 * value.length ? new Uint8Array(value) : value);
+      countBuffer(bufferBytes);
     }
     if (
       chunks.length === 1 && chunks[0].buffer.byteLength === sizeBytes && limits.isCrowded === true

@@ -41,6 +41,22 @@ Deno.test("a declared length takes no memory from other requests", async () => {
   for (const answer of waiting) await problem(await answer, 400, "invalid_request");
 });
 
+Deno.test("a body does not keep the large buffers of its small reads", async () => {
+  const h = harness();
+  const buffer = new Uint8Array(65_536);
+  const letters = [..."abc"];
+  // Each read overwrites the buffer, so a view that was kept would show the last letter.
+  const body = new ReadableStream<Uint8Array>({
+    pull(controller) {
+      const letter = letters.shift();
+      if (letter === undefined) controller.close();
+      else controller.enqueue(buffer.fill(letter.charCodeAt(0)).subarray(0, 2));
+    },
+  }, { highWaterMark: 0 });
+  equal((await h.send("PUT", "/v1/kv/a", { body })).status, 200);
+  equal(await (await h.send("GET", "/v1/kv/a")).text(), "aabbcc");
+});
+
 Deno.test("received bodies fill the memory for large ones, not for small ones", async () => {
   const h = harness({ bodySizeBytesInFlightMax: 64 * mebibyte });
   const { body, stop } = stalled(64 * mebibyte);
