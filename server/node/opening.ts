@@ -141,11 +141,11 @@ export async function openParts(
     shards: () => shards.serving,
     placed,
     ownsTimeline: () => role().ownsTimeline && !isRehearsal(machine.state),
-    pieceSizeBytesMax: options.resultSizeBytesMax / 3,
+    pieceSizeBytesMax: options.resultSizeBytesMax / 6,
     guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
-    jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),
+    jobsOf: (work, schedule) => new ArchiveJobs(work, schedule, options.resultSizeBytesMax / 4),
   };
   const archives = new Archives(archiving);
   opened.defer(() => archives.stop());

@@ -51,20 +51,24 @@ export class Gatherer {
   readonly #folder: string;
   readonly #scratch: Scratch;
   readonly #clock: Clock;
+  readonly #sizeBytesMax: number;
   readonly #replacedAtMs = new Map<string, number>();
 
   constructor(
-    { store, folder, scratch, clock }: {
+    { store, folder, scratch, clock, sizeBytesMax = Infinity }: {
       readonly store: ObjectStore;
       readonly folder: string;
       readonly scratch: Scratch;
       readonly clock: Clock;
+      /** Lowers the size of the largest piece, which is held in memory while it is stored. */
+      readonly sizeBytesMax?: number;
     },
   ) {
     this.#store = store;
     this.#folder = folder;
     this.#scratch = scratch;
     this.#clock = clock;
+    this.#sizeBytesMax = Math.min(gatheredSizeBytesMax, sizeBytesMax);
   }
 
   /**
@@ -83,7 +87,7 @@ export class Gatherer {
     const outcome = { gatheredCount: 0, writtenCount: 0 };
     for (;;) {
       log = log.filter((piece) => !damaged.has(piece));
-      const group = groupsIn(farthest(log), sizes).at(0);
+      const group = groupsIn(farthest(log), sizes, this.#sizeBytesMax).at(0);
       if (group === undefined) break;
       const whole = await this.#gather(group, { damaged, signal });
       if (whole === undefined) continue;
@@ -213,7 +217,11 @@ function farthest(log: readonly Piece[]): Piece[] {
 }
 
 /** Returns neighbours that can become one piece. */
-function groupsIn(pieces: readonly Piece[], sizes: ReadonlyMap<string, number>): Piece[][] {
+function groupsIn(
+  pieces: readonly Piece[],
+  sizes: ReadonlyMap<string, number>,
+  sizeBytesMax: number,
+): Piece[][] {
   const groups: Piece[][] = [];
   let sizeBytes = 0;
   for (const piece of pieces) {
@@ -222,7 +230,7 @@ function groupsIn(pieces: readonly Piece[], sizes: ReadonlyMap<string, number>):
     const ownBytes = sizes.get(pieceName(piece)) ?? gatheredSizeBytesMax;
     const isNext = group !== undefined && piece.from <= group[group.length - 1].to &&
       piece.to - group[0].from <= gatheredMicrosMax &&
-      sizeBytes + ownBytes <= gatheredSizeBytesMax;
+      sizeBytes + ownBytes <= sizeBytesMax;
     if (isNext) group.push(piece);
     else groups.push([piece]);
     sizeBytes = isNext ? sizeBytes + ownBytes : ownBytes;

@@ -102,10 +102,11 @@ export class ArchiveJobs {
   #gap = { filledAtMs: -Infinity, pauseMs: gapPauseMsMin };
   #gathered = { atMs: 0, shippedBytes: 0 };
 
-  constructor(work: ArchiveWork, schedule: BackupSchedule) {
+  /** @param gatheredSizeBytesMax Lowers the size of merged log segments, on a node with little memory. */
+  constructor(work: ArchiveWork, schedule: BackupSchedule, gatheredSizeBytesMax?: number) {
     this.#work = work;
     this.#schedule = schedule;
-    this.#gatherer = new Gatherer(work);
+    this.#gatherer = new Gatherer({ ...work, sizeBytesMax: gatheredSizeBytesMax });
     const none: JobCounts = {
       successCount: 0,
       failureCount: 0,

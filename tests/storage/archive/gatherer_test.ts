@@ -56,6 +56,16 @@ Deno.test("Gatherer makes one piece of many, and deletes those an hour later onl
   deepEqual(archive.disk.list(archive.scratch.directory), []);
 });
 
+Deno.test("Gatherer keeps its pieces within a given size", async () => {
+  const archive = new TestArchive();
+  const all = [2, 3, 4, 5].map((version) => write("ka", version, `${version}`));
+  for (const from of [1, 2, 3, 4]) await archive.log(from, from + 1, all);
+  const [{ sizeBytes }] = await archive.store.list(`${folder}log/`);
+  await new Gatherer({ ...archive, folder, sizeBytesMax: 2.5 * sizeBytes }).run({ position: 5 });
+  deepEqual(await logOf(archive), ["1-2", "1-3", "2-3", "3-4", "3-5", "4-5"]);
+  deepEqual(await restored(archive, 5, "all"), ["ka@5=5", "ka@4=4", "ka@3=3", "ka@2=2"]);
+});
+
 Deno.test("Gatherer deletes nothing whose replacement cannot be read, and makes that anew", async () => {
   const archive = new TestArchive();
   const all = [write("ka", 2, "2"), write("ka", 3, "3")];
