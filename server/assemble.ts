@@ -725,7 +725,8 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
       heartbeatMs: config.number("heartbeat"),
       electionTimeoutMs: config.number("electionTimeout"),
       isLeaseOn: config.isOn("leaseReads"),
-      ...isSmall && { inFlightSizeBytesMax: Math.floor(windowBytes / 2) },
+      // Each shard has such a window for each follower, and the transport copies its entries.
+      ...isSmall && { inFlightSizeBytesMax: Math.max(1_048_576, Math.floor(windowBytes / 8)) },
     },
     watchCountMax: config.number("watchesMax"),
     watch: {

@@ -12,6 +12,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
+import { countBuffer } from "../../storage/env/mod.ts";
 import { type PeerStream, tlsHandshakeRecord } from "./stream_deno.ts";
 
 /** Size of the longest frame. */
@@ -109,6 +110,7 @@ export class PeerConnection {
         return undefined;
       }
       if (count === null || this.#isClosed) return undefined;
+      countBuffer(count);
       this.#inputEnd += count;
       this.heardAtMs = performance.now();
     }
@@ -136,6 +138,7 @@ export class PeerConnection {
         const sizeBytes = this.#waitingSizeBytes;
         this.#waiting = this.#spare;
         this.#waitingSizeBytes = 0;
+        countBuffer(sizeBytes + (direct?.length ?? 0));
         await this.#stream.write(full.subarray(0, sizeBytes));
         if (direct !== undefined && !this.#isClosed) await this.#stream.write(direct);
         direct = undefined;

@@ -43,6 +43,6 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     windowBytes: part(16),
     bufferBytes: part(4),
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
-    hasCompactionThread: limitBytes >= 1.5 * threadBytes,
+    hasCompactionThread: limitBytes >= 3 * threadBytes,
   };
 }

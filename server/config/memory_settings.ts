@@ -25,8 +25,8 @@ const componentBytes = { min: componentBytesMin, max: componentBytesMax };
 
 /** The rest of the memory limit is for requests, garbage, the runtime and the page cache. */
 const defaultFraction = 1 / 4;
-/** Much of that rest does not shrink with the limit, so a small node gets a third of what exceeds this. */
-const fixedBytes = 256 * mebibyte;
+/** Much of that rest does not shrink with the limit, so a small node gets two fifths of what exceeds this. */
+const fixedBytes = 384 * mebibyte;
 const defaultBytes = { min: 16 * mebibyte, max: 1_024 * mebibyte };
 /**
  * A default budget gives everything above this to table metadata. The other components fill whatever they get, for
@@ -76,7 +76,7 @@ export function memorySettings(
   const givenBytes = explicit("storageMemory");
   const budgetBytes = givenBytes ??
     wholeMebibytes(
-      Math.min(defaultFraction * limitBytes, (limitBytes - fixedBytes) / 3),
+      Math.min(defaultFraction * limitBytes, (limitBytes - fixedBytes) / 2.5),
       defaultBytes,
     );
   const shareOf = (name: Component): number => {

@@ -12,7 +12,7 @@ import { hasRoomForThread } from "./descriptors_deno.ts";
 
 const checkStepBytes = 4 * 1_048_576;
 
-/** Called as this thread reads files, because one long scan can fill the memory before any timer runs. */
+/** Called as this thread transfers data, because one long scan or a burst of writes can fill the memory before any timer runs. */
 export const garbageChecks: Set<() => void> = new Set();
 let uncheckedBytes = 0;
 let recoveredAtMs = 0;

@@ -13,7 +13,7 @@ function sizesOf(host: number, given: Record<string, number> = {}): number[] {
 
 Deno.test("The default memory budget follows the memory limit up to a cap", () => {
   deepEqual(sizesOf(256), [6, 4, 4, 2, 16]);
-  deepEqual(sizesOf(640), [48, 32, 32, 16, 128]);
+  deepEqual(sizesOf(704), [48, 32, 32, 16, 128]);
   deepEqual(sizesOf(1_024), [96, 64, 64, 32, 256]);
   deepEqual(sizesOf(65_536, { memoryLimit: 512 }), sizesOf(512));
   deepEqual(sizesOf(2_048), [96, 64, 320, 32, 512]);
@@ -23,7 +23,7 @@ Deno.test("The default memory budget follows the memory limit up to a cap", () =
 Deno.test("Explicit memory settings win", () => {
   deepEqual(sizesOf(512, { storageMemory: 800 }), [300, 200, 200, 100, 800]);
   deepEqual(sizesOf(512, { storageMemory: 600, memoryBudget: 100 }), [100, 200, 200, 100, 600]);
-  deepEqual(sizesOf(640, { blockCache: 1_000 }), [48, 1_000, 32, 16, 1_096]);
+  deepEqual(sizesOf(704, { blockCache: 1_000 }), [48, 1_000, 32, 16, 1_096]);
   const config = readConfig({ flags: { storageMemory: "64MiB", blockCache: "100MiB" } });
   equal(config.number("blockCache"), 100 * mebibyte);
   match(config.settings.flatMap(({ notice }) => notice ?? []).join(), /106MiB/);
