@@ -6,7 +6,6 @@
  *
  * @module
  */
-import type { ByteWriter } from "../../storage/env/mod.ts";
 import { durationHint, durationText, parseDurationMs } from "./durations.ts";
 
 export { durationText, parseDurationMs } from "./durations.ts";
@@ -44,17 +43,22 @@ export function versionstampText(version: number): string {
   return unquotedText = quotedVersionstamp(version).slice(1, 21);
 }
 
-/** Appends the versionstamp of a version. It creates no string: the entries of a page mostly differ in it. */
-export function writeVersionstamp(out: ByteWriter, version: number): void {
-  const start = out.reserve(20);
-  const bytes = out.buffer;
-  let high = Math.floor(version / 2 ** 32);
-  let low = version | 0;
-  for (let at = start + 7; at >= start; at--, high >>>= 4, low >>>= 4) {
-    bytes[at] = hexCodes[high & 15];
-    bytes[at + 8] = hexCodes[low & 15];
-  }
-  for (let at = start + 16; at < start + 20; at++) bytes[at] = hexCodes[0];
+/** Writes the versionstamp of a version and returns its end. It creates no string: the entries of a page mostly differ in it. */
+export function writeVersionstamp(view: DataView, start: number, version: number): number {
+  const high = Math.floor(version / 2 ** 32) | 0;
+  const low = version | 0;
+  view.setInt32(start, hexWord(high >>> 16));
+  view.setInt32(start + 4, hexWord(high));
+  view.setInt32(start + 8, hexWord(low >>> 16));
+  view.setInt32(start + 12, hexWord(low));
+  view.setInt32(start + 16, 0x3030_3030);
+  return start + 20;
+}
+
+/** Returns the four hexadecimal digits of the low 16 bits, as a big-endian word. */
+function hexWord(bits: number): number {
+  return hexCodes[bits >> 12 & 15] << 24 | hexCodes[bits >> 8 & 15] << 16 |
+    hexCodes[bits >> 4 & 15] << 8 | hexCodes[bits & 15];
 }
 
 /**

@@ -97,7 +97,7 @@ export const lookupBugs: readonly PlantedBug[] = [
   {
     name: "lookups: a page copies the line breaks of a matched document",
     ...page,
-    find: " && !hasControl(view, start, end)",
+    find: 'kind === "control" || ',
     replace: "",
   },
 ];

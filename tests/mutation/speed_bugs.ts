@@ -137,7 +137,7 @@ export const speedBugs: readonly PlantedBug[] = [
   {
     name: "a short cut: a page copies bytes that are not UTF-8",
     ...page,
-    find: "if (isUtf8(out.view())) ",
+    find: "if (isUtf8(page)) ",
     replace: "",
   },
   {

@@ -74,7 +74,7 @@ export function isNumber({ bytes, start }: Span): boolean {
 }
 
 /** Returns the end of the ASCII that a string can hold without escapes. */
-export function plainEnd(bytes: Uint8Array, start: number): number {
+function plainEnd(bytes: Uint8Array, start: number): number {
   let at = start;
   while (isPlain[bytes[at]] === 1) at++;
   return at;

@@ -1,6 +1,6 @@
-import { equal } from "node:assert/strict";
-import { entryJson, type EntryShape } from "../../../server/wire/entries.ts";
-import { pageJson } from "../../../server/wire/page_json.ts";
+import { deepEqual, equal } from "node:assert/strict";
+import { entryJson, type EntryShape, unportablePartOf } from "../../../server/wire/entries.ts";
+import { pageChunks, pageJson } from "../../../server/wire/page_json.ts";
 import type { StoredEntry } from "../../../server/node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
@@ -14,7 +14,9 @@ function entryOf(value: string, more: Partial<StoredEntry> = {}): StoredEntry {
 }
 
 function check(entries: readonly StoredEntry[], shape: EntryShape = {}): void {
-  const page = pageJson(entries, shape, '"cursor":null');
+  const checked: StoredEntry[] = [];
+  const page = pageJson(entries, shape, '"cursor":null', (entry) => checked.push(entry));
+  deepEqual(checked.filter(unportablePartOf), entries.filter(unportablePartOf));
   const texts = entries.map((entry) => entryJson(entry.key, entry, shape));
   equal(
     typeof page === "string" ? page : new TextDecoder("utf-8", { fatal: true }).decode(page),
@@ -24,7 +26,7 @@ function check(entries: readonly StoredEntry[], shape: EntryShape = {}): void {
 
 Deno.test("pageJson() is as entryJson() for JSON with any one byte changed, added or left out", () => {
   const whole = '{"a" : [-0.5e+1,10E2,true,false,null,{},[ ]],"\xc3\xa9\\n\\u00aF":{"b":"\\\\"}}';
-  equal(typeof pageJson([entryOf(whole)], {}, '"a":1'), "object");
+  equal(typeof pageJson([entryOf(whole)], {}, '"a":1', () => {}), "object");
   for (let at = 0; at <= whole.length; at++) {
     check([entryOf(whole.slice(0, at)), entryOf(whole.slice(at))]);
     for (const other of ["", ...'\0\n\t "\\/,:{}[]01-+.eux\x7f\xa9']) {
@@ -53,7 +55,9 @@ Deno.test("pageJson() takes any depth", () => {
 Deno.test("pageJson() is as entryJson() for text with any byte", () => {
   const bytes = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code));
   for (const part of ["", "\xef\xbb\xbf", "\xc3\xa9", ...bytes]) {
-    const texts = [part, `a${part}b`].map((text) => entryOf(text, { contentType: "text/plain" }));
+    const texts = [part, `a${part}b`, `ab${part}`, `abc${part}`, `abcd${part}`].map((text) =>
+      entryOf(text, { contentType: "text/plain" })
+    );
     for (const isExact of [false, true]) check([...texts, entryOf("1")], { isExact });
   }
 });
@@ -72,4 +76,39 @@ Deno.test("pageJson() is as entryJson() for documents that a query has matched",
 Deno.test("pageJson() writes any versionstamp", () => {
   const versions = [0, 2 ** 31, 2 ** 32 - 1, 0x6_5432_fedc_ba98, Number.MAX_SAFE_INTEGER];
   check(versions.map((version) => entryOf("1", { version })));
+});
+
+Deno.test("pageJson() reports unportable JSON at any alignment", () => {
+  const nested = [89, 90, 91].map((depth) => "[".repeat(depth) + "]".repeat(depth));
+  const numbers = ["1e999", "0.9E+999", "1e5", "9".repeat(309)];
+  const others = ['"\\ud800"', '"\\ud83d\\ude00"', "\n1e999", `["${"a".repeat(200)}",\n1]`];
+  for (const part of [...nested, ...numbers, ...others]) {
+    const entries = ["", "a", "ab", "abc"].flatMap((name) => [
+      entryOf(`{"${name}":${part}}`, { isDocument: true }),
+      entryOf(" ".repeat(name.length) + part),
+    ]);
+    for (const last of [{}, { key: '"' }, { key: "\xc3" }, { contentType: "image/png" }]) {
+      for (const isExact of [false, true]) check([...entries, entryOf(part, last)], { isExact });
+    }
+  }
+});
+
+Deno.test("pageJson() has room for the longest frame after an entry that outgrows its own", () => {
+  const longest = entryOf("1", { expiresAt: Number.MAX_SAFE_INTEGER, lease: "f".repeat(20) });
+  for (let count = 0; count < 500; count++) {
+    const escaped = entryOf(`${"\n".repeat(count)}\xf0\x9f\x98\x80`, { contentType: "text/plain" });
+    check([escaped, count % 2 === 0 ? longest : entryOf("1")]);
+  }
+});
+
+Deno.test("pageChunks() yields chunks that stay valid, and reports unportable JSON", () => {
+  const entries = [..."abcd"].map((letter) => entryOf(`"${letter.repeat(40_000)}\\ud800"`));
+  const checked: StoredEntry[] = [];
+  const chunks = [...pageChunks(entries, {}, (entry) => checked.push(entry))];
+  equal(chunks.length, 2);
+  equal(
+    chunks.map((chunk) => new TextDecoder().decode(chunk as Uint8Array)).join(),
+    entries.map((entry) => entryJson(entry.key, entry)).join(),
+  );
+  deepEqual(checked, entries);
 });
