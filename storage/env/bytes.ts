@@ -45,10 +45,10 @@ export function latin1Decode(source: Uint8Array, start: number, end: number): st
   return String.fromCharCode.apply(null, codes);
 }
 
-/** Returns a character followed by the end of a latin1 string. A short result needs no flattening. */
+/** Returns a character followed by the end of a latin1 string. The result is flat, so it compares quickly. */
 export function latin1Prepend(first: string, text: string, start: number): string {
   const length = 1 + text.length - start;
-  if (length >= charCodes.length) return first + text.slice(start);
+  if (length >= charCodes.length) return [first, text.slice(start)].join("");
   const codes = charCodes[length];
   codes[0] = first.charCodeAt(0);
   for (let at = 1; at < length; at++) codes[at] = text.charCodeAt(start + at - 1);

@@ -14,8 +14,9 @@ type Rule = readonly [pattern: RegExp, advice: string];
 
 /** Longer conditions are not typed by hand, and a transaction may have thousands. */
 const lengthMax = 512;
-/** A plain field and an integer or simple quoted text, which need no further look. */
-const usualPattern = /^!?[\w.]+(?:(?:[<>!^]?=|[<>])(?:-?\d+|"[^"\\]*"))?$/;
+/** A plain field and an integer, a word or simple quoted text, which need no further look. */
+const usualPattern =
+  /^!?[\w.]+(?:(?:[<>!^]?=|[<>])(?:-?\d+|(?!null|true|false)[a-z]+|"[^"\\]*"))?$/i;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const partsPattern = new RegExp(`^!?((?:${quoted}|[^=<>:!^"])*)(!=|<=|>=|\\^=|[=<>:])?(.*)$`, "s");
 /** A comparison with a number, which no rule matches. */

@@ -258,11 +258,7 @@ export function partsOf(entryKey: string, head: string): string[] {
   const parts: string[] = [];
   let start = head.length;
   while (entryKey[start] > "\0") {
-    let end = entryKey[start] === "3" ? numberEnd(entryKey, start) : start + 1;
-    if (entryKey[start] === "4") {
-      while (entryKey[end] > "\x01") end += entryKey[end] === "\x02" ? 2 : 1;
-      end++;
-    }
+    const end = valueEnd(entryKey, start);
     parts.push(entryKey.slice(start, end));
     start = end;
   }
@@ -270,27 +266,49 @@ export function partsOf(entryKey: string, head: string): string[] {
   return parts;
 }
 
+/** Returns the end of the value that begins at `start` in an entry. */
+function valueEnd(entryKey: string, start: number): number {
+  if (entryKey[start] === "3") return numberEnd(entryKey, start);
+  let end = start + 1;
+  if (entryKey[start] !== "4") return end;
+  while (entryKey.charCodeAt(end) > 1) end += entryKey[end] === "\x02" ? 2 : 1;
+  return end + 1;
+}
+
+/** Reads the value of one field from an entry that is not odd. @param head Of its index. */
+export function fieldValueAt(entryKey: string, head: string, place: number): FieldValue {
+  let start = head.length;
+  for (let passed = 0; passed < place; passed++) start = valueEnd(entryKey, start);
+  return decodeBetween(entryKey, start, valueEnd(entryKey, start));
+}
+
 /** Reads a value of an entry. */
 export function decodeFieldValue(part: string): FieldValue {
-  if (part[0] === "4") {
+  return decodeBetween(part, 0, part.length);
+}
+
+function decodeBetween(bytes: string, start: number, end: number): FieldValue {
+  const tag = bytes[start];
+  if (tag === "4") {
     let text = "";
-    for (let at = 1; at < part.length - 1; at++) {
-      text += part[at] === "\x02" ? String.fromCharCode(part.charCodeAt(++at) - 1) : part[at];
+    for (let at = start + 1; at < end - 1; at++) {
+      text += bytes[at] === "\x02" ? String.fromCharCode(bytes.charCodeAt(++at) - 1) : bytes[at];
     }
     return text;
   }
-  if (part[0] !== "3") return part === "5" ? null : part === "2";
-  let [high, low] = [0, 0];
-  for (let at = 1; at <= 5; at++) {
-    high = high << 7 | part.charCodeAt(at) & 0x7f;
-    low = low << 7 | part.charCodeAt(at + 5) & 0x7f;
+  if (tag !== "3") return tag === "5" ? null : tag === "2";
+  let high = 0;
+  let low = 0;
+  for (let at = start + 1; at <= start + 5; at++) {
+    high = high << 7 | bytes.charCodeAt(at) & 0x7f;
+    low = low << 7 | bytes.charCodeAt(at + 5) & 0x7f;
   }
   const isNegative = high >= 0;
   bits.setInt32(0, isNegative ? ~high : high & 0x7fff_ffff);
   bits.setInt32(4, isNegative ? ~low : low);
   const number = bits.getFloat64(0);
-  return part.length > numberLength
-    ? offsetBase(number) + BigInt(part.slice(numberLength + 2))
+  return end - start > numberLength
+    ? offsetBase(number) + BigInt(bytes.slice(start + numberLength + 2, end))
     : number;
 }
 

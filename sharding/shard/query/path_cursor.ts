@@ -33,6 +33,7 @@ type WalkedRange = StoreRange & TreeRange;
 type Pieces = Generator<WalkedEntry | WalkedRange | undefined, undefined, undefined>;
 
 const sortedCountMax = 64;
+const noBytes = new Uint8Array(0);
 
 /** Returns the entries of the odd keys in an index, from the first to the last of some spans of keys. */
 export function oddSpanOf({ head }: Path, keySpans: readonly TreeRange[]): TreeRange | undefined {
@@ -52,7 +53,7 @@ export class PathCursor implements StoreCursor {
   isPaused = true;
   key = "";
   version = 0;
-  source: Uint8Array = new Uint8Array(0);
+  source: Uint8Array = noBytes;
   valueStart = 0;
   valueEnd = 0;
   readonly #walk: PathWalk;

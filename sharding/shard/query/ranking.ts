@@ -143,7 +143,11 @@ export class Ranking {
     for (let place = 0; place < kept.length; place++) {
       const { key, values, entry } = kept[place];
       let sizeBytes = this.sizeBytes + key.length + entry.bytes.length;
-      for (const value of values) if (typeof value === "string") sizeBytes += value.length;
+      // The arrays differ in their kind of elements, which makes an iterator slow.
+      for (let field = 0; field < values.length; field++) {
+        const value = values[field];
+        if (typeof value === "string") sizeBytes += value.length;
+      }
       if (place === this.#limit || (place > 0 && sizeBytes > this.#sizeBytesMax)) {
         this.bar = { key, values };
         kept.length = place;

@@ -3,6 +3,7 @@ import {
   encodeFieldValue,
   entriesOf,
   entryCountMax,
+  fieldValueAt,
   textSizeBytesMax,
 } from "../../../../sharding/shard/indexes/entries.ts";
 import { compareValues, finite } from "../../../../sharding/shard/documents/fields.ts";
@@ -82,4 +83,12 @@ Deno.test("A key with long arrays or large entries is odd", () => {
   equal(isOdd({ a: { b: true }, c: same(2_000) }), false);
   const many = { a: { b: [..."abcdefghijklmnopqrst"] } };
   deepEqual([1_500, 1_700].map((length) => isOdd(many, "k".repeat(length))), [false, true]);
+});
+
+Deno.test("fieldValueAt() reads any value before and after any other", () => {
+  const values = [null, false, true, 0, -1.5, 2n ** 64n + 1n, -(2n ** 64n) - 1n, "", "6\0\x01\x02"];
+  for (const pair of values.flatMap((first) => values.map((second) => [first, second]))) {
+    const entryKey = `head${pair.map(encodeFieldValue).join("")}\0key`;
+    deepEqual([0, 1].map((place) => fieldValueAt(entryKey, "head", place)), pair);
+  }
 });
