@@ -91,8 +91,8 @@ export const indexBugs: readonly PlantedBug[] = [
   {
     name: "a version is closed above a declaration that is not settled",
     file: "sharding/shard/commands/locks.ts",
-    find: "keys: new Map(), hasWrites };",
-    replace: "keys: new Map(), hasWrites: false };",
+    find: "keys: new Map(),\n      hasWrites,",
+    replace: "keys: new Map(), hasWrites: false,",
     tests: declare,
   },
   {

@@ -49,8 +49,8 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a stamped key in another shard has the version at which it was prepared",
     file: "sharding/shard/commands/commit.ts",
-    find: "const key = locked.endsWith(prepared)",
-    replace: "const key = locked === prepared",
+    find: "return key.endsWith(prepared)",
+    replace: "return key === prepared",
     tests: ["tests/sharding/router/transactions_test.ts"],
   },
   {

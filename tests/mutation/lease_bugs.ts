@@ -50,8 +50,8 @@ export const leaseBugs: readonly PlantedBug[] = [
     ...simulation,
     name: "a participant forgets the members of a lease",
     file: "sharding/shard/commands/commit.ts",
-    find: "return decodeLeaseWrites(envelope);",
-    replace: "return [];",
+    find: "of decodeLeaseWrites(envelope))",
+    replace: "of [])",
   },
   {
     ...expiry("deposed leader"),

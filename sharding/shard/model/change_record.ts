@@ -135,7 +135,7 @@ export class ChangeRecordBuilder {
     }
     const hasWriter = writer !== this.#lastWriter;
     out.varint(changeCount * 2 + (hasWriter ? 1 : 0));
-    if (hasWriter) out.bytesPrefixed(encodedWriter(writer));
+    if (hasWriter) encodeWriter(out, writer);
     this.#lastVersion = version;
     this.#lastWriter = writer;
     this.#openCount = changeCount;
@@ -243,12 +243,8 @@ function decodeChange(reader: ByteReader): Change {
   return { kind: ChangeKind.link, key: linkedKeyOf(key), entry: key };
 }
 
-let lastEncoded = { writer: "", bytes: new Uint8Array(0) };
-
-/** Returns the UTF-8 of a writer. Each record names one, and usually the same. */
-function encodedWriter(writer: string): Uint8Array {
-  if (writer !== lastEncoded.writer) {
-    lastEncoded = { writer, bytes: new TextEncoder().encode(writer) };
-  }
-  return lastEncoded.bytes;
+/** Appends a writer in UTF-8. Each record names one, and encoding it is slow. */
+function encodeWriter(out: ByteWriter, writer: string): void {
+  if (/[\x80-\uffff]/.test(writer)) out.bytesPrefixed(new TextEncoder().encode(writer));
+  else out.latin1Prefixed(writer);
 }
