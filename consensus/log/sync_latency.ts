@@ -27,7 +27,6 @@ export class SyncLatency {
   #startMs: number | undefined;
   #endMs = -Infinity;
   #tickCount = 0;
-  #isBlocking = false;
   #timer: Timer | undefined;
 
   constructor(clock: Clock) {
@@ -62,19 +61,12 @@ export class SyncLatency {
     this.#arm();
   }
 
-  /** Counts the pending sync in full: it blocks the thread, so no tick can run. */
-  blocks(): void {
-    this.#isBlocking = true;
-  }
-
   finished(): void {
     if (this.#startMs === undefined) return;
     this.#endMs = this.#clock.monotonicMs();
     this.#recentMs[2] = this.#recentMs[1];
     this.#recentMs[1] = this.#recentMs[0];
-    const countedMsMax = this.#isBlocking ? Infinity : (this.#tickCount + 1) * tickMs;
-    this.#recentMs[0] = Math.min(this.#endMs - this.#startMs, countedMsMax);
-    this.#isBlocking = false;
+    this.#recentMs[0] = Math.min(this.#endMs - this.#startMs, (this.#tickCount + 1) * tickMs);
     this.#startMs = undefined;
     this.#tickCount = 0;
   }

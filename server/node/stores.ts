@@ -61,8 +61,6 @@ export interface StoresConfig extends HostedFolder {
   readonly dataDirectory: string;
   /** Merges sstables. Not closed by the node. */
   readonly executor: CompactionExecutor;
-  /** Returns the number of requests that have reached this thread. Without it, no sync blocks the thread. */
-  readonly countArrivals?: () => number;
   /** Called with errors after which the process must end. May be called more than once. */
   onFatal(error: unknown): void;
 }
@@ -314,13 +312,6 @@ export async function openGroups(
     machine,
     initialMembership: foundersOf(identity, { isMeta: true }),
   });
-  log.syncPolicy.countArrivals = () => {
-    const { voters, votersOutgoing, learners } = metaGroup.membership;
-    // A node with peers must keep answering them while its disk stalls.
-    const isAlone = voters.length + votersOutgoing.length + learners.length === 1 &&
-      voters[0] === identity.nodeId;
-    return isAlone ? config.countArrivals?.() : undefined;
-  };
   const openGroup = async (tree: ShardTree): Promise<ShardGroup> => {
     const { groupId, engine, replica, record } = tree;
     // The list of another cluster is that of before `recover-quorum`.

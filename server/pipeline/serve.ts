@@ -207,7 +207,6 @@ export class RequestServer implements ExchangeHost {
     exchange.isRead = route.traits.retry === "always";
     this.audit.began(route, exchange);
     this.#inWorkCount++;
-    if (this.context.meter !== undefined) this.context.meter.arrivalCount++;
     let answer: Response | Promise<Response>;
     try {
       this.#admit(route, exchange);

@@ -92,7 +92,7 @@ export interface ServedConfig {
   readonly database: Database;
   readonly clock: Clock;
   /** Counts the operations. */
-  readonly meter?: { arrivalCount: number; requestCount: number };
+  readonly meter?: { requestCount: number };
   /** Returns the part that this thread has in each shard. Only needed among several data threads. */
   standings?(): Standings;
 }
@@ -110,7 +110,7 @@ const smallSizeBytesMax = 65_536;
 
 /** Answers the calls of one front. */
 export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase {
-  const { database, clock, meter = { arrivalCount: 0, requestCount: 0 } } = config;
+  const { database, clock, meter = { requestCount: 0 } } = config;
   const holdOf = serveHolds(port, database);
   serveWatches(port, database);
   const queries = new Set<number>();
@@ -166,7 +166,6 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   };
 
   port.serve(getCode, (question, id) => {
-    meter.arrivalCount++;
     meter.requestCount++;
     const key = question.latin1Prefixed();
     const leftMs = readData<number>(question);
@@ -177,7 +176,6 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   });
 
   port.serve(runCode, (question, id) => {
-    meter.arrivalCount++;
     meter.requestCount++;
     const command = readData<Command>(question);
     const options = {
@@ -203,7 +201,6 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   port.handle("query_end", (number: number) => queries.delete(number));
 
   port.handle("database", async ([method, args, given]: [PlainMethod, unknown[], PortOptions]) => {
-    meter.arrivalCount++;
     meter.requestCount++;
     const { deadlineMs: leftMs, snapshot, onStep, refusalOf } = given;
     try {

@@ -91,7 +91,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the log is not synced",
     file: "consensus/log/node_log.ts",
-    find: "syncOrFail(current.file.path, () => current.file.sync(mayBlock));",
+    find: "syncOrFail(current.file.path, () => current.file.sync());",
     replace: "undefined;",
     tests: crashPoints,
   },

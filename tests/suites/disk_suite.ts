@@ -238,14 +238,6 @@ const nameTests: Record<string, DiskTest> = {
     ok(disk.exists(root));
   },
 
-  "a sync that may block keeps the written bytes": async ({ disk, root }) => {
-    const file = disk.open(`${root}/a`, "create");
-    file.writeSync(new Uint8Array(3), 0);
-    await file.sync(true);
-    equal(file.sizeBytes(), 3);
-    file.close();
-  },
-
   "syncDirectory() refuses a missing folder": async ({ disk, root }) => {
     await disk.syncDirectory(root);
     await rejects(disk.syncDirectory(`${root}/none`), failsWith("not_found"));
