@@ -583,7 +583,8 @@ export class PeerChannel {
       if (!this.#receivedCalls.isNew(source, incarnation, number)) continue;
       const options = { deadlineMs: nowMs + leftMs };
       const answer = leftMs === noResponseMs ? () => {} : respond;
-      attempt(() => this.#handlerOf(this.#callHandlers, kind)(source, body, options)).then(
+      // A closure over the body would keep it in memory until the response.
+      this.#runHandler(kind, source, body, options).then(
         (answerBody) => answer({ number, tag: itemKinds.answer, body: answerBody }),
         (error) => {
           if (!(error instanceof PeerCallError)) {
@@ -592,6 +593,15 @@ export class PeerChannel {
           answer({ number, tag: itemKinds.failure, body: encodeCallError(error) });
         },
       );
+    }
+  }
+
+  /** Turns what a handler throws at once into a rejection. */
+  #runHandler(kind: string, ...call: Parameters<CallHandler>): Promise<Uint8Array> {
+    try {
+      return this.#handlerOf(this.#callHandlers, kind)(...call);
+    } catch (error) {
+      return Promise.reject(error);
     }
   }
 
@@ -634,13 +644,4 @@ export class PeerChannel {
 
 function laneOf(sizeBytes: number): Lane {
   return sizeBytes >= bulkItemSizeBytes ? "bulk" : "control";
-}
-
-/** Turns what a handler throws at once into a rejection. */
-function attempt(run: () => Promise<Uint8Array>): Promise<Uint8Array> {
-  try {
-    return run();
-  } catch (error) {
-    return Promise.reject(error);
-  }
 }

@@ -50,8 +50,6 @@ const readCounts: Partial<Record<Workload, number>> = { read: 1, kvRead: 1, quer
 const assumedReadBytes = { small: 131_072, large: 1_048_576 };
 /** After this time without a start, a small node starts one more read: the others may wait for an unavailable shard. */
 const stalledReadsMs = 2_000;
-/** A replica also stores the writes that other nodes admit, so each admits only its part. */
-const writerCount = 3;
 
 /** Size above which a body waits before it is received. */
 export const smallBodyBytes = 16_384;
@@ -348,10 +346,9 @@ export class AdmissionController {
     const { window, baseCost, bufferedBytes, isLarge, readCount } = flow;
     const { plan, hasLargeValues } = this.memory;
     // The first request of a tenant may exceed the plan, as it may the window.
-    const windowBytes = (lane.activeCount === 0 && !isUpload ? 2 : 1) * plan.windowBytes;
-    if (isLarge) {
-      return (isUpload ? bufferedBytes : writerCount * window.cost * bytesPerCost) < windowBytes;
-    }
+    const windowBytes = (lane.activeCount === 0 && !isUpload ? 2 : 1) *
+      (isLarge && !isUpload ? plan.writeBytes : plan.windowBytes);
+    if (isLarge) return (isUpload ? bufferedBytes : window.cost * bytesPerCost) < windowBytes;
     const assumedBytes = hasLargeValues ? assumedReadBytes.large : assumedReadBytes.small;
     return window.cost / baseCost * readCount * assumedBytes < windowBytes ||
       nowMs - flow.lastStartMs >= stalledReadsMs;

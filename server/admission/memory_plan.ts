@@ -22,8 +22,12 @@ export interface MemoryPlan {
   readonly requestBytes: number;
   /** Values that one request may read. */
   readonly resultBytes: number;
-  /** Bodies of one workload that are in progress, and the values of one page. */
+  /** Uploads or reads of one workload that are in progress, and the values of one page. */
   readonly windowBytes: number;
+  /** Large writes of one workload that this node has admitted. Replication copies them several times. */
+  readonly writeBytes: number;
+  /** Requests of one kind that all other nodes together have forwarded. */
+  readonly forwardedBytes: number;
   /** Each pool of buffers: HTTP/2 uploads, and unread HTTP/2 responses. */
   readonly bufferBytes: number;
   /** Applies to reader threads, and separately to automatic HTTP workers. */
@@ -41,6 +45,8 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     requestBytes,
     resultBytes: part(8),
     windowBytes: part(16),
+    writeBytes: part(48),
+    forwardedBytes: part(24),
     bufferBytes: part(4),
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
     hasCompactionThread: limitBytes >= 3 * threadBytes,

@@ -28,6 +28,7 @@ import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
 import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts";
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
+import { PeerBudget } from "../../sharding/shard/rpc/peer_budget.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import {
   type ClusterRole,
@@ -102,7 +103,13 @@ export async function openParts(
   const holdsData = identity.role === "data" || identity.role === "learner";
   let isClosing = false;
   const { nodeId } = identity;
-  const calls = new GroupCalls({ nodeId, channel, clock, isClosing: () => isClosing });
+  const budget = options.peerPoolSizeBytes === Infinity ? undefined : new PeerBudget({
+    poolSizeBytes: options.peerPoolSizeBytes,
+    clock,
+    isConnected: (peerId) => channel.isConnected(peerId),
+  });
+  opened.defer(() => budget?.stop());
+  const calls = new GroupCalls({ nodeId, channel, clock, budget, isClosing: () => isClosing });
   const { oracle, archived } = stores;
   const { machine, metaGroup, host } = groups;
   archived.start({ machine, group: metaGroup, calls, clock });

@@ -33,6 +33,8 @@ export interface NodeOptions {
   readonly valueSizeBytesMax: number;
   /** Values that one batch or transaction may read within the memory limit. */
   readonly resultSizeBytesMax: number;
+  /** Memory for each kind of request that other nodes forward. */
+  readonly peerPoolSizeBytes: number;
   /** Memory for the memtables of all trees. */
   readonly memoryBudgetBytes: number;
   /** Data threads of the process, which share its disk. */
@@ -85,6 +87,7 @@ export const nodeOptionsDefault: NodeOptions = {
   watch: {},
   valueSizeBytesMax: valueSizeBytesDefault,
   resultSizeBytesMax: Infinity,
+  peerPoolSizeBytes: Infinity,
   // Room for the active memtable and two that are being flushed.
   memoryBudgetBytes: 96 * mebibyte,
   dataThreadCount: 1,

@@ -24,6 +24,7 @@ import { resharding, toCallError } from "../shard/model/failures.ts";
 import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import type { ShardCall } from "../shard/reads/dispatcher.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
+import type { Grant } from "../shard/rpc/peer_budget.ts";
 import { withSpareMarks } from "./byte_order_marks.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
@@ -50,7 +51,7 @@ export interface HolderAnswer<Answer> {
 /** Dependencies of {@linkcode HolderCalls}. */
 export interface HolderCallsConfig {
   readonly nodeId: NodeId;
-  readonly calls: Pick<GroupCalls, "handle" | "atNode">;
+  readonly calls: Pick<GroupCalls, "handle" | "atNode" | "budget">;
   readonly channel: Pick<PeerChannel, "protocolOf">;
   /** The calls are about this group on the wire: every node has it. */
   readonly metaGroup: GroupView;
@@ -71,6 +72,13 @@ type Asked = readonly [groupId: number, given: number, question: unknown, id?: s
 /** Bytes of the answer, or the number and the size of a large one. */
 type Told = Uint8Array | readonly [number: number, sizeBytes: number];
 
+/** An answer that waits to be fetched. */
+interface Kept {
+  readonly bytes: Uint8Array;
+  readonly grant?: Grant;
+  timer?: Timer;
+}
+
 const packr = new Packr({
   useRecords: false,
   mapsAsObjects: true,
@@ -78,6 +86,8 @@ const packr = new Packr({
   useBigIntExtension: true,
 });
 const pieceSizeBytes = 1_048_576;
+/** A small node has larger answers fetched, so that it reads at the pace of the asker. */
+const pushedSizeBytesMax = 65_536;
 /** Time for which a large answer waits for the next piece to be fetched. */
 const keptMs = 10_000;
 const restKind = kindOf<readonly [number: number, start: number], Uint8Array>("rest");
@@ -89,7 +99,7 @@ export class HolderCalls {
   /** The ID of the newest write fence that another node has reported. */
   fenceId = 0;
   readonly #config: HolderCallsConfig;
-  readonly #large = new Map<number, { readonly bytes: Uint8Array; timer?: Timer }>();
+  readonly #large = new Map<number, Kept>();
   /** Ids of the cancellable calls that run on this node. Removing one cancels it. */
   readonly #running = new Set<string>();
   #lastNumber: number;
@@ -109,25 +119,42 @@ export class HolderCalls {
 
   /** Answers a kind of call from now on. */
   serve<Question, Answer>(kind: HolderKind<Question, Answer>): void {
-    const { calls, channel, metaGroup, oracle } = this.#config;
+    const { calls, metaGroup, oracle } = this.#config;
+    const budget = kind.returnsValues === true ? calls.budget : undefined;
     calls.handle(kindOf<Asked, Told>(kind.name), metaGroup, async (asked, options, source) => {
       const [groupId, given, question, id] = asked;
       oracle.heard(given);
-      const call = { kind, groupId, question: question as Question };
-      let told = await this.#answer(call, options, id);
-      if (told.stage && (source === undefined || !peerSupports(channel, source, "timelines"))) {
-        const { stage: _, ...older } = told;
-        told = older;
+      const limited = budget && kind.limitPage?.(question as Question, budget.poolSizeBytes);
+      const call = { kind, groupId, question: (limited ?? question) as Question };
+      if (budget === undefined || source === undefined) {
+        const bytes = this.#encode(await this.#answer(call, options, id), source);
+        return bytes.length <= pieceSizeBytes ? bytes : this.#announce({ bytes });
       }
-      const isOlder = told.abandoned !== undefined && source !== undefined &&
-        !peerSupports(channel, source, "abandonedInAnswers");
-      const bytes = packed().encode(
-        isOlder ? { closedVersion: told.closedVersion, answer: told.answer } : told,
-      );
-      if (bytes.length <= pieceSizeBytes) return bytes;
-      this.#keep(++this.#lastNumber, bytes);
-      return [this.#lastNumber, bytes.length] as const;
+      const demand = { pool: kind.name, group: { groupId }, sizeBytes: 0, returnsValues: true };
+      const grant = await budget.acquire({ ...demand, source, deadlineMs: options.deadlineMs });
+      let isKept = false;
+      try {
+        const bytes = this.#encode(await this.#answer(call, options, id), source);
+        budget.noteResponse(grant, bytes.length);
+        isKept = bytes.length > pushedSizeBytesMax;
+        return isKept ? this.#announce({ bytes, grant }) : bytes;
+      } finally {
+        if (!isKept) budget.release(grant);
+      }
     });
+  }
+
+  #encode(told: HolderAnswer<unknown>, source: NodeId | undefined): Uint8Array {
+    const { channel } = this.#config;
+    if (told.stage && (source === undefined || !peerSupports(channel, source, "timelines"))) {
+      const { stage: _, ...older } = told;
+      told = older;
+    }
+    const isOlder = told.abandoned !== undefined && source !== undefined &&
+      !peerSupports(channel, source, "abandonedInAnswers");
+    return packed().encode(
+      isOlder ? { closedVersion: told.closedVersion, answer: told.answer } : told,
+    );
   }
 
   /** Calls a holder once. @throws {ConsensusError} @throws {PeerCallError} */
@@ -225,18 +252,29 @@ export class HolderCalls {
     }
   }
 
-  #keep(number: number, bytes: Uint8Array): void {
+  #announce(kept: Kept): Told {
+    this.#keep(++this.#lastNumber, kept);
+    return [this.#lastNumber, kept.bytes.length];
+  }
+
+  #keep(number: number, kept: Kept): void {
     if (this.#isStopped) return;
-    const timer = this.#config.clock.setTimer(keptMs, () => this.#large.delete(number));
-    this.#large.set(number, { bytes, timer });
+    kept.timer = this.#config.clock.setTimer(keptMs, () => this.#forget(number, kept));
+    this.#large.set(number, kept);
+  }
+
+  #forget(number: number, { grant }: Kept): void {
+    this.#large.delete(number);
+    if (grant !== undefined) this.#config.calls.budget?.release(grant);
   }
 
   #piece([number, start]: readonly [number, number]): Uint8Array {
-    const { bytes, timer } = this.#large.get(number) ?? {};
-    if (bytes === undefined) throw new PeerCallError("not_leader", "Cannot continue the response");
+    const kept = this.#large.get(number);
+    if (kept === undefined) throw new PeerCallError("not_leader", "Cannot continue the response");
+    const { bytes, timer } = kept;
     timer?.cancel();
-    this.#large.delete(number);
-    if (start + pieceSizeBytes < bytes.length) this.#keep(number, bytes);
+    if (start + pieceSizeBytes < bytes.length) this.#keep(number, kept);
+    else this.#forget(number, kept);
     return bytes.subarray(start, start + pieceSizeBytes);
   }
 }

@@ -32,6 +32,7 @@ export interface KeyRequest extends Pick<ReadOptions, "freshness"> {
 /** The call of a get. A get has no descriptor, so that a local one allocates no request or context. */
 export const getCall: ShardCall<KeyRequest, GetResult> = {
   name: "get",
+  returnsValues: true,
   answer: ({ key, ...options }, { shard, deadlineMs }) =>
     shard.reads.get(key, { ...options, deadlineMs }),
 };

@@ -49,6 +49,11 @@ interface Lane {
 
 const scanCall: ShardCall<ScanRequest, ScanResult> = {
   name: "scan",
+  returnsValues: true,
+  limitPage: (request, sizeBytesMax): ScanRequest => ({
+    ...request,
+    sizeBytesMax: Math.min(request.sizeBytesMax, sizeBytesMax),
+  }),
   answer: ({ range, ...options }, { shard, deadlineMs, onStep }) =>
     shard.reads.scan(range, { ...options, deadlineMs, onStep }),
 };

@@ -36,6 +36,7 @@ const noBytes = new Uint8Array(0);
 
 const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> = {
   name: "values",
+  returnsValues: true,
   async answer({ keys, at, sizeBytesMax, keysOnly, areLeases }, { shard, clock, deadlineMs }) {
     const entryOf = areLeases === true ? recordEntryOf : treeKeyOf;
     await reachHere(shard, at, { deadlineMs });

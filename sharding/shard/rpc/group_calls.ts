@@ -28,6 +28,7 @@ import {
 } from "../../../consensus/mod.ts";
 import { ByteReader, type ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
+import type { PeerBudget } from "./peer_budget.ts";
 import { type CallEffect, retry } from "./retry.ts";
 
 /** The leader of a group, as this node knows it. */
@@ -115,6 +116,7 @@ export interface GroupCallsConfig {
   readonly nodeId: NodeId;
   readonly channel: PeerChannel;
   readonly clock: Clock;
+  readonly budget?: PeerBudget;
   isClosing(): boolean;
 }
 
@@ -125,12 +127,15 @@ interface Registered {
 
 /** The calls about groups of one node: those that it makes, and those that it answers. */
 export class GroupCalls {
+  /** Memory for the requests of other nodes. Only a small node bounds it. */
+  readonly budget?: PeerBudget;
   readonly #config: GroupCallsConfig;
   /** By kind, then by group. */
   readonly #handlers = new Map<string, Map<number, Registered>>();
 
   constructor(config: GroupCallsConfig) {
     this.#config = config;
+    this.budget = config.budget;
   }
 
   get clock(): Clock {
@@ -230,7 +235,8 @@ export class GroupCalls {
     return retry(attempt, { effect, deadlineMs, clock, isClosing });
   }
 
-  async #answer<Question, Answer>(
+  /** Not async: that would keep the body in memory until the response. */
+  #answer<Question, Answer>(
     kind: CallKind<Question, Answer>,
     body: Uint8Array,
     options: { readonly deadlineMs: number },
@@ -240,9 +246,9 @@ export class GroupCalls {
       const reader = new ByteReader(body);
       const handler = this.#handlerOf(kind, reader.varint());
       const question = kind.question.decode(reader.bytes(reader.remaining));
-      return kind.answer.encode(await handler(question, options, source));
+      return encodeAnswer(kind.answer, handler(question, options, source));
     } catch (error) {
-      throw toCallError(error);
+      return Promise.reject(toCallError(error));
     }
   }
 
@@ -261,6 +267,17 @@ export class GroupCalls {
     }
     const reason = `this node does not lead group ${groupId}`;
     throw new PeerCallError("not_leader", `Cannot serve ${name}: ${reason}`);
+  }
+}
+
+async function encodeAnswer<Answer>(
+  codec: Codec<Answer>,
+  answer: Promise<Answer>,
+): Promise<Uint8Array> {
+  try {
+    return codec.encode(await answer);
+  } catch (error) {
+    throw toCallError(error);
   }
 }
 

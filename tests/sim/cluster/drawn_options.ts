@@ -57,6 +57,8 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
     // About half of the starts evict table metadata, and half evict the entries of other groups.
     metadataCacheBytes: (segmentSizeBytes > 8 * kibibyte ? 4 : 1_024) * kibibyte,
     raftCacheBytes: (memtableSizeBytesMax > 16 * kibibyte ? 16 : 1_024) * kibibyte,
+    // A quarter of the starts serve one forwarded request of each kind at a time.
+    peerPoolSizeBytes: segmentSizeBytes === 16 * kibibyte ? kibibyte : Infinity,
     handOverMs: one([0, 500, 2_000]),
     // A build takes many steps.
     buildKeyCount: memtableSizeBytesMax / (8 * kibibyte),
