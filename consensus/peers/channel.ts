@@ -189,6 +189,7 @@ export class PeerChannel {
     });
     this.#gatherer = new FrameGatherer({
       clock,
+      keptSizeBytesMax: direct.keptSizeBytesMax,
       versionOf: (target) => Math.min(transport.protocolOf(target), protocolVersionMax),
       beforeFlush: () => this.#many.flush(),
       send: (frame, gathering, isTransferred) => this.#send(frame, gathering, isTransferred),

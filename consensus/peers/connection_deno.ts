@@ -43,6 +43,8 @@ export class PeerConnection {
   #inputEnd = 0;
   /** Size of the longest frame that is taken. */
   frameSizeBytesMax = strangeFrameSizeBytesMax;
+  /** Size of the largest buffer that is reused. */
+  keptSizeBytesMax: number = bufferSizeBytesKept;
   /** Time when the last bytes came. */
   heardAtMs = performance.now();
   /** Frames taken since the owner last reset it. */
@@ -142,7 +144,7 @@ export class PeerConnection {
         await this.#stream.write(full.subarray(0, sizeBytes));
         if (direct !== undefined && !this.#isClosed) await this.#stream.write(direct);
         direct = undefined;
-        this.#spare = full.length <= bufferSizeBytesKept
+        this.#spare = full.length <= this.keptSizeBytesMax
           ? full
           : new Uint8Array(bufferSizeBytesStart);
       }
@@ -175,7 +177,7 @@ export class PeerConnection {
     const body = this.#input.subarray(start + headSizeBytes, start + sizeBytes);
     this.#inputStart += sizeBytes;
     // The start of the buffer is still in the CPU's cache. A large buffer fills up instead, and is then replaced.
-    if (this.#inputStart === this.#inputEnd && this.#input.length <= bufferSizeBytesKept) {
+    if (this.#inputStart === this.#inputEnd && this.#input.length <= this.keptSizeBytesMax) {
       this.#inputStart = this.#inputEnd = 0;
     }
     const found = crc32(body);
@@ -188,7 +190,7 @@ export class PeerConnection {
     if (this.#inputStart + sizeBytes <= this.#input.length && this.#inputEnd < this.#input.length) {
       return;
     }
-    const isLarge = this.#input.length > bufferSizeBytesKept && sizeBytes <= bufferSizeBytesStart;
+    const isLarge = this.#input.length > this.keptSizeBytesMax && sizeBytes <= bufferSizeBytesStart;
     const capacity = isLarge ? bufferSizeBytesStart : Math.max(this.#input.length, sizeBytes);
     const target = capacity === this.#input.length ? this.#input : new Uint8Array(
       Math.max(capacity, held + 1),

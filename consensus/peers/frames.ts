@@ -80,6 +80,8 @@ export interface ItemTarget {
 /** Dependencies of a {@linkcode FrameGatherer}. */
 export interface FrameGathererConfig {
   readonly clock: Clock;
+  /** Size of the largest buffer that is reused. */
+  readonly keptSizeBytesMax?: number;
   versionOf(target: NodeId): number;
   /** Is called before the frames of a turn leave. It may add items. */
   beforeFlush?(): void;
@@ -183,7 +185,8 @@ export class FrameGatherer {
     const { out } = gathering;
     if (out.length === 0) return;
     // The memory of a very large frame is not reused, so the transport need not copy it.
-    const isTransferred = out.buffer.length > 2 * frameSizeBytesMax;
+    const isTransferred =
+      out.buffer.length > (this.#config.keptSizeBytesMax ?? 2 * frameSizeBytesMax);
     this.#config.send(out.view(), gathering, isTransferred);
     if (isTransferred) gathering.out = new ByteWriter(frameSizeBytesStart);
     else out.clear();

@@ -48,6 +48,8 @@ export interface TransportIdentity {
 export interface Transport {
   /** Set if this node keeps to an older version of the protocol than its program knows. */
   readonly protocolVersionMax?: number;
+  /** Lowers the size of the buffers that are kept for each peer, on a node with little memory. */
+  readonly keptSizeBytesMax?: number;
   /** Begins to take connections and frames. Called once. */
   start(handler: TransportHandler): Promise<void>;
   /** Sets the identity of this node, once it is known. Earlier connections are closed. */

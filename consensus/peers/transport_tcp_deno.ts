@@ -119,6 +119,10 @@ export class TcpTransport implements Transport {
     });
   }
 
+  get keptSizeBytesMax(): number | undefined {
+    return this.#options.keptSizeBytesMax;
+  }
+
   get protocolVersionMax(): number | undefined {
     return this.#options.protocolVersionMax;
   }
@@ -405,6 +409,7 @@ export class TcpTransport implements Transport {
 
   /** Delivers frames until the connection ends. */
   async #serve(peer: Peer, lane: Lane, connection: PeerConnection): Promise<void> {
+    connection.keptSizeBytesMax = this.keptSizeBytesMax ?? connection.keptSizeBytesMax;
     const before = peer.connections.get(lane);
     peer.connections.set(lane, connection);
     before?.close();
@@ -515,6 +520,8 @@ export interface TcpTransportOptions {
   readonly handshakeMsMax?: number;
   /** Queue of one node and lane; 32 MiB unless given. */
   readonly queueSizeBytesMax?: number;
+  /** See {@linkcode Transport.keptSizeBytesMax}. */
+  readonly keptSizeBytesMax?: number;
 }
 
 /** Figures for metrics and status. All but `openCount` and `queuedBytes` only rise. */

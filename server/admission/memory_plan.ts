@@ -30,6 +30,8 @@ export interface MemoryPlan {
   readonly forwardedBytes: number;
   /** Each pool of buffers: HTTP/2 uploads, and unread HTTP/2 responses. */
   readonly bufferBytes: number;
+  /** Each of the buffers that are kept for a peer: four for each connection. */
+  readonly peerBufferBytes: number | undefined;
   /** Applies to reader threads, and separately to automatic HTTP workers. */
   readonly threadCount: number;
   readonly hasCompactionThread: boolean;
@@ -48,6 +50,7 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     writeBytes: part(48),
     forwardedBytes: part(24),
     bufferBytes: part(4),
+    peerBufferBytes: isSmall ? part(256) : undefined,
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
     hasCompactionThread: limitBytes >= 3 * threadBytes,
   };

@@ -1,5 +1,5 @@
 /**
- * Three nodes, each in a cgroup whose memory limit the kernel enforces.
+ * Nodes in cgroups whose memory limit the kernel enforces.
  *
  * @module
  */
@@ -30,16 +30,6 @@ for (const limitMebibytes of [256, 512]) {
       async fn() {
         await using stack = new AsyncDisposableStack();
         const cluster = await start(stack, { limitMebibytes, isSecured });
-        const check = async (name: keyof typeof memoryLoads): Promise<void> => {
-          const outcomes = await runLoad(cluster.running, memoryLoads[name]);
-          const report = `${name}: ${JSON.stringify(outcomes)}`;
-          deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
-          const allowed = [...statuses, tooLarge[name]];
-          ok(
-            outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)),
-            report,
-          );
-        };
         const leader = await cluster.leader();
         const [late, follower] = cluster.nodes.filter((node) => node !== leader);
         await until("a write", () => follower.takesWrite());
@@ -47,10 +37,12 @@ for (const limitMebibytes of [256, 512]) {
           [leader, follower].map((node) => node.ask("/v1/watch?key=last")),
         );
         await late.kill();
-        await check("puts");
+        await check(cluster, "puts");
         late.start();
         await late.whenReady();
-        for (const name of Object.keys(memoryLoads)) await check(name as keyof typeof memoryLoads);
+        for (const name of Object.keys(memoryLoads)) {
+          await check(cluster, name as keyof typeof memoryLoads);
+        }
         await until(
           "the last write",
           () => succeeds(late, "/v1/kv/last", { method: "PUT", body: "1" }),
@@ -69,9 +61,45 @@ for (const limitMebibytes of [256, 512]) {
   }
 }
 
+Deno.test({
+  name: "five nodes of 256 MiB survive what they and nodes without a limit forward",
+  ignore,
+  sanitizeOps: false,
+  sanitizeResources: false,
+  async fn() {
+    await using stack = new AsyncDisposableStack();
+    const cluster = await start(stack, { limitMebibytes: 256, isSecured: false, nodeCount: 5 });
+    const small = cluster.running;
+    // A router forwards over HTTP, and a learner over the peer protocol.
+    const router = await cluster.join(small[0], ["--role", "router"]);
+    const learner = await cluster.join(small[0], ["--role", "learner"]);
+    for (const node of [router, learner]) await until("a write", () => node.takesWrite());
+    await check(cluster, "puts", [learner]);
+    await check(cluster, "keyedReads", [...small, router]);
+    await check(cluster, "batchedSets", [...small, router, learner, learner, learner]);
+  },
+});
+
+async function check(
+  cluster: ClusterProcesses,
+  name: keyof typeof memoryLoads,
+  through: readonly NodeProcess[] = cluster.running,
+): Promise<void> {
+  const outcomes = await runLoad(through, memoryLoads[name]);
+  const report = `${name}: ${JSON.stringify(outcomes)}`;
+  deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
+  const allowed = [...statuses, tooLarge[name]];
+  ok(outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)), report);
+}
+
+/** Nodes that join later have no limit. */
 async function start(
   stack: AsyncDisposableStack,
-  { limitMebibytes, isSecured }: { limitMebibytes: number; isSecured: boolean },
+  { limitMebibytes, isSecured, nodeCount = 3 }: {
+    limitMebibytes: number;
+    isSecured: boolean;
+    nodeCount?: number;
+  },
 ): Promise<ClusterProcesses> {
   const directory = Deno.makeTempDirSync({ prefix: "ankylo_memory_" });
   const flags = ["--election-timeout", "2s"];
@@ -84,12 +112,13 @@ async function start(
   if (isSecured) flags.push("--archive", `file://${directory}/archive`);
   const cluster = await ClusterProcesses.start({
     directory,
-    nodeCount: 3,
+    nodeCount,
     shardCount: isSecured ? 4 : 1,
     isDirect: true,
     arguments: flags,
     tlsClient: tls && stack.use(Deno.createHttpClient({ caCerts: [tls.ca] })),
-    wrapperOf: () => stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper,
+    wrapperOf: (index) =>
+      index >= nodeCount ? [] : stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper,
   });
   return stack.adopt(cluster, () => cluster.remove());
 }
