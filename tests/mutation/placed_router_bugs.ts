@@ -24,8 +24,8 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...calls,
     name: "two large answers of a holder have one number",
-    find: "this.#keep(++this.#lastNumber, bytes);",
-    replace: "this.#keep(this.#lastNumber, bytes);",
+    find: "this.#keep(++this.#lastNumber, kept);",
+    replace: "this.#keep(this.#lastNumber, kept);",
   },
   {
     ...neighbours,
