@@ -90,6 +90,8 @@ const pieceSizeBytes = 1_048_576;
 const pushedSizeBytesMax = 65_536;
 /** Time for which a large answer waits for the next piece to be fetched. */
 const keptMs = 10_000;
+/** After this time it stops counting on a small node, so that a lost asker holds up no other reads. */
+const countedMs = 2_000;
 const restKind = kindOf<readonly [number: number, start: number], Uint8Array>("rest");
 const cancelKind = kindOf<string, boolean>("cancel_read");
 const cancelPollMs = 100;
@@ -259,7 +261,11 @@ export class HolderCalls {
 
   #keep(number: number, kept: Kept): void {
     if (this.#isStopped) return;
-    kept.timer = this.#config.clock.setTimer(keptMs, () => this.#forget(number, kept));
+    const { clock, calls } = this.#config;
+    kept.timer = clock.setTimer(countedMs, () => {
+      if (kept.grant !== undefined) calls.budget?.release(kept.grant);
+      kept.timer = clock.setTimer(keptMs - countedMs, () => this.#forget(number, kept));
+    });
     this.#large.set(number, kept);
   }
 

@@ -6,6 +6,7 @@ import {
 } from "../../../sharding/router/holder_calls.ts";
 import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
+import { PeerBudget } from "../../../sharding/shard/rpc/peer_budget.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
@@ -14,10 +15,20 @@ import { commit, eventsThrough, placedCluster, textOf, watchAt } from "./placed_
 
 const mebibyte = 1_048_576;
 const bytesOf = (sizeBytes: number) => new Uint8Array(sizeBytes).map((_, at) => at % 251);
-const bytesKind: HolderKind<number, Uint8Array> = { name: "bytes", answer: bytesOf };
+const bytesKind: HolderKind<number, Uint8Array> = {
+  name: "bytes",
+  returnsValues: true,
+  answer: bytesOf,
+};
 
 /** Node 1, which asks, and node 2, which holds group 2 and has closed version 7. */
-function pair({ abandoned, protocol = 15 }: { abandoned?: AbandonedSpan; protocol?: number } = {}) {
+function pair(
+  { abandoned, protocol = 15, isSmall }: {
+    abandoned?: AbandonedSpan;
+    isSmall?: boolean;
+    protocol?: number;
+  } = {},
+) {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<string, (body: Uint8Array) => Promise<Uint8Array>>();
@@ -25,6 +36,9 @@ function pair({ abandoned, protocol = 15 }: { abandoned?: AbandonedSpan; protoco
   const options = { deadlineMs: Infinity };
   const open = (nodeId: number) => {
     const calls: HolderCallsConfig["calls"] = {
+      budget: isSmall
+        ? new PeerBudget({ poolSizeBytes: 1, clock, isConnected: () => true })
+        : undefined,
       handle: (kind, _, handler) =>
         void handlers.set(`${nodeId} ${kind.name}`, async (body) => {
           return kind.answer.encode(await handler(kind.question.decode(body), options, 3 - nodeId));
@@ -85,6 +99,15 @@ Deno.test("HolderCalls forgets a large answer that is not fetched, and the asker
   equal((await scheduler.until(ask(2 * mebibyte), 60_000)).answer.length, 2 * mebibyte);
   wire.delayMs = 11_000;
   await rejects(scheduler.until(ask(mebibyte), 60_000), { code: "not_leader" });
+});
+
+Deno.test("A small holder reads a large value once the last is fetched, or its asker seems lost", async () => {
+  for (const [delayMs, expected] of [[100, "-+-+-+"], [9_000, "---+++"]] as const) {
+    const { scheduler, wire, ask } = pair({ isSmall: true });
+    wire.delayMs = delayMs;
+    await scheduler.until(Promise.all([1, 2, 3].map(() => ask(70_000))), 60_000);
+    equal(wire.sizes.map((sizeBytes) => sizeBytes > 70_000 ? "+" : "-").join(""), expected);
+  }
 });
 
 Deno.test("A node without shards lists and watches more than fits into a frame", async () => {
