@@ -45,7 +45,7 @@ export function withinBudget<
 /** Returns undefined for commands that never wait. */
 function needOf(
   commands: readonly Uint8Array[],
-): Pick<Demand, "pool" | "sizeBytes" | "returnsValues"> | undefined {
+): Pick<Demand, "pool" | "sizeBytes" | "returnsValues" | "holdsLocks"> | undefined {
   const [first] = commands;
   if (first === undefined) return undefined;
   const { command } = decodeCommand(first, 0, first.length);
@@ -58,7 +58,8 @@ function needOf(
   if (command.kind === "prepare") work = command.isPatient ? "patient prepare" : "prepare";
   else if (commandPolicyOf(command).commitPhase !== "none") return undefined;
   const sizeBytes = commands.reduce((sum, { length }) => sum + length, 0);
-  return { pool: sizeBytes > smallSizeBytesMax ? `large ${work}` : work, sizeBytes, returnsValues };
+  const pool = sizeBytes > smallSizeBytesMax ? `large ${work}` : work;
+  return { pool, sizeBytes, returnsValues, holdsLocks: work === "patient prepare" };
 }
 
 async function releaseAfter<Answer extends AppliedResult | readonly unknown[]>(

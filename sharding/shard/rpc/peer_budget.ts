@@ -22,6 +22,8 @@ const workMs = 1_000;
 const sweepMs = 50;
 /** A response counts as the largest recent one, until its size is known. */
 const responseEstimate = { firstBytes: 1_048_576, bytesMin: 65_536, decay: 0.9 };
+/** A call without a response by then may be waiting for an unavailable shard, so only its body still counts. */
+const estimatedMs = 2_000;
 
 /** Dependencies of a {@linkcode PeerBudget}. */
 export interface PeerBudgetConfig {
@@ -39,6 +41,8 @@ export interface Demand {
   readonly group: { readonly groupId: number; readonly isLeader?: boolean };
   readonly sizeBytes: number;
   readonly returnsValues: boolean;
+  /** Set for a pool whose calls wait for each other's locks. Each shard then gets one call however full it is. */
+  readonly holdsLocks?: boolean;
   readonly deadlineMs: number;
 }
 
@@ -48,6 +52,8 @@ export interface Grant {
   readonly groupId: number;
   readonly sinceMs: number;
   sizeBytes: number;
+  /** The part of the size that is for a response which does not exist yet. */
+  estimatedBytes: number;
 }
 
 interface Pool {
@@ -113,8 +119,7 @@ export class PeerBudget {
     const { pool } = grant;
     const { bytesMin, decay } = responseEstimate;
     pool.responseBytes = Math.max(bytesMin, sizeBytes, Math.floor(decay * pool.responseBytes));
-    pool.usedBytes += sizeBytes - grant.sizeBytes;
-    grant.sizeBytes = sizeBytes;
+    resize(grant, sizeBytes);
     this.#startNext(pool);
   }
 
@@ -142,9 +147,10 @@ export class PeerBudget {
   }
 
   #grant(pool: Pool, demand: Demand): Grant {
-    const sizeBytes = demand.sizeBytes + (demand.returnsValues ? pool.responseBytes : 0);
+    const estimatedBytes = demand.returnsValues ? pool.responseBytes : 0;
+    const sizeBytes = demand.sizeBytes + estimatedBytes;
     const sinceMs = this.#config.clock.monotonicMs();
-    const grant = { pool, groupId: demand.group.groupId, sinceMs, sizeBytes };
+    const grant = { pool, groupId: demand.group.groupId, sinceMs, sizeBytes, estimatedBytes };
     pool.grants.add(grant);
     pool.usedBytes += sizeBytes;
     return grant;
@@ -155,9 +161,13 @@ export class PeerBudget {
     const [oldest] = pool.grants;
     const isStalled = oldest !== undefined &&
       this.#config.clock.monotonicMs() - oldest.sinceMs >= stalledMs;
-    const busyIds = new Set(isStalled ? pool.grants.values().map(({ groupId }) => groupId) : []);
+    const [{ demand: { holdsLocks } }] = pool.waiters;
+    const excessMax = holdsLocks === true ? Infinity : isStalled ? stalledExcessMax : 1;
+    const busyIds = new Set(
+      excessMax > 1 ? pool.grants.values().map(({ groupId }) => groupId) : [],
+    );
     for (const waiter of pool.waiters) {
-      if (pool.usedBytes >= (isStalled ? stalledExcessMax : 1) * this.poolSizeBytes) return;
+      if (pool.usedBytes >= excessMax * this.poolSizeBytes) return;
       const { groupId } = waiter.demand.group;
       if (pool.usedBytes >= this.poolSizeBytes && busyIds.has(groupId)) continue;
       if (this.#evict(pool, waiter)) continue;
@@ -190,11 +200,21 @@ export class PeerBudget {
     for (const pool of this.#pools.values()) {
       // A grant may be about to become a reservation.
       isNeeded ||= pool.grants.size > 0;
+      for (const grant of pool.grants) {
+        if (clock.monotonicMs() - grant.sinceMs < estimatedMs) break;
+        resize(grant, grant.sizeBytes - grant.estimatedBytes);
+      }
       for (const waiter of pool.waiters) this.#evict(pool, waiter);
       this.#startNext(pool);
     }
     if (isNeeded && !this.#isStopped) this.#timer = clock.setTimer(sweepMs, () => this.#sweep());
   }
+}
+
+function resize(grant: Grant, sizeBytes: number): void {
+  grant.pool.usedBytes += sizeBytes - grant.sizeBytes;
+  grant.sizeBytes = sizeBytes;
+  grant.estimatedBytes = 0;
 }
 
 function sendAgain(): PeerCallError {

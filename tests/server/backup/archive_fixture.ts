@@ -99,7 +99,7 @@ export interface ArchivedOptions {
   readonly memtableSizeBytesMax?: number;
   readonly segmentSizeBytes?: number;
   readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
-  readonly options?: { readonly watchLagMsMax?: number };
+  readonly options?: { readonly watchLagMsMax?: number; readonly peerPoolSizeBytes?: number };
   readonly store?: TestStore;
   /** Returns the store as the nodes see it. */
   seenBy?(store: TestStore, world: SimWorld): ObjectStore;
