@@ -80,6 +80,29 @@ Deno.test({
   },
 });
 
+Deno.test({
+  name: "a follower of 256 MiB survives what leaders without a limit replicate",
+  ignore,
+  sanitizeOps: false,
+  sanitizeResources: false,
+  async fn() {
+    await using stack = new AsyncDisposableStack();
+    const isSmall = (index: number) => index === 3;
+    const cluster = await start(stack, { limitMebibytes: 256, isSecured: true, isSmall });
+    const large = cluster.running;
+    const small = await cluster.join(large[0], ["--role", "learner"]);
+    await until("a write", () => small.takesWrite());
+    await check(cluster, "puts", large);
+    await small.kill();
+    await check(cluster, "puts", large);
+    small.start();
+    await small.whenReady();
+    await check(cluster, "batchedSets", large);
+    await until("the follower to catch up", () => succeeds(small, "/v1/kv?keys_only"));
+    deepEqual(small.crashCodes, []);
+  },
+});
+
 async function check(
   cluster: ClusterProcesses,
   name: keyof typeof memoryLoads,
@@ -92,13 +115,14 @@ async function check(
   ok(outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)), report);
 }
 
-/** Nodes that join later have no limit. */
+/** By default, nodes that join later have no limit. */
 async function start(
   stack: AsyncDisposableStack,
-  { limitMebibytes, isSecured, nodeCount = 3 }: {
+  { limitMebibytes, isSecured, nodeCount = 3, isSmall = (index) => index < nodeCount }: {
     limitMebibytes: number;
     isSecured: boolean;
     nodeCount?: number;
+    isSmall?: (index: number) => boolean;
   },
 ): Promise<ClusterProcesses> {
   const directory = Deno.makeTempDirSync({ prefix: "ankylo_memory_" });
@@ -118,7 +142,7 @@ async function start(
     arguments: flags,
     tlsClient: tls && stack.use(Deno.createHttpClient({ caCerts: [tls.ca] })),
     wrapperOf: (index) =>
-      index >= nodeCount ? [] : stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper,
+      isSmall(index) ? stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper : [],
   });
   return stack.adopt(cluster, () => cluster.remove());
 }
