@@ -134,6 +134,8 @@ async function start(
     if (name !== "ca") flags.push(`--tls-${name}`, `${directory}/${name}`);
   }
   if (isSecured) flags.push("--archive", `file://${directory}/archive`);
+  // Removed after the cluster, also those of nodes that join later.
+  const cgroups = stack.use(new DisposableStack());
   const cluster = await ClusterProcesses.start({
     directory,
     nodeCount,
@@ -142,7 +144,7 @@ async function start(
     arguments: flags,
     tlsClient: tls && stack.use(Deno.createHttpClient({ caCerts: [tls.ca] })),
     wrapperOf: (index) =>
-      isSmall(index) ? stack.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper : [],
+      isSmall(index) ? cgroups.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper : [],
   });
   return stack.adopt(cluster, () => cluster.remove());
 }
