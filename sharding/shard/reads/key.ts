@@ -42,7 +42,7 @@ export const historyRead: ShardRead<KeyRequest & Omit<HistoryOptions, "deadlineM
   keyRead("history", (request, version, { replica: { store, horizons }, clock, deadlineMs }) => {
     const source = { store, clock, horizons, version };
     return readHistory(treeKeyOf(request.key), { ...request, deadlineMs }, source);
-  });
+  }, { returnsValues: true });
 
 /** Checks for the idempotency record of a request, which is stored with its first key. */
 export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, boolean> = keyRead(
@@ -62,7 +62,7 @@ export const recordRead: ShardRead<
   "request_record",
   (request, version, { replica }) =>
     replica.store.get(requestTreeKey(request.key, request), version),
-  { prefetched: (request) => requestTreeKey(request.key, request) },
+  { prefetched: (request) => requestTreeKey(request.key, request), returnsValues: true },
 );
 
 /** Returns the current time as a version; on a standby, the time of its data. */
@@ -111,10 +111,14 @@ export function getPlaced(
 function keyRead<Request extends KeyRequest, Result>(
   name: string,
   read: (request: Request, version: number, context: ReadContext) => Result | Promise<Result>,
-  { prefetched }: { readonly prefetched?: (request: Request) => string } = {},
+  { prefetched, returnsValues }: {
+    readonly prefetched?: (request: Request) => string;
+    readonly returnsValues?: boolean;
+  },
 ): ShardRead<Request, Result> {
   const call: ShardCall<Request, Result> = {
     name,
+    returnsValues,
     answer: (request, { shard: { reads }, deadlineMs }) =>
       request.at === undefined
         ? reads.mending({ deadlineMs }, (context) => descriptor.read(request, context))

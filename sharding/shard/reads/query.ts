@@ -69,6 +69,7 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
   const steps = new StepQueue(clock);
   return {
     name: "query",
+    returnsValues: true,
     async answer(sent, { shard, deadlineMs }) {
       const { hasPositions } = sent;
       const step = hasPositions

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { PeerBudget } from "../../../sharding/shard/rpc/peer_budget.ts";
 import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { text } from "../resharding/resharded_cluster.ts";
 import { commit, keysIn, place, placedCluster, textOf, unplacedCluster } from "./placed_cluster.ts";
@@ -46,4 +47,27 @@ Deno.test("a small node serves forwarded reads, and transactions beside one that
   await cluster.run(100);
   equal((await scheduler.until(swap([second], 5_000), 10_000)).outcome, "committed");
   equal((await scheduler.until(stuck, 10_000))[0].status, "rejected");
+});
+
+Deno.test("a small node counts the values that it returns to forwarded queries and history reads", async () => {
+  await using cluster = await placedCluster(small);
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const [key] = keysIn(cluster, 0);
+  await commit(cluster, putText(key, large));
+  const { noteResponse } = PeerBudget.prototype;
+  let largeCount = 0;
+  using stack = new DisposableStack();
+  stack.defer(() => PeerBudget.prototype.noteResponse = noteResponse);
+  PeerBudget.prototype.noteResponse = function (grant, sizeBytes) {
+    if (sizeBytes >= large.length) largeCount++;
+    noteResponse.call(this, grant, sizeBytes);
+  };
+  const options = { deadlineMs: clock.monotonicMs() + 1_000, limit: 10, sizeBytesMax: 1e6 };
+  const query = { ...options, query: { where: [], order: [] }, examinedCountMax: 100 };
+  const values = await scheduler.until(Promise.all([1, 2, 3].flatMap(() => [
+    database.history(key, options).then(({ versions }) => versions[0].value),
+    database.query({ start: key, end: `${key}\0` }, query).then(({ entries }) => entries[0]),
+  ])));
+  ok(values.every((value) => textOf(value) === large));
+  equal(largeCount, 6);
 });
