@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { PeerBudget } from "../../../sharding/shard/rpc/peer_budget.ts";
 import { isSweep } from "../../support/share.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import { type SiteOptions, Sites } from "../switchover/sites.ts";
@@ -9,8 +10,18 @@ const shapes: readonly SiteOptions[] = [
   { nodeCount: 5, shardCount: 4, replicaCount: 3, protocolVersion: 16 },
 ];
 
-Deno.test("small nodes serve a burst of forwarded writes, transactions and reads, each once", async () => {
+Deno.test("small nodes serve a burst of forwarded writes and transactions, each once", async () => {
+  const { acquireOrDefer } = PeerBudget.prototype;
+  let deferredCount = 0;
+  using stack = new DisposableStack();
+  stack.defer(() => PeerBudget.prototype.acquireOrDefer = acquireOrDefer);
+  PeerBudget.prototype.acquireOrDefer = function (demand, id) {
+    const grant = acquireOrDefer.call(this, demand, id);
+    if (grant instanceof Promise) deferredCount++;
+    return grant;
+  };
   for (const shape of isSweep ? shapes : [shapes[0]]) {
+    deferredCount = 0;
     const sites = new Sites(1);
     const clients = new SiteClients(sites);
     await sites.run(() =>
@@ -41,5 +52,6 @@ Deno.test("small nodes serve a burst of forwarded writes, transactions and reads
         ok(tookMs < 1_000, `${tookMs} ms`);
       })
     );
+    ok(deferredCount > 0, "some writes waited for memory");
   }
 });
