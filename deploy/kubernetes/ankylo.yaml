@@ -331,7 +331,7 @@ spec:
             optional: true
       containers:
         - name: ankylo
-          image: ankylo:0.4.0
+          image: ankylo:0.5.0
           resources:
             limits:
               memory: 2Gi

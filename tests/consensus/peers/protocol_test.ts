@@ -5,8 +5,8 @@ import {
   protocolVersionMin,
 } from "../../../consensus/peers/protocol.ts";
 
-/** The newest version of release 0.3.0. */
-const releasedVersion = 16;
+/** The newest version of release 0.4.0. */
+const releasedVersion = 17;
 
 Deno.test("released protocol versions keep their features and gain none", () => {
   const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
@@ -62,6 +62,19 @@ Deno.test("released protocol versions keep their features and gain none", () => 
     arrayPaths: 16,
     leaderLayout: 16,
     etcd: 16,
+    compareChecks: 17,
+    writeSequences: 17,
+    patchTtls: 17,
+    bulkDeletions: 17,
+    jobReruns: 17,
+    cpuShares: 17,
+    queueVacuum: 17,
+    bulkColocation: 17,
+    stopStates: 17,
+    standbyHistory: 17,
+    timelines: 17,
+    retryScopes: 17,
+    tokenNaming: 17,
   });
   equal(protocolVersionMin, 3);
 });

@@ -87,7 +87,7 @@ export interface MemberSetting {
 
 const oldShare = 6;
 /** The protocols from which a rolling upgrade must work. */
-const releasedProtocols: readonly number[] = [14, 13, 15, 16];
+const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17];
 
 /** Draws the `previousProtocol` of a run. One run in four has one. */
 export function drawPreviousProtocol(random: Random): number | undefined {
@@ -235,6 +235,7 @@ export class SimMember {
       (this.isOld ? protocolVersionMin : this.#drawProtocol());
     if (protocolVersion < protocolVersionMax) {
       this.world.note(this.name, "speaks an older protocol", { protocolVersion });
+      coverageMark("member of protocol 17", protocolVersion === 17);
       coverageMark("member of protocol 16", protocolVersion === 16);
       coverageMark("member of protocol 15", protocolVersion === 15);
       coverageMark("member of protocol 14", protocolVersion === 14);
