@@ -22,7 +22,7 @@ import type { Scheduler } from "../scheduler.ts";
 import { quiet } from "../script.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
-import { type CommonOptions, drawOptions } from "./drawn_options.ts";
+import { type CommonOptions, drawNodeOptions } from "../configuration.ts";
 import { MemberClock } from "./member_clock.ts";
 import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
@@ -396,7 +396,7 @@ export class SimMember {
   }
 
   #nextOptions(): Partial<NodeOptions> {
-    this.options = this.world.options ?? drawOptions(this.#random, this.world.common);
+    this.options = this.world.options ?? drawNodeOptions(this.#random, this.world.common);
     const sizeBytes = this.options.log?.segmentSizeBytes ?? 0;
     this.segmentSizeBytesMax = Math.max(this.segmentSizeBytesMax, sizeBytes);
     return this.options;
