@@ -7,6 +7,7 @@ import { refusal } from "./errors.ts";
 import type { Change, Stored } from "./memory_log.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "./operation_types.ts";
 import { isOfQueue } from "./operations.ts";
+import { refusalDelayMs } from "./refused_runs.ts";
 import type { AddedJob, JobState } from "./types.ts";
 import { now as monotonicMs, parseDuration, parseDurationOrSeconds } from "./time.ts";
 
@@ -34,6 +35,7 @@ interface Terms {
   readonly prefix: string;
   readonly jobId: string;
   reason?: string;
+  refusals?: number;
   isLeased?: boolean;
 }
 
@@ -167,6 +169,7 @@ export class MemoryQueues {
         id,
         state,
         due: timeOf(item.due),
+        refusals: this.#refusalsOf(item),
         rerun: this.#reruns.has(item.serial),
       };
     }
@@ -290,7 +293,10 @@ export class MemoryQueues {
       const shown = this.#shown(item);
       const pauseMs = this.#pausesOf(prefix, item)[item.tries] ?? 0;
       const id = idOf({ ...item, due: until + pauseMs * 1_000, tries });
-      this.#move(item, prefix + id).isLeased = true;
+      const terms = this.#move(item, prefix + id);
+      // A run whose lease has expired was not refused, and ends the series.
+      if (terms.isLeased) terms.refusals = 0;
+      terms.isLeased = true;
       return { ...shown, id, tries, until: timeOf(until) };
     });
     return { items };
@@ -306,21 +312,29 @@ export class MemoryQueues {
   }
 
   #release(prefix: string, release: Fields): Fields {
-    const { id: held, reason, delay, dead: givesUp, interrupted } = release;
+    const { id: held, reason, delay, dead: givesUp, interrupted, refused } = release;
     const item = this.#held(prefix + held);
     const next = this.#successorOf(prefix, item);
     if (next) {
       this.#move(item, next.key);
       return { id: idOf(next), dead: false, due: timeOf(next.due) };
     }
-    const isDead = !interrupted && (givesUp === true || this.#isLastAttempt(prefix, item));
-    const backoffMs = interrupted ? 0 : this.#pausesOf(prefix, item)[item.tries - 1] ?? 0;
+    const pausesMs = this.#pausesOf(prefix, item);
+    const isCounted = refused ? pausesMs.length === 0 : !interrupted;
+    const refusals = isCounted ? 0 : this.#refusalsOf(item) + (refused ? 1 : 0);
+    const isDead = isCounted && (givesUp === true || this.#isLastAttempt(prefix, item));
+    const backoffMs = refused
+      ? refusalDelayMs(refusals)
+      : interrupted
+      ? 0
+      : pausesMs[item.tries - 1] ?? 0;
     const pauseMs = delay === undefined ? backoffMs : msOf(delay, 30 * dayMs);
     const due = this.#now() + (isDead ? 0 : pauseMs * 1_000);
-    const tries = isDead ? 0 : Math.max(0, item.tries - (interrupted ? 1 : 0));
+    const tries = isDead ? 0 : Math.max(0, item.tries - (isCounted ? 0 : 1));
     const id = (isDead ? dead : "") + idOf({ ...item, due, tries });
     const terms = this.#move(item, prefix + id);
     terms.isLeased = false;
+    terms.refusals = refusals;
     if (!interrupted || reason !== undefined) terms.reason = reason as string || undefined;
     return { id, dead: isDead, due: timeOf(due) };
   }
@@ -366,6 +380,7 @@ export class MemoryQueues {
       delayed: count("delayed"),
       leased: count("running"),
       dead: this.#items(prefix + dead).length,
+      refused: items.filter((item) => this.#refusalsOf(item) > 0).length,
       oldestAgeMs: states[0] === "ready" ? Math.floor((this.#now() - items[0].due) / 1_000) : null,
       items: peek && items.slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
     };
@@ -386,7 +401,8 @@ export class MemoryQueues {
     if (prefix.endsWith(`/${dead}`)) this.#expireLastAttempts(prefix.slice(0, -dead.length));
     for (const item of this.#items(prefix)) {
       if (!this.#isLastAttempt(prefix, item) || item.due > this.#now()) continue;
-      this.#move(item, prefix + dead + idOf({ ...item, tries: 0 })).isLeased = false;
+      const terms = this.#move(item, prefix + dead + idOf({ ...item, tries: 0 }));
+      Object.assign(terms, { isLeased: false, refusals: 0 });
     }
   }
 
@@ -402,6 +418,10 @@ export class MemoryQueues {
 
   #jobIdOf(item: Item): string {
     return this.#terms.get(item.serial)?.jobId ?? idOf(item);
+  }
+
+  #refusalsOf({ serial }: Item): number {
+    return this.#reruns.has(serial) ? 0 : this.#terms.get(serial)?.refusals ?? 0;
   }
 
   #isLastAttempt(prefix: string, item: Item): boolean {

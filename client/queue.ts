@@ -94,7 +94,7 @@ export function queueOf(
       during(["ack"], options, () => deliveryOf(requests, item).ack(options)),
     release: (item, options = {}) =>
       during(
-        ["release", "reason", "delay", "dead", "interrupted"],
+        ["release", "reason", "delay", "dead", "interrupted", "refused"],
         options,
         () => deliveryOf(requests, item).release(options),
       ),

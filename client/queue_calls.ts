@@ -7,6 +7,7 @@ import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { checkedJobId } from "./identifiers.ts";
+import { RefusalFallback } from "./refused_runs.ts";
 import { TakeSeries } from "./take_series.ts";
 import { millisecondsOf, now } from "./time.ts";
 import type {
@@ -93,6 +94,7 @@ export class QueueCalls {
   readonly #encoded: string;
   /** Sends all workers to one node, where they do not compete for the same items. */
   readonly #key: string;
+  readonly #fallback = new RefusalFallback();
 
   constructor(connection: Connection, calls: CallQueue, name: string) {
     this.connection = connection;
@@ -158,8 +160,11 @@ export class QueueCalls {
 
   /** Returns false if the lease was lost. */
   async release(id: string, options: Releasing & Timed): Promise<boolean> {
+    if (options.refused && !options.dead && !options.interrupted) {
+      return await this.#releaseRefused(id, options);
+    }
     const released = await this.#release(id, options).catch((error) => {
-      if (!(error instanceof AnkyloError) || error.problem?.field !== "interrupted") throw error;
+      if (!rejectsField(error, "interrupted")) throw error;
       // An older server counts the attempt.
       return this.#release(id, { ...options, interrupted: false, delay: options.delay ?? "0s" });
     });
@@ -193,15 +198,16 @@ export class QueueCalls {
     options: Timed,
   ): Promise<{ readonly stats: QueueStats; readonly items: QueueItem[] }> {
     const path = pathOf(`/v1/queue/${this.#encoded}`, query);
-    const { ready, delayed, leased, dead, remote, oldestAgeMs, items = [] } = await this.connection
+    const { ready, delayed, leased, dead, refused, remote, oldestAgeMs, items = [] } = await this
+      .connection
       .send<QueueStats & { items?: ShownItem[] }>({ path, key: this.#key, options });
-    const stats = { ready, delayed, leased, dead, oldestAgeMs };
+    const stats = { ready, delayed, leased, dead, oldestAgeMs, ...refused && { refused } };
     return { stats: remote ? { ...stats, remote } : stats, items: items.map(itemOf) };
   }
 
   async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
     const found = await this.connection.send<
-      ShownItem & { state: JobState; due: string; rerun?: true }
+      ShownItem & { state: JobState; due: string; rerun?: true; refusals?: number }
     >({
       path: this.#pathOfJob(jobId),
       key: this.#key,
@@ -213,6 +219,7 @@ export class QueueCalls {
         state: found.state,
         due: new Date(found.due),
         ...found.rerun && { rerun: true },
+        ...found.refusals && { refusals: found.refusals },
       };
   }
 
@@ -257,8 +264,23 @@ export class QueueCalls {
     return `/v1/queues/${this.#encoded}/jobs/${encodeURIComponent(checkedJobId(jobId))}`;
   }
 
+  async #releaseRefused(id: string, options: Releasing & Timed): Promise<boolean> {
+    try {
+      return await this.#release(id, options, true) !== undefined;
+    } catch (error) {
+      if (!rejectsField(error, "refused")) throw error;
+    }
+    const item = await this.#calls.add({ op: "get", key: `${this.name}/${id}` }, options);
+    const older = this.#fallback.releaseOf(id, item);
+    return await this.release(id, { ...options, ...older, delay: options.delay ?? older.delay });
+  }
+
   /** Returns the item's new ID; undefined if the lease was lost. */
-  async #release(id: string, options: Releasing & Timed): Promise<string | undefined> {
+  async #release(
+    id: string,
+    options: Releasing & Timed,
+    refused?: true,
+  ): Promise<string | undefined> {
     const { delay, dead } = options;
     const body = JSON.stringify({
       id: checkedId(id),
@@ -267,6 +289,7 @@ export class QueueCalls {
       dead,
       // Older servers reject the field, even when false.
       interrupted: options.interrupted || undefined,
+      refused,
     });
     const path = `/v1/queues/${this.#encoded}/release`;
     return await this.connection
@@ -361,6 +384,10 @@ function itemOf(shown: ShownItem): QueueItem {
 function checkedId(id: string): string {
   if (/^(dead\/)?[\da-f]{16}-[\da-f]{8}-\d\d$/.test(id)) return id;
   throw new AnkyloError("invalid", `Cannot use ${id}: it is not the ID of a queue item`);
+}
+
+function rejectsField(error: unknown, field: string): boolean {
+  return error instanceof AnkyloError && error.problem?.field === field;
 }
 
 function undefinedIfLost(error: unknown): undefined {

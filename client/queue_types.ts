@@ -90,6 +90,11 @@ export interface Releasing {
   readonly dead?: boolean;
   /** Does not count the attempt, and skips the backoff. Overrides `dead`. */
   readonly interrupted?: boolean;
+  /**
+   * The database refused a request of this run. The attempt does not count, and the job waits longer after each
+   * refusal. A job with `attempts: 1` is dead instead. `dead` and `interrupted` override it.
+   */
+  readonly refused?: boolean;
 }
 
 /** An item of a queue. */
@@ -120,6 +125,8 @@ export interface JobStatus extends QueueItem {
   readonly due: Date;
   /** Set if it was replaced while running, and runs once more with `value`. */
   readonly rerun?: true;
+  /** Consecutive runs that the database has refused; absent if there are none. */
+  readonly refusals?: number;
 }
 
 /** The depth of a queue. The server caches parts of counts above 10,000. */
@@ -129,6 +136,8 @@ export interface QueueStats {
   readonly delayed: number;
   readonly leased: number;
   readonly dead: number;
+  /** Waiting and leased jobs whose last run the database refused; absent if there are none. */
+  readonly refused?: number;
   /** Jobs in any state that a linked cluster runs; absent if there are none. */
   readonly remote?: number;
   /** Time for which the first item has been ready; null if none is. */

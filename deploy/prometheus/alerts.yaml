@@ -261,6 +261,14 @@ groups:
           summary: '{{ $value }} jobs of {{ or $labels.queue "some queues" }} have used all their attempts'
           runbook: docs/runbooks/background_jobs.md#a-queue-is-late-or-has-dead-jobs
 
+      - alert: AnkyloQueueHasRefusedJobs
+        expr: max by (queue) (ankylo_queue_refused_jobs) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The database keeps refusing the requests of {{ $value }} jobs of {{ or $labels.queue "some queues" }}'
+          runbook: docs/runbooks/background_jobs.md#a-queue-has-refused-jobs
+
       - alert: AnkyloQueueLate
         expr: max by (queue) (ankylo_queue_oldest_age_seconds) > 900
         for: 5m

@@ -52,6 +52,8 @@ export interface Release {
   readonly isDead?: boolean;
   /** The attempt does not count. */
   readonly isInterrupted?: boolean;
+  /** The database refused a request of the run. The attempt counts only if the job may not run twice. */
+  readonly isRefused?: boolean;
 }
 
 /** A move of a held job, and the version that its worker is told. */
@@ -65,6 +67,9 @@ interface MovedItem {
 }
 
 const refusalCodes: readonly string[] = ["disk_full", "quota_exceeded", "overloaded"];
+/** The delay after a refused run doubles between these bounds. */
+const refusalDelayMsMin = 500;
+const refusalDelayMsMax = 60_000;
 
 /** Extends a lease, which changes the ID. Returns undefined if the job is not the worker's any more. */
 export async function extend(
@@ -92,7 +97,7 @@ export async function extend(
 export async function release(
   store: QueueStore,
   held: HeldItem,
-  { reason: given, delayMs, isDead, isInterrupted }: Release,
+  { reason: given, delayMs, isDead, isInterrupted, isRefused }: Release,
 ): Promise<{ readonly id: string; readonly version: number; readonly due: number } | undefined> {
   const { prefix } = held;
   const moved = await moveHeld(store, held, (job, now) => {
@@ -104,15 +109,25 @@ export async function release(
     const reason = given?.slice(0, queueReasonLengthMax) ??
       (isInterrupted ? job.terms.reason : undefined);
     const { jobId, retry } = job.terms;
-    const terms = { ...isFiled ? termsOf(retry) : job.terms, jobId, reason };
-    if (!isInterrupted && (isDead || isFiled || isExhausted(job))) {
+    const earlierCount = job.terms.refusalCount;
+    const refusalCount = isRefused
+      ? (earlierCount ?? 0) + 1
+      : isInterrupted
+      ? earlierCount
+      : undefined;
+    const terms = { ...isFiled ? termsOf(retry) : job.terms, jobId, reason, refusalCount };
+    const pausesMs = pausesOf(terms);
+    const isCounted = isRefused ? pausesMs.length === 0 : !isInterrupted;
+    if (isCounted && (isDead || isFiled || isExhausted(job))) {
       const dead = deadTarget(store, { prefix, terms }, now);
       return { ...dead, told: dead.due };
     }
-    const pausesMs = pausesOf(terms);
     const usedCount = isFiled ? pausesMs.length + 1 : job.tryCount;
-    const tryCount = isInterrupted ? Math.max(0, usedCount - 1) : usedCount;
-    const pauseMs = delayMs ?? (isInterrupted ? 0 : pausesMs[tryCount - 1] ?? 0);
+    const tryCount = isCounted ? usedCount : Math.max(0, usedCount - 1);
+    const backoffMs = isRefused
+      ? Math.min(refusalDelayMsMin * 2 ** (earlierCount ?? 0), refusalDelayMsMax)
+      : pausesMs[tryCount - 1] ?? 0;
+    const pauseMs = delayMs ?? (isInterrupted ? 0 : backoffMs);
     // Without a delay, the job must be due for the next read, whose version may lie behind the time too.
     const due = pauseMs > 0 ? Math.max(now, store.database.versionNow) + pauseMs * 1_000 : now;
     const target = { prefix, due: releaseDue(due), tryCount, terms };

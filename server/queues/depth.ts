@@ -10,8 +10,9 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
+import { parseRecord, recordsOf } from "../wire/job_keys.ts";
 import { deadFolder, isOnLastAttempt, type ItemName, parseItemName } from "../wire/queue_item.ts";
-import { type Job, jobOf, withReason } from "./jobs.ts";
+import { type Job, jobOf, recordedJob, withReason } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter } from "./time.ts";
@@ -24,6 +25,8 @@ export interface QueueDepth {
   /** Leased, or in the backoff after an expired lease. */
   readonly leased: number;
   readonly dead: number;
+  /** Ready, delayed and leased items whose last run was refused. */
+  readonly refused: number;
   /** Items in any state that another cluster runs. They are in no other count. */
   readonly remote: number;
   /** When the first ready item was due. */
@@ -48,13 +51,17 @@ interface Backlog {
 }
 
 /** The items that are not due yet. */
-type Later = Omit<QueueDepth, "ready" | "firstDue"> & { readonly untilMs: number };
+type Later = Omit<QueueDepth, "ready" | "refused" | "firstDue"> & { readonly untilMs: number };
+
+/** The count of refused jobs. */
+type Refused = Pick<QueueDepth, "refused" | "countedAt"> & { readonly untilMs: number };
 
 /** What is cached of one queue. */
 interface Cache {
   readonly ready: Backlog;
   readonly dead: Backlog;
   later?: Later;
+  refused?: Refused;
   /** Counts take turns, so that each can use the pages of the one before. */
   turn: Promise<unknown>;
 }
@@ -69,6 +76,8 @@ interface Reading {
 const pageKeyCount = 5_000;
 /** Fewer later items are counted for each request. */
 const laterCountMax = 2 * pageKeyCount;
+/** More refused jobs are not counted for each request, because each takes a read. */
+const refusedCountMax = 100;
 const reuseFactor = 50;
 /** An enqueue in flight may still add an item that was due this long ago. */
 const settledMicros = 1_000_000;
@@ -146,12 +155,21 @@ async function countItems(store: QueueStore, prefix: string, cache: Cache): Prom
       : await countLater(reading, prefix);
     const { delayed, leased } = later;
     cache.later = delayed + leased + later.dead + later.remote > laterCountMax ? later : undefined;
-    const countedAt = Math.min(later.countedAt, cache.ready.countedAt, cache.dead.countedAt);
+    if (cache.refused === undefined || clock.monotonicMs() > cache.refused.untilMs) {
+      cache.refused = await countRefused(reading, prefix);
+    }
+    const countedAt = Math.min(
+      later.countedAt,
+      cache.refused.countedAt,
+      cache.ready.countedAt,
+      cache.dead.countedAt,
+    );
     return {
       ready: ready.count,
       delayed,
       leased,
       dead: dead.count + later.dead,
+      refused: cache.refused.refused,
       remote: ready.remoteCount + dead.remoteCount + later.remote,
       firstDue: ready.first === undefined ? undefined : dueOf(prefix, ready.first),
       countedAt,
@@ -225,6 +243,29 @@ async function countLater(reading: Reading, prefix: string): Promise<Later> {
   return { ...counts, countedAt: now, untilMs };
 }
 
+/** Counts from the jobs' records. It stops after half of the remaining time, so that the other counts are returned. */
+async function countRefused(reading: Reading, prefix: string): Promise<Refused> {
+  const { store, store: { clock, deadlineMs }, snapshot, now } = reading;
+  const startMs = clock.monotonicMs();
+  const endMs = (startMs + deadlineMs) / 2;
+  const slices = new Slices(clock);
+  const { start = "", end } = recordsOf(prefix);
+  let [refused, recordCount] = [0, 0];
+  for await (const { entries } of pagesOf(reading, { start, end }, { keysOnly: false })) {
+    recordCount += entries.length;
+    for (const record of entries.filter((entry) => parseRecord(entry)?.refusalCount)) {
+      if (clock.monotonicMs() > endMs) break;
+      const job = await recordedJob(store, { prefix, record }, { deadlineMs, snapshot });
+      if (job !== undefined && isLocal(job.entry)) refused++;
+      if (slices.isOver) await slices.next();
+    }
+    if (clock.monotonicMs() > endMs) break;
+  }
+  const isLarge = recordCount > laterCountMax || refused > refusedCountMax;
+  const untilMs = isLarge ? startMs + reuseFactor * (clock.monotonicMs() - startMs) : -Infinity;
+  return { refused, countedAt: now, untilMs };
+}
+
 /** Returns the state of an item that is not due yet; `isLeased` in `jobs.ts` explains its name. */
 function stateOf(
   { due, tryCount }: ItemName,
@@ -238,9 +279,10 @@ function stateOf(
 async function* pagesOf(
   { store: { deadlineMs, clock, database }, snapshot }: Reading,
   range: { readonly start: string; readonly end: string | undefined },
+  { keysOnly }: { readonly keysOnly: boolean } = { keysOnly: true },
 ): AsyncGenerator<{ entries: readonly StoredEntry[]; start: string; end: string | undefined }> {
   const slices = new Slices(clock);
-  const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly: true, withOwners: true };
+  const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly, withOwners: true };
   for (let start: string | undefined = range.start; start !== undefined; await slices.next()) {
     const { entries, hasMore }: ScanResult = await database.scan({ ...range, start }, options);
     const end: string | undefined = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;

@@ -163,8 +163,11 @@ async function leaseOne(
   if (hasRecord) {
     const record = await readRecord(store, job, readingOf(store));
     if (record !== undefined && await dropCopy(store, job, record.id)) return;
-    const { reason } = withRecord(job, record).terms;
-    grant = { ...grant, target: { ...grant.target, terms: { ...grant.target.terms, reason } } };
+    const { reason, refusalCount } = withRecord(job, record).terms;
+    // A run whose lease has expired was not refused, and ends the series.
+    const hasExpired = job.tryCount > 0 && job.due % 2 === 0;
+    const terms = { ...grant.target.terms, reason, ...!hasExpired && { refusalCount } };
+    grant = { ...grant, target: { ...grant.target, terms } };
     result = await move(store, job, grant.target);
   }
   if (result?.outcome === "committed" && grant.target.tryCount > 0) onGrant(grant, result.version);

@@ -193,7 +193,12 @@ export function renaming(
   mutations.push(item, {
     op: "set",
     key,
-    value: recordValue({ id, reason: terms.reason, take: target.take }),
+    value: recordValue({
+      id,
+      reason: terms.reason,
+      refusalCount: terms.refusalCount,
+      take: target.take,
+    }),
   });
   if (hasMarker(target)) {
     mutations.push({ op: "set", key: markerKey(prefix, id), value: markerValue });
@@ -210,7 +215,7 @@ function fitted(
   const { jobId } = all;
   const bare = jobId === undefined || isWrapped ? undefined : withParameter(payload, all);
   if (bare !== undefined) return { value: bare, jobId };
-  const short = { ...all, reason: undefined };
+  const short = { ...all, reason: undefined, refusalCount: undefined };
   for (const terms of [jobId === undefined ? all : short, { ...short, jobId: undefined }]) {
     const value = isWrapped ? withTerms(payload, terms) : storedItem(payload, terms);
     if (value.bytes.length <= valueSizeBytesMax) return { value, jobId: terms.jobId };

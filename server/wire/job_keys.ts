@@ -2,7 +2,7 @@
  * The keys that a job has beside its item (`queue_item.ts`). Stored by this version: later ones must read them.
  *
  * ```
- * record:  QUEUE/0~{TAG}          JSON: the `id` of the item, and the `reason` of its last failure
+ * record:  QUEUE/0~{TAG}          JSON: the `id` of the item, the `reason` of its last failure, and `refusalCount`
  *          QUEUE/dead/0~{TAG}SERIAL   several dead jobs can have one ID
  * marker:  QUEUE/0x{QUEUE/ID}     empty; the item is on its last attempt
  * ```
@@ -14,12 +14,14 @@
  */
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { KeyRange, NewValue } from "../node/mod.ts";
-import { isDeadQueue, isItemName, jobIdToken } from "./queue_item.ts";
+import { isDeadQueue, isItemName, isRefusalCount, jobIdToken } from "./queue_item.ts";
 
 /** The content of a job's record. */
 export interface JobRecord {
   readonly id: string;
   readonly reason?: string;
+  /** Releases before 0.5.0 drop it when they move the job. */
+  readonly refusalCount?: number;
   /** The tag of the take that has leased the item. It has no characters that JSON escapes. */
   readonly take?: string;
 }
@@ -68,7 +70,7 @@ export const markerValue: NewValue = { bytes: new Uint8Array(0), contentType: re
 
 /** Returns a record as it is stored. */
 export function recordValue(record: JobRecord): NewValue {
-  const bytes = record.reason === undefined
+  const bytes = record.reason === undefined && record.refusalCount === undefined
     ? latin1Bytes(`{"id":"${record.id}"${record.take ? `,"take":"${record.take}"` : ""}}`)
     : encoder.encode(JSON.stringify(record));
   return { bytes, contentType: recordType };
@@ -78,11 +80,12 @@ export function recordValue(record: JobRecord): NewValue {
 export function parseRecord({ bytes, contentType }: NewValue): JobRecord | undefined {
   if (contentType !== recordType) return undefined;
   try {
-    const { id, reason, take } = JSON.parse(decoder.decode(bytes)) ?? {};
+    const { id, reason, refusalCount, take } = JSON.parse(decoder.decode(bytes)) ?? {};
     if (typeof id !== "string" || !isItemName(id)) return undefined;
     return {
       id,
       ...typeof reason === "string" && { reason },
+      ...isRefusalCount(refusalCount) && { refusalCount },
       ...typeof take === "string" && { take },
     };
   } catch (error) {

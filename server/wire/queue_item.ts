@@ -11,7 +11,7 @@
  * ```
  *
  * Names are in the order in which items are due. Released clients validate them, so they cannot change. Stored by this
- * version: later ones must read it. Older releases ignore the terms `retry`, `isDead` and `reason`.
+ * version: later ones must read it. Older releases ignore the terms `retry`, `isDead`, `reason` and `refusalCount`.
  *
  * @module
  */
@@ -58,6 +58,8 @@ export interface ItemTerms {
   readonly isDead?: true;
   /** Why a worker last released the item. */
   readonly reason?: string;
+  /** Consecutive runs that the database has refused. It is stored where the reason is. */
+  readonly refusalCount?: number;
   /** One character a byte. Set if the job has a record (`job_keys.ts`), which then keeps the reason. */
   readonly jobId?: string;
   /** Set if a running job was replaced: the version before which it does not run again. */
@@ -149,13 +151,23 @@ export function newSerial(): string {
 
 /** Returns a value as an item with terms of its own has it. */
 export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): NewValue {
-  const { pausesMs, retry, isDead, rerunDue } = terms;
+  const { pausesMs, retry, isDead, rerunDue, refusalCount } = terms;
   const reason = terms.reason && new TextEncoder().encode(terms.reason).toBase64();
   const undelivered = terms.undelivered.map((key) => latin1Bytes(key).toBase64());
   const out = new ByteWriter(bytes.length + 256);
   const jobId = terms.jobId && jobIdToken(terms.jobId);
   out.latin1Prefixed(
-    JSON.stringify({ contentType, pausesMs, undelivered, retry, isDead, reason, jobId, rerunDue }),
+    JSON.stringify({
+      contentType,
+      pausesMs,
+      undelivered,
+      retry,
+      isDead,
+      reason,
+      jobId,
+      rerunDue,
+      refusalCount,
+    }),
   );
   out.bytes(bytes);
   return { bytes: out.copy(), contentType: itemType };
@@ -201,7 +213,8 @@ export function termsOf(retry: RetryPolicy | undefined): ItemTerms {
 export function storedItem(value: NewValue, terms: ItemTerms): NewValue {
   const { pausesMs, undelivered, retry, reason, jobId } = terms;
   const isDefault = areDefault(pausesMs) && undelivered.length === 0 && retry === undefined &&
-    !reason && jobId === undefined && !value.contentType.includes(parameterName);
+    !reason && !terms.refusalCount && jobId === undefined &&
+    !value.contentType.includes(parameterName);
   return isDefault ? value : withTerms(value, terms);
 }
 
@@ -212,10 +225,8 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
   if (contentType !== itemType) return openParameter(plain.value) ?? plain;
   try {
     const reader = new ByteReader(bytes);
-    const { contentType, pausesMs, undelivered, retry, isDead, reason, jobId, rerunDue } = JSON
-      .parse(
-        reader.latin1Prefixed(),
-      );
+    const header = JSON.parse(reader.latin1Prefixed());
+    const { contentType, pausesMs, undelivered, retry, isDead, reason, jobId, rerunDue } = header;
     if (typeof contentType !== "string" || parseType(contentType) === undefined) return plain;
     if (!Array.isArray(pausesMs) || pausesMs.length > queuePauseCountMax) return plain;
     if (undelivered.length > queueUndeliveredCountMax) return plain;
@@ -235,6 +246,7 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
         ...reason && { reason: new TextDecoder().decode(Uint8Array.fromBase64(reason)) },
         ...jobId && { jobId: parseJobId(jobId) },
         ...Number.isSafeInteger(rerunDue) && { rerunDue },
+        ...isRefusalCount(header.refusalCount) && { refusalCount: header.refusalCount },
       },
     };
     return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
@@ -249,6 +261,11 @@ export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): Ope
 /** Tells whether terms may have a pause. */
 export function isPause(pauseMs: number): boolean {
   return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queuePauseMsMax;
+}
+
+/** Tells whether a stored value is a valid count of refusals. */
+export function isRefusalCount(count: unknown): count is number {
+  return Number.isSafeInteger(count) && Number(count) > 0;
 }
 
 function openParameter({ bytes, contentType: type }: NewValue): OpenedItem | undefined {

@@ -261,6 +261,10 @@ tests:
         values: "2x30"
       - series: 'ankylo_queue_dead_jobs{instance="a",queue="mail"}'
         values: "0x30"
+      - series: 'ankylo_queue_refused_jobs{instance="a",queue="pay"}'
+        values: "1x30"
+      - series: 'ankylo_queue_refused_jobs{instance="a",queue="mail"}'
+        values: "0x20 5x10"
       - series: 'ankylo_queue_oldest_age_seconds{instance="a",queue="pay"}'
         values: "5x30"
       - series: 'ankylo_queue_oldest_age_seconds{instance="a",queue="mail"}'
@@ -270,6 +274,7 @@ tests:
         eval_time: 30m
         exp_samples:
           - { value: 1, labels: '{alertname="AnkyloQueueHasDeadJobs",queue="pay"}' }
+          - { value: 1, labels: '{alertname="AnkyloQueueHasRefusedJobs",queue="pay"}' }
           - { value: 1, labels: '{alertname="AnkyloQueueLate",queue="mail"}' }
   # A pod that is not ready, while no client request fails.
   - interval: 1m

@@ -59,6 +59,7 @@ export async function runInspect(
     ...job.rerun === true ? [["rerun", "runs once more, with this value"] as const] : [],
     ["id", job.id],
     ["tries", String(job.tries)],
+    ...job.refusals === undefined ? [] : [["refusals", String(job.refusals)] as const],
     ["due", job.due],
     ...job.reason === undefined ? [] : [["reason", JSON.stringify(job.reason)] as const],
     ["type", job.contentType],

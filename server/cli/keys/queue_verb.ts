@@ -44,6 +44,7 @@ interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly reason?: string;
   readonly dead?: boolean;
   readonly interrupted?: boolean;
+  readonly refused?: boolean;
   readonly id?: string;
   readonly jobId?: string;
   readonly replace?: boolean;
@@ -140,12 +141,13 @@ export function defineQueue(group: Command, io: CliIo): void {
     .option("--delay <duration>", "time before the retry, instead of the backoff", duration)
     .option("--dead", "move it to the dead-letter queue now")
     .option("--interrupted", "do not count the attempt, and make the job available at once")
+    .option("--refused", "the database refused the run: retry later, without counting the attempt")
     .action(async (queue: string, id: string, options: QueueOptions) => {
-      const { reason, delay, dead, interrupted } = options;
+      const { reason, delay, dead, interrupted, refused } = options;
       const released = await clientOf(io, options).json(actionPathOf(queue, "release"), {
         method: "POST",
         headers: { "content-type": "application/json" },
-        body: JSON.stringify({ id, reason, delay, dead, interrupted }),
+        body: JSON.stringify({ id, reason, delay, dead, interrupted, refused }),
       });
       const text = released.dead ? "moved to the dead-letter queue" : `due at ${released.due}`;
       await (options.output === "json" ? printJson(io, released) : io.write(`${text}\n`));
@@ -288,6 +290,7 @@ async function runStats(io: CliIo, name: string | undefined, options: QueueOptio
     return await printJson(io, name === undefined ? { queues, complete } : queues[0]);
   }
   const columns = ["name", "ready", "delayed", "leased", "dead"];
+  if (queues.some(({ refused }) => refused)) columns.push("refused");
   if (queues.some(({ remote }) => remote)) columns.push("remote");
   const rows = queues.map((queue) => [
     ...columns.map((column) => String(queue[column] ?? 0)),

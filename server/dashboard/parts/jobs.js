@@ -25,7 +25,9 @@ const columns = [
 ];
 const state = {
   title: "State",
-  show: (job) => (job.state ?? unknown) + (job.rerun ? ", runs again" : ""),
+  show: (job) =>
+    (job.state ?? unknown) + (job.rerun ? ", runs again" : "") +
+    (job.refusals ? `, refused ${many(job.refusals, "time")}` : ""),
 };
 const isToday = (time) => new Date(time).toDateString() === new Date().toDateString();
 const due = { title: "Due", show: (job) => (isToday(job.due) ? clock : date)(job.due) };

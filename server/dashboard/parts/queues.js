@@ -31,6 +31,7 @@ export function Queues({ query, who, isStandby, say }) {
     figures("Leased", ({ leased }) => count(leased), "wide"),
     figures("Delayed", ({ delayed }) => count(delayed), "wide"),
     figures("Remote", ({ remote = 0 }) => count(remote), "wide"),
+    figures("Refused", ({ name, refused }) => refused ? open(count(refused), name) : 0),
     figures("Oldest", ({ oldestAgeMs }) => duration(oldestAgeMs)),
     figures("Dead", ({ name, dead }) => dead ? open(many(dead, "item"), name) : 0),
   ];

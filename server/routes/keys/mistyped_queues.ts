@@ -71,7 +71,14 @@ const actionsByMethod: ReadonlyMap<string, Action> = new Map([
 ]);
 /** Words that are also recognized with a typing error. */
 const mainWords: readonly string[] = ["take", "release", "redrive", "purge", "extend", "stats"];
-const releaseFields: readonly string[] = ["id", "reason", "delay", "dead", "interrupted"];
+const releaseFields: readonly string[] = [
+  "id",
+  "reason",
+  "delay",
+  "dead",
+  "interrupted",
+  "refused",
+];
 const nameStart = "/v1/queue/".length;
 /** A larger body is taken for a job without being parsed. */
 const argumentsSizeBytesMax = 1_024;

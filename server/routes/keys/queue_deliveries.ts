@@ -47,6 +47,7 @@ const releaseFields = {
   delay: time(0, queueDelayMsMax),
   dead: boolean,
   interrupted: boolean,
+  refused: boolean,
 };
 const releaseSizeBytesMax = 1_048_576;
 
@@ -153,11 +154,15 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer): Ro
       if (isDead && isInterrupted) {
         throw unreadable({ field: "interrupted" }, "it cannot be combined with dead");
       }
+      const { refused: isRefused } = fields;
+      if (isRefused && (isDead || isInterrupted)) {
+        throw unreadable({ field: "refused" }, "it cannot be combined with dead or interrupted");
+      }
       const write = { pathPrefix: "/v1/queues/", key: prefix, contentType: form, body: bytes };
       const held = { prefix, id, request: identityOfWrite(exchange, write) };
       const released = await reclaimer.observe(
         prefix,
-        release(storeOf(exchange), held, { reason, delayMs, isDead, isInterrupted }),
+        release(storeOf(exchange), held, { reason, delayMs, isDead, isInterrupted, isRefused }),
       )
         .catch(explainOutage(exchange, prefix));
       if (released === undefined) throw lostItem("release the item");

@@ -24,6 +24,7 @@ interface Sample {
   readonly delayed: number;
   readonly leased: number;
   readonly dead: number;
+  readonly refused: number;
   readonly ageMs: number;
 }
 
@@ -43,7 +44,7 @@ const waitMsMax = 500;
 export class QueueGauges {
   readonly #served: () => Iterable<string>;
   readonly #depths = new QueueDepths();
-  /** Those with the most dead jobs first, then the oldest. Undefined after a failure. */
+  /** Those with the most dead jobs first, then with the most refused jobs, then the oldest. Undefined after a failure. */
   #samples: readonly Sample[] | undefined;
   #dueAtMs = -Infinity;
 
@@ -79,6 +80,7 @@ export class QueueGauges {
         running: sumOf(all, "leased"),
       })),
       deadJobs: byQueue((all) => sumOf(all, "dead")),
+      refusedJobs: byQueue((all) => sumOf(all, "refused")),
       oldestAgeSeconds: byQueue((all) => Math.max(0, ...all.map(({ ageMs }) => ageMs)) / 1_000),
     };
   }
@@ -112,7 +114,9 @@ export class QueueGauges {
       });
       await store.clock.yield();
     }
-    return samples.sort((left, right) => right.dead - left.dead || right.ageMs - left.ageMs);
+    return samples.sort((left, right) =>
+      right.dead - left.dead || right.refused - left.refused || right.ageMs - left.ageMs
+    );
   }
 }
 

@@ -26,6 +26,7 @@ import {
   itemProperties,
   jobIdText,
   prefixInPath,
+  refusals,
   rerun,
   state,
 } from "./queue_requests.ts";
@@ -52,6 +53,7 @@ export const queueJobRoutes: readonly Route[] = [
       state,
       tries: described("integer", "Delivery attempts so far"),
       due: described("string", "When the job becomes available, unless it is acknowledged"),
+      "refusals?": refusals,
       "rerun?": rerun,
       "cluster?": cluster,
     }),
@@ -71,6 +73,7 @@ export const queueJobRoutes: readonly Route[] = [
         tries: tryCount,
         due: timeText(due),
         reason,
+        refusals: found.job.terms.refusalCount,
         rerun: hasRerun(found.job) || undefined,
         cluster: entry.owner,
       };

@@ -48,6 +48,12 @@ export const outcome: JsonSchema = described(
 /** Schema of the mark of a replaced, running job. */
 export const rerun: JsonSchema = described("boolean", "True if it runs once more, with this value");
 
+/** Schema of a job's count of refusals. */
+export const refusals: JsonSchema = described(
+  "integer",
+  "Consecutive runs that were released as refused",
+);
+
 /** Schema of the owner of a remote job. */
 export const cluster: JsonSchema = described("string", "The linked cluster that runs the job");
 

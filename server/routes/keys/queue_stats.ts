@@ -36,6 +36,7 @@ import {
   itemProperties,
   jobIdText,
   prefixInPath,
+  refusals,
   rerun,
   type ShownItem,
   state,
@@ -50,6 +51,7 @@ const statsProperties = {
   delayed: described("integer", "Items that wait for their delay, or for a retry after a release"),
   leased: described("integer", "Items that are leased, or in the backoff after an expired lease"),
   dead: described("integer", "Items in the dead-letter queue"),
+  "refused?": described("integer", "Waiting and leased items whose last run was refused, if any"),
   remote: described("integer", "Items in any state that a linked cluster runs"),
   oldestAgeMs: described("integer|null", "Time for which the first item has been ready"),
   countedAt: described(
@@ -62,6 +64,7 @@ const listedItem = objectSchema("QueueItem", {
   tries: described("integer", "Delivery attempts so far"),
   due: described("string", "When the item becomes available"),
   state,
+  "refusals?": refusals,
   "rerun?": rerun,
   "cluster?": cluster,
 });
@@ -72,9 +75,14 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
   const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
     const store = storeOf(exchange);
     await buryForRead(store, prefix);
-    const { countedAt, firstDue, ...counts } = await depths.of(store, prefix, isFresh);
+    const { countedAt, firstDue, refused, ...counts } = await depths.of(store, prefix, isFresh);
     const ageMs = await oldestAgeMs(store, prefix, firstDue);
-    return { ...counts, oldestAgeMs: ageMs, countedAt: timeText(countedAt) };
+    return {
+      ...counts,
+      ...refused > 0 && { refused },
+      oldestAgeMs: ageMs,
+      countedAt: timeText(countedAt),
+    };
   };
   const reading = {
     method: "GET",
@@ -178,6 +186,7 @@ async function shownItems(exchange: Exchange, prefix: string, limit: number): Pr
         tries,
         due: timeText(due),
         reason: terms.reason,
+        refusals: terms.refusalCount,
         state: stateOf(job, exchange.context.database.versionNow),
         rerun: hasRerun(job) || undefined,
         cluster: job.entry.owner,

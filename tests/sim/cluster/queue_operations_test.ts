@@ -102,6 +102,35 @@ for (const limit of ["disk", "quota"]) {
     });
     deepEqual(await cluster.keys(), []);
   });
+
+  Deno.test(`refusals are counted and reported on a full ${limit}`, long, async () => {
+    // Refusals need no protocol feature.
+    using cluster = await LeaseCluster.open({ ...alone, shardCount: 2, protocolVersion: 17 });
+    const { jobId } = await cluster.ok("POST queue/q?attempts=2", 1);
+    const [{ disk }] = cluster.members;
+    if (limit === "disk" && disk) disk.freeSpaceBytes = () => 0;
+    else await cluster.ok("PUT admin/quotas?prefix=", { bytes: 0 });
+    await cluster.scheduler.run(11_000);
+    equal((await cluster.call("POST queue/q", { body: 2 })).status, 507);
+    for (const count of [1, 2, 3]) {
+      const { id, tries } = await cluster.ok("POST queue/q/take?wait=10s");
+      const body = { id, refused: true };
+      equal(
+        await cluster.refusal("POST queues/q/release", { ...body, dead: true }),
+        "400 invalid_request",
+      );
+      const send = (): Promise<unknown> =>
+        cluster.ok("POST queues/q/release", body, {
+          headers: { "idempotency-key": `release-${count}` },
+        });
+      deepEqual(await send(), await send());
+      deepEqual([tries, (await cluster.ok(`GET queues/q/jobs/${jobId}`)).refusals], [1, count]);
+    }
+    match(await cluster.ok("GET ../metrics"), /^ankylo_queue_refused_jobs\{queue="q"\} 1$/m);
+    const { items: [item] } = await cluster.ok("GET queue/q?peek=1");
+    await cluster.ok(`DELETE kv/q/${item.id}`);
+    deepEqual([item.refusals, (await cluster.ok("GET queue/q")).refused], [3, undefined]);
+  });
 }
 
 Deno.test("no job is replaced in peer protocol 16", long, async () => {
