@@ -87,10 +87,11 @@ export function stopChildrenOnSignal(): void {
 export async function mapOnAllCores<Item, Result>(
   items: readonly Item[],
   work: (item: Item) => Promise<Result>,
+  { coreCount = availableParallelism() }: { readonly coreCount?: number } = {},
 ): Promise<Result[]> {
   const results: Result[] = [];
   const remaining = items.entries();
-  await Promise.all(Array.from({ length: availableParallelism() }, async () => {
+  await Promise.all(Array.from({ length: coreCount }, async () => {
     for (const [index, item] of remaining) results[index] = await work(item);
   }));
   return results;

@@ -8,9 +8,9 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { runProcess } from "../gate/processes.ts";
-import { simulatorFlags } from "../gate/test_run.ts";
-import { defaultSeed, environmentOf, type RunSettings } from "../support/run_settings.ts";
+import { runTests, simulatorFlags, type TestRun } from "../gate/test_run.ts";
+import { defaultSeed, type RunSettings } from "../support/run_settings.ts";
+import type { Kill } from "./kills.ts";
 
 /** A change of one place. */
 export interface Change {
@@ -36,10 +36,24 @@ export interface PlantedBug extends Change {
 export interface MutantResult {
   readonly bug: PlantedBug;
   readonly outcome: "caught" | "missed" | "does_not_fit" | "broken";
-  /** The first test that failed. */
-  readonly caughtBy: string;
+  /** The first test and case that failed, if they are known. */
+  readonly kill?: Kill;
+  /** How the outcome was reached. */
+  readonly detail: string;
   readonly seconds: number;
 }
+
+/** Options of `MutantRunner.plant`. */
+export interface PlantOptions {
+  /** Tried before the search. */
+  readonly recorded?: Kill;
+  /** The cases that the search tries; all by default. */
+  readonly tier?: RunSettings["tier"];
+  /** The time limit of the search, and of each replay. */
+  readonly timeoutMs?: number;
+}
+
+type Verdict = Omit<MutantResult, "bug" | "seconds">;
 
 /** The part of the tree that tests need. */
 const copied = [
@@ -55,20 +69,18 @@ const copied = [
 
 /** Plants bugs in copies of the tree. It reuses the copies, because Deno caches compiled modules by path. */
 export class MutantRunner implements Disposable {
-  readonly #settings: RunSettings;
   readonly #idleRoots: string[] = [];
 
-  /** @param tier The cases that may catch a bug. */
-  constructor(tier: RunSettings["tier"] = "whole") {
-    // With a fixed seed, a bug is caught in every run or in none.
-    this.#settings = { tier, seed: defaultSeed, caseNumber: 0 };
-  }
-
-  /** Runs the tests of a bug until one fails. Calls may overlap. */
-  async plant(bug: PlantedBug, signal?: AbortSignal): Promise<MutantResult> {
+  /** Replays the recorded kill of a bug, and otherwise runs its tests until one fails. Calls may overlap. */
+  async plant(bug: PlantedBug, options: PlantOptions = {}): Promise<MutantResult> {
     const root = this.#idleRoots.pop() ?? copyTree();
+    const startMs = performance.now();
     try {
-      return await plant(root, bug, { settings: this.#settings, signal });
+      let verdict = await attempt(root, bug, options);
+      if (options.recorded !== undefined && verdict.outcome !== "caught") {
+        verdict = await attempt(root, bug, { ...options, recorded: undefined });
+      }
+      return { bug, ...verdict, seconds: (performance.now() - startMs) / 1_000 };
     } finally {
       this.#idleRoots.push(root);
     }
@@ -96,33 +108,72 @@ function copyTree(): string {
   return root;
 }
 
-async function plant(
-  root: string,
-  bug: PlantedBug,
-  { settings, signal }: { readonly settings: RunSettings; readonly signal?: AbortSignal },
-): Promise<MutantResult> {
-  if (!fits(root, bug)) return { bug, outcome: "does_not_fit", caughtBy: "", seconds: 0 };
-  using planted = new DisposableStack();
+/** Runs only the recorded case if there is one, and otherwise the search. */
+async function attempt(root: string, bug: PlantedBug, options: PlantOptions): Promise<Verdict> {
+  if (!fits(root, bug)) return { outcome: "does_not_fit", detail: "" };
+  using changes = applyChanges(root, bug);
+  const run = await runTestsOf(root, bug, options);
+  changes.dispose();
+  if (run.succeeded) return { outcome: "missed", detail: "every case passed" };
+  if (!run.output.includes("FAILED")) {
+    // A bug that keeps the tests from being loaded proves nothing about them.
+    return run.isTimedOut
+      ? { outcome: "missed", detail: "no case failed within the time limit" }
+      : { outcome: "broken", detail: run.output.slice(-300) };
+  }
+  const kill = options.recorded ?? firstKill(run);
+  if (kill !== undefined && kill.caseNumber > 0) {
+    // The gate may never run this case, so it is not known to pass.
+    const control = await runTestsOf(root, bug, { ...options, recorded: kill });
+    if (!control.succeeded) return { outcome: "broken", kill, detail: "fails without the mutant" };
+  }
+  return { outcome: "caught", kill, detail: options.recorded ? "replayed" : "searched" };
+}
+
+/** Changes the files until the result is disposed. */
+function applyChanges(root: string, bug: PlantedBug): DisposableStack {
+  using changes = new DisposableStack();
   for (const { file, find, replace } of [bug, ...bug.more ?? []]) {
     const path = join(root, file);
     const before = fs.readFileSync(path, "utf8");
     fs.writeFileSync(path, before.replace(find, () => replace));
-    planted.defer(() => fs.writeFileSync(path, before));
+    changes.defer(() => fs.writeFileSync(path, before));
   }
-  const filter = bug.filter === undefined ? [] : ["--filter", bug.filter];
+  return changes.move();
+}
+
+async function runTestsOf(
+  root: string,
+  bug: PlantedBug,
+  { recorded, tier = "whole", timeoutMs }: PlantOptions,
+): Promise<TestRun & { readonly isTimedOut: boolean }> {
   const flags = [simulatorFlags, "--lock=deno.lock", "--frozen", "-A", "--no-check", "--fail-fast"];
-  const { succeeded, output, seconds } = await runProcess(
-    ["deno", "test", ...flags, ...filter, ...bug.tests],
-    { cwd: root, env: { ...environmentOf(settings), ANKYLO_FRONTS: "0" }, signal },
-  );
-  const failed = /^(.*?) \.\.\..*FAILED/m.exec(output)?.[1];
-  // A bug that keeps the tests from being loaded proves nothing about them.
-  const outcome = succeeded ? "missed" : output.includes("FAILED") ? "caught" : "broken";
-  return { bug, outcome, caughtBy: failed ?? output.slice(-300), seconds };
+  const signal = timeoutMs === undefined ? undefined : AbortSignal.timeout(timeoutMs);
+  const run = await runTests(["test", ...flags, ...bug.tests], {
+    // With a fixed seed, a case catches a bug in every run or in none.
+    settings: { tier, seed: defaultSeed, caseNumber: recorded?.caseNumber ?? 0 },
+    filter: recorded ? `/^${RegExp.escape(recorded.test)}$/` : bug.filter,
+    cwd: root,
+    env: { ANKYLO_FRONTS: "0" },
+    signal,
+  });
+  return { ...run, isTimedOut: signal?.aborted ?? false };
+}
+
+function firstKill({ results, samples }: TestRun): Kill | undefined {
+  const sample = samples.find(({ failedCase }) => failedCase > 0);
+  const failed = results.filter(({ outcome, isStep }) => outcome === "failed" && !isStep);
+  if (sample !== undefined && failed.some(({ name }) => name === sample.name)) {
+    return { test: sample.name, caseNumber: sample.failedCase };
+  }
+  return failed.length > 0 ? { test: failed[0].name, caseNumber: 0 } : undefined;
 }
 
 /** Returns one line of the table of outcomes. */
-export function resultRow({ bug, outcome, caughtBy, seconds }: MutantResult): string {
-  const test = outcome === "caught" ? caughtBy : outcome.toUpperCase();
-  return `${seconds.toFixed(1).padStart(6)} s  ${bug.name.padEnd(52)} ${test}`;
+export function resultRow({ bug, outcome, kill, detail, seconds }: MutantResult): string {
+  const words = [outcome === "caught" ? outcome : outcome.toUpperCase()];
+  if (detail !== "") words.push(`(${detail})`);
+  if (kill?.caseNumber) words.push(`case ${kill.caseNumber} of`);
+  if (kill !== undefined) words.push(`"${kill.test}"`);
+  return `${seconds.toFixed(1).padStart(6)} s  ${bug.name.padEnd(52)} ${words.join(" ")}`;
 }

@@ -121,6 +121,8 @@ export class Share {
 
   #select(seed: number): number[] {
     const total = this.#totalCount;
+    // In this order, the search for a mutant's kill finds the lowest seed of a simulator.
+    if (this.#settings.tier === "whole") return numbersTo(total);
     const count = Math.min(this.#countMax, total);
     const start = (seed - defaultSeed + total) % total * count % total;
     const random = new SeededRandom(crc32(`${defaultSeed} ${this.#name}`));

@@ -9,7 +9,6 @@ import { availableParallelism } from "node:os";
 import { dirname } from "node:path";
 import { wholeNumber } from "../../server/cli/support/verb_options.ts";
 import { print, stopChildrenOnSignal } from "../gate/processes.ts";
-import { MutantRunner } from "../mutation/mutant_runner.ts";
 import type { RotationState } from "./rotation.ts";
 import { sweep } from "./sweep.ts";
 import { sweepTracks } from "./tracks.ts";
@@ -36,8 +35,7 @@ function readState(path: string): RotationState {
 async function main(): Promise<boolean> {
   const { minutes, jobs, state: path } = program.parse(Deno.args, { from: "user" }).opts();
   const texts = program.args.length > 0 ? program.args : [""];
-  using runner = new MutantRunner();
-  const tracks = sweepTracks(runner).map((track) => ({
+  const tracks = sweepTracks().map((track) => ({
     ...track,
     jobs: track.jobs.filter(({ name }) =>
       texts.some((text) => `${track.name}: ${name}`.includes(text))

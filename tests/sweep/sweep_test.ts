@@ -1,7 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { runProcess } from "../gate/processes.ts";
-import { MutantRunner } from "../mutation/mutant_runner.ts";
-import { plantedBugs } from "../mutation/planted_bugs.ts";
 import { type Job, Rotation, type RotationState, type Track } from "./rotation.ts";
 import { sweep } from "./sweep.ts";
 import { sweepTracks } from "./tracks.ts";
@@ -72,18 +70,15 @@ Deno.test("the end of a sweep stops a job and its children, which then counts as
   match(output, /^unfinished.*0 of 1 jobs.*0 passed, 0 failed/s);
 });
 
-Deno.test("the sweep has one job for each mutant, and jobs for the tests that the gate ignores", () => {
-  using runner = new MutantRunner();
-  const names = sweepTracks(runner).flatMap(({ jobs }) => jobs.map(({ name }) => name));
+Deno.test("the sweep has jobs for the tests that the gate ignores", () => {
+  const names = sweepTracks().flatMap(({ jobs }) => jobs.map(({ name }) => name));
   deepEqual(names.filter((name, index) => names.indexOf(name) !== index), []);
-  equal(names.filter((name) => name.startsWith("mutate ")).length, plantedBugs.length);
   ok(names.includes("tests/crash/archive_backlog_test.ts, tier whole"));
   ok(names.includes("tests/sim/cluster/simulate_cluster_test.ts, tier sweep"));
 });
 
 Deno.test("a sweep of 20 minutes starts with the Kubernetes trial, also after a slow run", () => {
-  using runner = new MutantRunner();
-  const [tracks, state] = [sweepTracks(runner), newState()];
+  const [tracks, state] = [sweepTracks(), newState()];
   for (let count = 0; count < 2; count++) {
     const rotation = new Rotation(tracks, { state, jobSecondsMax: 600 });
     const first = rotation.take(1_200);

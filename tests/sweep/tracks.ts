@@ -6,8 +6,6 @@
 import { durationOf } from "../gate/durations.ts";
 import { runProcess } from "../gate/processes.ts";
 import { runTestFiles } from "../gate/test_run.ts";
-import { type MutantRunner, type PlantedBug, resultRow } from "../mutation/mutant_runner.ts";
-import { plantedBugs } from "../mutation/planted_bugs.ts";
 import { denseKinds } from "../sim/cluster/dense/dense_kinds.ts";
 import { shellWord } from "../support/run_settings.ts";
 import { testFilesUsing } from "../support/test_imports.ts";
@@ -39,7 +37,7 @@ const chaosRuns: readonly string[] = [
 const kubernetesTest = "tests/deploy/kubernetes_test.ts";
 
 /** Returns all tracks. */
-export function sweepTracks(runner: MutantRunner): Track[] {
+export function sweepTracks(): Track[] {
   const sweepOnly = testFilesUsing(/\bisSweep\b/);
   const wholeOnly = testFilesUsing(/\bisWholeRun\b/);
   // The gate ignores some tests of these files, so their recorded durations are too short.
@@ -51,10 +49,6 @@ export function sweepTracks(runner: MutantRunner): Track[] {
     .filter((path) => !sweepOnly.includes(path));
   // These check that all their cases together have reached every fault.
   const withTotals = testFilesUsing(/\bshare\.(isWhole|hasRun)\b/).filter((path) => !isQuick(path));
-  const { slow = [], quick = [] } = Object.groupBy(
-    plantedBugs,
-    ({ name }) => name.startsWith("simulated") ? "slow" : "quick",
-  );
   return [
     // A sweep begins with its first track, so this long job has the whole time to finish.
     {
@@ -79,16 +73,6 @@ export function sweepTracks(runner: MutantRunner): Track[] {
       name: "complete files",
       weight: 1,
       jobs: [...new Set([...wholeOnly, ...withTotals])].map((path) => jobOf(path, "whole")),
-    },
-    {
-      name: "mutants",
-      weight: 3,
-      jobs: quick.map((bug) => mutantJob(bug, { runner, seconds: 10 })),
-    },
-    {
-      name: "simulated mutants",
-      weight: 1,
-      jobs: slow.map((bug) => mutantJob(bug, { runner, seconds: 180 })),
     },
     {
       name: "cluster simulation",
@@ -129,26 +113,6 @@ function testJob(
       if (ignored.length > 0) covered.push(`${ignored.length} ignored`);
       if (total > 0) covered.push(`${drawn} of ${total} cases`);
       return { ...run, covered: covered.join(", ") };
-    },
-  };
-}
-
-function mutantJob(
-  bug: PlantedBug,
-  { runner, seconds }: { readonly runner: MutantRunner; readonly seconds: number },
-): Job {
-  const name = `mutate ${shellWord(bug.name)}`;
-  return {
-    name,
-    seconds,
-    async run(_seed, signal) {
-      const result = await runner.plant(bug, signal);
-      const replays = result.outcome === "caught" ? [] : [`deno task ${name}`];
-      return {
-        replays,
-        covered: result.outcome,
-        output: `${resultRow(result)}\n${result.caughtBy}`,
-      };
     },
   };
 }
