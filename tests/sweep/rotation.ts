@@ -20,8 +20,6 @@ export interface Job {
   readonly name: string;
   /** The expected duration, until one is measured. */
   readonly seconds: number;
-  /** Ignores measured durations, so that one slow run does not exclude the job from later sweeps. */
-  readonly hasFixedEstimate?: boolean;
   /** @param seed Increases by one with each run that passes. */
   run(seed: number, signal: AbortSignal): Promise<JobResult>;
 }
@@ -52,7 +50,7 @@ interface JobHistory {
   readonly seconds: number;
 }
 
-/** A job is unfinished if the end of the sweep stopped it. */
+/** A job is unfinished if it was stopped at the end of the jobs' time. */
 export type JobOutcome = "passed" | "failed" | "unfinished";
 
 /** A job that has started. */
@@ -135,8 +133,7 @@ export class Rotation {
     return this.#historyOf(job).seconds;
   }
 
-  #historyOf({ name, seconds, hasFixedEstimate }: Job): JobHistory {
-    const history = this.#state.jobs[name] ?? { passCount: 0, turn: 0, seconds };
-    return hasFixedEstimate ? { ...history, seconds } : history;
+  #historyOf({ name, seconds }: Job): JobHistory {
+    return this.#state.jobs[name] ?? { passCount: 0, turn: 0, seconds };
   }
 }

@@ -1,11 +1,17 @@
 /**
- * Runs the jobs of a rotation until the time is up, and reports what they covered.
+ * Runs the next jobs of a rotation, then fresh seeds until the time is up, and reports what they covered.
  *
  * @module
  */
 import { addingCommand } from "../gate/regressions.ts";
+import { runTable, uncombinedFeatures, unreachedStates } from "../sim/pool/report.ts";
+import type { SeedProcessOptions } from "../sim/pool/seed_process.ts";
+import { SeedRuns } from "../sim/pool/seed_runs.ts";
+import type { Simulator } from "../sim/simulators.ts";
+import { FreshSeeds } from "./fresh_seeds.ts";
 import {
   type Assignment,
+  type Job,
   type JobOutcome,
   Rotation,
   type RotationState,
@@ -16,60 +22,90 @@ import {
 export interface SweepOptions {
   readonly minutes: number;
   readonly coreCount: number;
+  /** Without any, the jobs get all of the time. */
+  readonly simulators: readonly Simulator[];
+  readonly seedProcess?: SeedProcessOptions;
   readonly state: RotationState;
   /** Called after each job, so that an interrupted sweep keeps its progress. */
   save(): void;
   print(line: string): void;
 }
 
-interface EndedJob extends Assignment {
+interface JobEnd {
   readonly outcome: JobOutcome;
   readonly seconds: number;
   readonly replays: readonly string[];
 }
 
-/** No job takes more than this part of a sweep, so that one job does not displace the other tracks. */
-const jobFractionMax = 0.5;
+type EndedJob = Assignment & JobEnd;
 
-/** @returns True if a job has passed and none has failed. */
-export async function sweep(tracks: readonly Track[], options: SweepOptions): Promise<boolean> {
-  const { minutes, state, print } = options;
-  const rotation = new Rotation(tracks, { state, jobSecondsMax: minutes * 60 * jobFractionMax });
-  const endMs = performance.now() + minutes * 60_000;
-  const take = (): Assignment | undefined => rotation.take((endMs - performance.now()) / 1_000);
-  const ended: EndedJob[] = [];
-  await Promise.all(Array.from({ length: options.coreCount }, async () => {
-    for (let next = take(); next !== undefined; next = take()) {
-      const result = await runJob(next, { endMs, print });
-      ended.push(result);
-      rotation.finish(next, result);
-      options.save();
-    }
-  }));
-  print("");
-  for (const track of tracks) coverageOf(track, { ended, rotation }).forEach((line) => print(line));
-  const { passed = [], failed = [] } = Object.groupBy(ended, ({ outcome }) => outcome);
-  for (const replay of failed.flatMap(({ replays }) => replays)) {
-    print(`\nFAILED. Again: ${replay}\nAdd it to the gate: ${addingCommand(replay)}`);
-  }
-  if (passed.length + failed.length === 0) print("No job fits into the time. Raise --minutes.");
-  print(`\nsweep: ${passed.length} passed, ${failed.length} failed`);
-  return passed.length > 0 && failed.length === 0;
+interface JobOptions extends Pick<SweepOptions, "print"> {
+  readonly seed: number;
+  /** A job that takes this long has failed. */
+  readonly hangMs: number;
+  /** A job that is still running at this time is unfinished. */
+  readonly endMs: number;
 }
 
-async function runJob(
-  assignment: Assignment,
-  { endMs, print }: { readonly endMs: number; print(line: string): void },
-): Promise<EndedJob> {
-  const { job, seed, expectedSeconds } = assignment;
+/** The first part of a sweep, in which jobs run. It leaves over 80% to fresh seeds, even if jobs are slow to stop. */
+const jobFraction = 0.18;
+
+/** A job starts only if this multiple of its expected duration is left. */
+const headroom = 1.25;
+
+/** The expected duration of the longest job that a sweep of 30 minutes starts. Longer ones run before a release. */
+export const jobSecondsMax: number = 30 * 60 * jobFraction / headroom;
+
+/** @returns True if a job or a seed has passed, and none has failed. */
+export async function sweep(tracks: readonly Track[], options: SweepOptions): Promise<boolean> {
+  const { minutes, coreCount, simulators, state, print } = options;
+  const seeds = new FreshSeeds(simulators);
+  const runs = new SeedRuns(print, options.seedProcess);
+  const jobsMs = minutes * 60_000 * (simulators.length > 0 ? jobFraction : 1);
+  const rotation = new Rotation(tracks, { state, jobSecondsMax: jobsMs / 1_000 / headroom });
   const startMs = performance.now();
-  const hangMs = (600 + 10 * expectedSeconds) * 1_000;
+  const limits = { endMs: startMs + jobsMs, hangMs: 4 * jobSecondsMax * 1_000 };
+  const take = (): Assignment | undefined =>
+    rotation.take((limits.endMs - performance.now()) / 1_000 / headroom);
+  const ended: EndedJob[] = [];
+  await Promise.all(Array.from({ length: coreCount }, async () => {
+    for (let next = take(); next !== undefined; next = take()) {
+      const end = await runJob(next.job, { ...limits, seed: next.seed, print });
+      ended.push({ ...next, ...end });
+      rotation.finish(next, end);
+      options.save();
+    }
+    await runs.runOnOneCore(seeds.until(startMs + minutes * 60_000));
+  }));
+  const report = ["", ...tracks.flatMap((track) => coverageOf(track, { ended, rotation }))];
+  if (simulators.length > 0) {
+    const share = runs.sum("seconds") * 1_000 / (coreCount * (performance.now() - startMs));
+    report.push("", ...runTable(runs), `Fresh seeds had ${Math.floor(100 * share)}% of the time`);
+    report.push("", ...unreachedStates(runs), ...uncombinedFeatures(runs));
+  }
+  const { passed = [], failed = [] } = Object.groupBy(ended, ({ outcome }) => outcome);
+  for (const replay of [...failed.flatMap(({ replays }) => replays), ...runs.replays]) {
+    report.push(`\nFAILED. Again: ${replay}\nAdd it to the gate: ${addingCommand(replay)}`);
+  }
+  const passedCount = passed.length + runs.sum("runCount") - runs.replays.length;
+  const failedCount = failed.length + runs.replays.length;
+  if (passedCount + failedCount === 0) report.push("No job fits into the time. Raise --minutes.");
+  print(`${report.join("\n")}\n\nsweep: ${passedCount} passed, ${failedCount} failed`);
+  return passedCount > 0 && failedCount === 0;
+}
+
+/** Runs a job within its time limits, and prints its outcome. */
+export async function runJob(
+  job: Job,
+  { seed, hangMs, endMs, print }: JobOptions,
+): Promise<JobEnd> {
+  const startMs = performance.now();
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(), Math.min(hangMs, endMs - startMs));
   const { replays, covered, output } = await job.run(seed, stop.signal)
     .finally(() => clearTimeout(timer));
   const seconds = (performance.now() - startMs) / 1_000;
-  // A job may have reported a failure before the end of the sweep stopped it.
+  // A job may have reported a failure before its time was up.
   const isCutOff = stop.signal.aborted && startMs + hangMs > endMs &&
     !/ FAILED \(|Again: /.test(output);
   let outcome: JobOutcome = replays.length === 0 ? "passed" : "failed";
@@ -77,7 +113,8 @@ async function runJob(
   if (outcome === "failed") print(output.replaceAll(/^.* \.\.\. (ok|ignored) \(.*\n/gm, ""));
   const detail = stop.signal.aborted ? "stopped" : covered;
   print(`${outcome.padEnd(10)} ${seconds.toFixed(0).padStart(4)} s  ${job.name}: ${detail}`);
-  return { ...assignment, outcome, seconds, replays };
+  if (outcome === "failed") replays.forEach((replay) => print(`FAILED. Again: ${replay}`));
+  return { outcome, seconds, replays };
 }
 
 function coverageOf(
@@ -96,7 +133,8 @@ function coverageOf(
     rotation.isTooLong(job) && !passed.some((run) => run.job === job)
   );
   if (tooLong.length > 0) {
-    const needed = Math.max(...tooLong.map((job) => rotation.secondsOf(job))) / 60 / jobFractionMax;
+    const seconds = Math.max(...tooLong.map((job) => rotation.secondsOf(job)));
+    const needed = seconds * headroom / jobFraction / 60;
     lines.push(
       `  ${tooLong.length} of them need a longer sweep, up to --minutes ${Math.ceil(needed)}`,
     );

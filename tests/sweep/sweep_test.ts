@@ -1,8 +1,12 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { runProcess } from "../gate/processes.ts";
+import { simulatorNamed, simulators } from "../sim/simulators.ts";
+import { testFiles } from "../support/together.ts";
+import { FreshSeeds } from "./fresh_seeds.ts";
+import { runRelease } from "./release.ts";
 import { type Job, Rotation, type RotationState, type Track } from "./rotation.ts";
-import { sweep } from "./sweep.ts";
-import { sweepTracks } from "./tracks.ts";
+import { sweep, type SweepOptions } from "./sweep.ts";
+import { sweepPlan } from "./tracks.ts";
 
 const newState = (): RotationState => ({ seed: 7, turn: 0, jobs: {} });
 
@@ -22,10 +26,18 @@ function rotate(tracks: Track[], state: RotationState, seconds: number) {
   return ran;
 }
 
-async function run(jobs: Job[], { state = newState(), minutes = 10 } = {}) {
+async function run(jobs: Job[], given: Partial<SweepOptions>) {
   let output = "";
   const print = (line: string) => void (output += `${line}\n`);
-  const options = { minutes, coreCount: 1, state, save() {}, print };
+  const options = {
+    minutes: 10,
+    coreCount: 1,
+    simulators: [],
+    state: newState(),
+    save() {},
+    print,
+    ...given,
+  };
   return { succeeded: await sweep([{ name: "t", weight: 1, jobs }], options), output };
 }
 
@@ -54,9 +66,9 @@ Deno.test("a sweep continues after a failure, and the next one starts with that 
   equal(succeeded, false);
   match(
     output,
-    /2 of 4 jobs.*--minutes 20.*--seed 7" >> tests\/gate\/regressions.*2 passed, 1 failed/s,
+    /2 of 4 jobs.*--minutes 70.*--seed 7" >> tests\/gate\/regressions.*2 passed, 1 failed/s,
   );
-  match((await run(jobs, { state })).output.trim(), /^failed .* bad: seed 7\n.* seed 8/);
+  match((await run(jobs, { state })).output.trim(), /^failed .* bad: seed 7\nFAILED.*\n.* seed 8/);
 });
 
 Deno.test("the end of a sweep stops a job and its children, which then counts as not covered", async () => {
@@ -70,20 +82,59 @@ Deno.test("the end of a sweep stops a job and its children, which then counts as
   match(output, /^unfinished.*0 of 1 jobs.*0 passed, 0 failed/s);
 });
 
-Deno.test("the sweep has jobs for the tests that the gate ignores", () => {
-  const names = sweepTracks().flatMap(({ jobs }) => jobs.map(({ name }) => name));
-  deepEqual(names.filter((name, index) => names.indexOf(name) !== index), []);
-  ok(names.includes("tests/crash/archive_backlog_test.ts, tier whole"));
-  ok(names.includes("tests/sim/cluster/simulate_cluster_test.ts, tier sweep"));
+Deno.test("jobs get less than a fifth of a sweep, and a failed seed fails it", async () => {
+  const { succeeded, output } = await run([job("a fifth", 0.4)], {
+    minutes: 2 / 60,
+    simulators: [simulatorNamed("lone")],
+    seedProcess: { url: "data:text/javascript,setInterval(() => {}, 1000)", secondsMax: 1 },
+  });
+  equal(succeeded, false);
+  match(output, /hung.*0 of 1 jobs.*Fresh seeds had.*Never reached.*--lone --seed \d+" >>/s);
 });
 
-Deno.test("a sweep of 20 minutes starts with the Kubernetes trial, also after a slow run", () => {
-  const [tracks, state] = [sweepTracks(), newState()];
-  for (let count = 0; count < 2; count++) {
-    const rotation = new Rotation(tracks, { state, jobSecondsMax: 600 });
-    const first = rotation.take(1_200);
-    ok(first);
-    equal(first.job.name, "tests/deploy/kubernetes_test.ts, tier sweep");
-    rotation.finish(first, { outcome: "passed", seconds: 700 });
+Deno.test("simulators share the time by weight, and cluster and switchover have most of it", () => {
+  let nowMs = 0;
+  const usedMs = new Map<string, number>();
+  for (const { simulator: { name } } of new FreshSeeds(simulators, () => nowMs).until(10_000)) {
+    const costMs = name === "links" ? 30 : 2;
+    usedMs.set(name, (usedMs.get(name) ?? 0) + costMs);
+    nowMs += costMs;
+  }
+  const percentage = (name: string): number => (usedMs.get(name) ?? 0) / 100;
+  for (const { name, weight } of simulators) ok(Math.abs(percentage(name) - weight) < 0.5, name);
+  ok(percentage("cluster") + percentage("switchover") > 50);
+});
+
+Deno.test("a release runs every job once, the longest first, also after a failure", async () => {
+  const lines: string[] = [];
+  const jobs = [job("short"), job("week", 9_000, ["again"])];
+  equal(await runRelease(jobs, { coreCount: 1, print: (line) => lines.push(line) }), false);
+  match(lines.join("\n"), /^failed .* week.*Again: again.*^passed .* short.*1 passed, 1 failed/ms);
+});
+
+Deno.test("every test and case that the gate leaves out has a job, and trials wait for a release", () => {
+  const plan = sweepPlan();
+  const swept = plan.tracks.flatMap(({ jobs }) => jobs.map(({ name }) => name));
+  const release = plan.release.map(({ name }) => name);
+  for (const names of [swept, release]) equal(new Set(names).size, names.length);
+  // The brackets keep this file from matching.
+  const needs: [RegExp, string[], string][] = [
+    [/\bis[S]weep\b/, release, ""],
+    [/\bis[W]holeRun\b/, release, "whole"],
+    [/\bshare\.(isWhole|hasRun)\b/, [...swept, ...release], "whole"],
+    [/\bwith[S]hare\b/, [...swept, ...release], ""],
+  ];
+  const unreachable = testFiles("tests").filter((path) => {
+    const text = Deno.readTextFileSync(path);
+    return needs.some(([guard, names, tier]) =>
+      guard.test(text) && !names.some((name) => name.startsWith(`${path}, tier ${tier}`))
+    );
+  });
+  deepEqual(unreachable, []);
+  for (const trial of [/deploy\/kubernetes_test/, /archive_backlog.*whole/, /whole_week/]) {
+    deepEqual([swept, release].map((names) => names.some((name) => trial.test(name))), [
+      false,
+      true,
+    ]);
   }
 });

@@ -1,30 +1,25 @@
 /**
- * The jobs of the sweep: everything that the gate has no time for.
+ * The tests that the gate has no time for, divided between the sweep and the run before a release.
  *
  * @module
  */
 import { durationOf } from "../gate/durations.ts";
 import { runProcess } from "../gate/processes.ts";
 import { runTestFiles } from "../gate/test_run.ts";
-import { denseKinds } from "../sim/cluster/dense/dense_kinds.ts";
-import { shellWord } from "../support/run_settings.ts";
 import { testFilesUsing } from "../support/test_imports.ts";
 import type { Job, Track } from "./rotation.ts";
+import { jobSecondsMax } from "./sweep.ts";
 
 /** A file whose cases all fit into this time is not sampled. */
 const quickSecondsMax = 20;
 
-/** More than a simulation or a chaos run uses in one job, so that the jobs' seeds do not overlap. */
+/** The estimate for the tests of a file that the gate ignores, if their duration is not recorded. */
+const unmeasuredSeconds = 90;
+
+/** More than a chaos run uses in one job, so that the jobs' seeds do not overlap. */
 const seedsPerJob = 1_000;
 
-const simulations: readonly string[] = [
-  "--lone",
-  "--tokens",
-  "--switchover",
-  "--links",
-  "--links --queues",
-  ...Object.keys(denseKinds).map((kind) => `--dense ${shellWord(kind)}`),
-];
+const chaosMinutes = 2;
 
 const chaosRuns: readonly string[] = [
   "--shards 1",
@@ -34,66 +29,55 @@ const chaosRuns: readonly string[] = [
   "--all-features",
 ];
 
-const kubernetesTest = "tests/deploy/kubernetes_test.ts";
+/** Where the jobs run. Each is in at least one of the two. */
+export interface SweepPlan {
+  /** The jobs that fit into a sweep. */
+  readonly tracks: readonly Track[];
+  /** The jobs that do not fit, and every test that the gate ignores. */
+  readonly release: readonly Job[];
+}
 
-/** Returns all tracks. */
-export function sweepTracks(): Track[] {
+/** Returns the jobs of the sweep and of a release. */
+export function sweepPlan(): SweepPlan {
   const sweepOnly = testFilesUsing(/\bisSweep\b/);
   const wholeOnly = testFilesUsing(/\bisWholeRun\b/);
-  // The gate ignores some tests of these files, so their recorded durations are too short.
-  const unmeasured = new Set([...sweepOnly, ...wholeOnly]);
   const jobOf = (path: string, tier: "sweep" | "whole"): Job =>
-    testJob(path, { tier, seconds: durationOf(path)[tier] + (unmeasured.has(path) ? 90 : 2) });
+    testJob(path, { tier, seconds: expectedSeconds(path, tier) });
+  const expectedSeconds = (path: string, tier: "sweep" | "whole"): number => {
+    const duration = durationOf(path);
+    const isUnmeasured = sweepOnly.includes(path) && duration.sweep <= duration.long + 1;
+    return duration[tier] + (isUnmeasured ? unmeasuredSeconds : 2);
+  };
   const isQuick = (path: string): boolean => jobOf(path, "whole").seconds <= quickSecondsMax;
   const sampled = testFilesUsing(/\b(withShare|testSeed)\b|\/fast_check\.ts"/)
     .filter((path) => !sweepOnly.includes(path));
   // These check that all their cases together have reached every fault.
-  const withTotals = testFilesUsing(/\bshare\.(isWhole|hasRun)\b/).filter((path) => !isQuick(path));
-  return [
-    // A sweep begins with its first track, so this long job has the whole time to finish.
-    {
-      name: "kubernetes",
-      weight: 1,
-      jobs: [{
-        ...testJob(kubernetesTest, { tier: "sweep", seconds: 540 }),
-        hasFixedEstimate: true,
-      }],
-    },
+  const withTotals = testFilesUsing(/\bshare\.(isWhole|hasRun)\b/)
+    .filter((path) => !(sampled.includes(path) && isQuick(path)));
+  const slow = sweepOnly.map((path) => jobOf(path, "sweep"));
+  const tracks: Track[] = [
+    { name: "slow tests", weight: 4, jobs: slow },
     {
       name: "samples",
-      weight: 6,
+      weight: 4,
       jobs: sampled.map((path) => jobOf(path, isQuick(path) ? "whole" : "sweep")),
-    },
-    {
-      name: "slow tests",
-      weight: 3,
-      jobs: sweepOnly.filter((path) => path !== kubernetesTest).map((path) => jobOf(path, "sweep")),
     },
     {
       name: "complete files",
       weight: 1,
-      jobs: [...new Set([...wholeOnly, ...withTotals])].map((path) => jobOf(path, "whole")),
+      jobs: withTotals.filter((path) => !wholeOnly.includes(path))
+        .map((path) => jobOf(path, "whole")),
     },
-    {
-      name: "cluster simulation",
-      weight: 3,
-      isEndless: true,
-      jobs: [seededJob("sim --jobs 1", 2)],
-    },
-    {
-      name: "other simulations",
-      weight: 2,
-      isEndless: true,
-      jobs: simulations.map((flags) => seededJob(`sim ${flags}`, 0.5)),
-    },
-    {
-      name: "chaos",
-      weight: 1,
-      isEndless: true,
-      // The pause leaves the other jobs their cores.
-      jobs: chaosRuns.map((flags) => seededJob(`chaos ${flags} --pause 20`, 2)),
-    },
+    { name: "chaos", weight: 1, isEndless: true, jobs: chaosRuns.map(chaosJob) },
   ];
+  const fits = ({ seconds }: Job): boolean => seconds <= jobSecondsMax;
+  return {
+    tracks: tracks.map((track) => ({ ...track, jobs: track.jobs.filter(fits) })),
+    release: [
+      ...wholeOnly.map((path) => jobOf(path, "whole")),
+      ...tracks.flatMap(({ jobs }) => jobs).filter((job) => slow.includes(job) || !fits(job)),
+    ],
+  };
 }
 
 function testJob(
@@ -117,24 +101,18 @@ function testJob(
   };
 }
 
-/** @param task Runs consecutive seeds for a time. It may name a failed one in a command after "Again:". */
-function seededJob(task: string, minutes: number): Job {
+function chaosJob(flags: string): Job {
+  // The pause leaves the other jobs their cores.
+  const name = `chaos ${flags} --pause 20`;
   return {
-    name: task,
-    seconds: 75 * minutes,
+    name,
+    seconds: 75 * chaosMinutes,
     async run(seed, signal) {
       const first = seed * seedsPerJob;
-      const command = `deno task ${task} --seed ${first} --minutes ${minutes}`;
+      const command = `deno task ${name} --seed ${first} --minutes ${chaosMinutes}`;
       const { succeeded, output } = await runProcess(["sh", "-c", command], { signal });
-      const named = new Set(
-        output.matchAll(/Again: (deno task [^`$\n]*?)(?: --trace)?$/gm).map(([, again]) => again),
-      );
-      const replays = named.size > 0 ? [...named] : [command];
-      const count = /^(\d+) seeds started$/m.exec(output)?.[1];
-      const covered = `${
-        count === undefined ? `${minutes} minutes` : `${count} seeds`
-      } from seed ${first}`;
-      return { replays: succeeded ? [] : replays, covered, output };
+      const covered = `${chaosMinutes} minutes from seed ${first}`;
+      return { replays: succeeded ? [] : [command], covered, output };
     },
   };
 }

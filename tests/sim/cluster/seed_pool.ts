@@ -1,5 +1,5 @@
 /**
- * Runs many seeds of the cluster simulator on all cores, and adds up their reports.
+ * Adds up the reports of many seeds of the cluster simulator.
  *
  * @module
  */
@@ -11,7 +11,6 @@ import { markNames } from "./coverage_marks.ts";
 import { featureNames, pairsOf } from "./feature_pairs.ts";
 import { idleFaults } from "./idle/idle_faults.ts";
 import { idleKind, runKinds } from "./run_kind.ts";
-import type { SeedOutcome } from "./seed_worker.ts";
 import type { ClusterReport } from "./cluster_report.ts";
 
 /** Sums over the reports of many seeds. */
@@ -77,58 +76,4 @@ export function addReport(totals: SeedTotals, report: ClusterReport): void {
 export function rareFaults({ faults, rarities }: SeedTotals): string[] {
   return [...faults, ...rarities].filter(([, count]) => count < faultCountMin)
     .map(([name, count]) => `${name}: ${count}`);
-}
-
-/** Returns the coverage marks, buggify points and faults that no seed has reached. */
-export function neverReached({ marks, rarities, faults }: SeedTotals): string[] {
-  return [...marks, ...rarities, ...faults].filter(([, count]) => count === 0).map(([name]) =>
-    name
-  );
-}
-
-/** Options of a sweep. */
-export interface SweepOptions {
-  /** Number of threads. */
-  readonly jobCount: number;
-  /** Receives each outcome as soon as it is known. */
-  onOutcome(outcome: SeedOutcome): void;
-  /** The module of the threads. */
-  readonly workerUrl?: string;
-}
-
-/** Runs seeds until there are none left, also after a failure. Returns the totals of those that have passed. */
-export async function runSeeds(
-  seeds: Iterator<number>,
-  options: SweepOptions,
-): Promise<SeedTotals> {
-  const { jobCount, onOutcome, workerUrl = import.meta.resolve("./seed_worker.ts") } = options;
-  const totals = noTotals();
-  await Promise.all(Array.from({ length: jobCount }, async () => {
-    let worker: Worker | undefined;
-    for (let next = seeds.next(); next.done !== true; next = seeds.next()) {
-      worker ??= new Worker(workerUrl, { type: "module" });
-      const outcome = await ask(worker, next.value);
-      onOutcome(outcome);
-      if ("report" in outcome) {
-        addReport(totals, outcome.report);
-        continue;
-      }
-      // The nodes of the failed run are still open, and could disturb the next one.
-      worker.terminate();
-      worker = undefined;
-    }
-    worker?.terminate();
-  }));
-  return totals;
-}
-
-function ask(worker: Worker, seed: number): Promise<SeedOutcome> {
-  return new Promise((resolve) => {
-    worker.onmessage = ({ data }: MessageEvent<SeedOutcome>) => resolve(data);
-    worker.onerror = (event) => {
-      event.preventDefault();
-      resolve({ seed, failure: event.message });
-    };
-    worker.postMessage(seed);
-  });
 }

@@ -1,0 +1,25 @@
+/**
+ * How much the gate and the sweep run of each simulator.
+ *
+ * @module
+ */
+
+/**
+ * The gate runs the seeds from 1 to these counts. Together they must take at least a quarter of its time; its summary
+ * prints their share.
+ */
+export const gateSeedCounts = { cluster: 48, switchover: 18 } as const;
+
+/** The percentage of a sweep's simulation time for each simulator. The kinds of dense run divide theirs equally. */
+export const sweepPercentages = {
+  cluster: 42,
+  switchover: 18,
+  dense: 28,
+  lone: 5,
+  links: 3,
+  linkedQueues: 2,
+  tokens: 2,
+} as const;
+
+/** A seed that takes longer counts as hung. Time spent waiting for a core is not counted. */
+export const seedSecondsMax = 600;
