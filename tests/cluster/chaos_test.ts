@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../support/share.ts";
+import { isLongRun, isSweep, numbersTo, withShare } from "../support/share.ts";
 import { runChaos } from "./chaos.ts";
 import { failureText } from "./chaos_report.ts";
 
@@ -45,7 +45,7 @@ Deno.test({
 // Guarantee: AVL-1
 Deno.test({
   name: "every node serves all shards during a lasting partial fault",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: withShare({ few: 1, sweep: 2 }, async (share) => {
     for (const fault of share.of(["broken link", "one-way link", "bridge", "dead minority"])) {
       const report = await runChaos({

@@ -157,47 +157,55 @@ Deno.test(
   },
 );
 
-Deno.test("Threads are added and taken away, and no start leaves data out", long, async () => {
-  await using site = new Site();
-  const node = site.node("a", ["--shards", "3"]);
-  const folder = `${node.setting.dataDirectory}/threads`;
-  await start(node);
-  await setAll(node, "kept");
-  await node.stop();
-  {
-    using _taken = Deno.listen({ hostname: "127.0.0.1", port: node.setting.peerPort + 1 });
-    await refusesStart(node, threads(2), /a\.2: Cannot listen for peers on .*: the port is in use/);
-  }
-  await start(node, threads(3));
-  await untilSpread(node, 3);
-  await node.stop();
-  await refusesStart(node, threads(2), /a\.3 is a member.*--data-threads 3.*drain a\.3 --shards/);
-  await start(node, threads(3));
-  await run(node, "drain a.3 --shards");
-  await run(node, "remove a.3");
-  await untilLogged(node, /"node_removed","thread":"a\.3"/);
-  await until("a replica", async () => (await json(node, "/replica")).replica);
-  await node.stop();
-  await start(node, threads(2));
-  ok(![...Deno.readDirSync(folder)].some(({ name }) => name === "3"));
-  equal(await valueOfAll(node), "kept");
-  await node.stop();
+Deno.test(
+  "Threads are added and taken away, and no start leaves data out",
+  { ignore: !isSweep },
+  async () => {
+    await using site = new Site();
+    const node = site.node("a", ["--shards", "3"]);
+    const folder = `${node.setting.dataDirectory}/threads`;
+    await start(node);
+    await setAll(node, "kept");
+    await node.stop();
+    {
+      using _taken = Deno.listen({ hostname: "127.0.0.1", port: node.setting.peerPort + 1 });
+      await refusesStart(
+        node,
+        threads(2),
+        /a\.2: Cannot listen for peers on .*: the port is in use/,
+      );
+    }
+    await start(node, threads(3));
+    await untilSpread(node, 3);
+    await node.stop();
+    await refusesStart(node, threads(2), /a\.3 is a member.*--data-threads 3.*drain a\.3 --shards/);
+    await start(node, threads(3));
+    await run(node, "drain a.3 --shards");
+    await run(node, "remove a.3");
+    await untilLogged(node, /"node_removed","thread":"a\.3"/);
+    await until("a replica", async () => (await json(node, "/replica")).replica);
+    await node.stop();
+    await start(node, threads(2));
+    ok(![...Deno.readDirSync(folder)].some(({ name }) => name === "3"));
+    equal(await valueOfAll(node), "kept");
+    await node.stop();
 
-  // It has had the only copy of a shard.
-  Deno.renameSync(`${folder}/2`, `${site.directory}/away`);
-  await start(node, threads(2));
-  await untilLogged(node, /"join_refused","thread":"a\.2".*no majority without a\.2/);
-  ok((await json(node, "/v1/overview")).canWrite === false);
-  await node.stop();
-  Deno.removeSync(`${folder}/2`, { recursive: true });
-  Deno.renameSync(`${site.directory}/away`, `${folder}/2`);
-  await start(node, threads(2));
-  equal(await valueOfAll(node), "kept");
-});
+    // It has had the only copy of a shard.
+    Deno.renameSync(`${folder}/2`, `${site.directory}/away`);
+    await start(node, threads(2));
+    await untilLogged(node, /"join_refused","thread":"a\.2".*no majority without a\.2/);
+    ok((await json(node, "/v1/overview")).canWrite === false);
+    await node.stop();
+    Deno.removeSync(`${folder}/2`, { recursive: true });
+    Deno.renameSync(`${site.directory}/away`, `${folder}/2`);
+    await start(node, threads(2));
+    equal(await valueOfAll(node), "kept");
+  },
+);
 
 Deno.test(
   "Three machines with two threads lose one, parts of its folder, and their quorum",
-  long,
+  { ignore: !isSweep },
   async () => {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_threads_" });
     const options = { directory, nodeCount: 3, shardCount: 4, threadCount: 2, isDirect: true };
@@ -266,67 +274,75 @@ Deno.test("All threads of a node keep serving while its stop waits for the quoru
   }
 });
 
-Deno.test("A machine with threads is backed up, followed and restored", long, async () => {
-  await using site = new Site();
-  const url = `file://${site.directory}/archive`;
-  const node = site.node("a", ["--shards", "2", "--archive", url, ...threads(2)]);
-  await start(node);
-  await setAll(node, "first");
-  await untilSpread(node, 2);
-  await whenProtected(node);
-  await run(node, "backup full");
-  const standby = site.node("s", ["--shards", "2", "--follow", url, ...threads(2)]);
-  await start(standby);
-  await setAll(node, "second");
-  await until("the standby", async () => {
-    const { entries } = await json(standby, "/v1/kv?prefix=key&consistency=eventual");
-    return entries?.[0]?.value === "second";
-  });
-  await node.kill();
-  await run(standby, "promote-standby");
-  await untilSpread(standby, 2);
-  equal(await valueOfAll(standby), "second");
-  await standby.kill();
-  const restored = site.node("r", threads(2));
-  await run(
-    undefined,
-    `restore --from ${url} --to latest --data-dir ${restored.setting.dataDirectory}`,
-  );
-  await start(restored);
-  await untilSpread(restored, 2);
-  equal(await valueOfAll(restored), "second");
-});
+Deno.test(
+  "A machine with threads is backed up, followed and restored",
+  { ignore: !isSweep },
+  async () => {
+    await using site = new Site();
+    const url = `file://${site.directory}/archive`;
+    const node = site.node("a", ["--shards", "2", "--archive", url, ...threads(2)]);
+    await start(node);
+    await setAll(node, "first");
+    await untilSpread(node, 2);
+    await whenProtected(node);
+    await run(node, "backup full");
+    const standby = site.node("s", ["--shards", "2", "--follow", url, ...threads(2)]);
+    await start(standby);
+    await setAll(node, "second");
+    await until("the standby", async () => {
+      const { entries } = await json(standby, "/v1/kv?prefix=key&consistency=eventual");
+      return entries?.[0]?.value === "second";
+    });
+    await node.kill();
+    await run(standby, "promote-standby");
+    await untilSpread(standby, 2);
+    equal(await valueOfAll(standby), "second");
+    await standby.kill();
+    const restored = site.node("r", threads(2));
+    await run(
+      undefined,
+      `restore --from ${url} --to latest --data-dir ${restored.setting.dataDirectory}`,
+    );
+    await start(restored);
+    await untilSpread(restored, 2);
+    equal(await valueOfAll(restored), "second");
+  },
+);
 
-Deno.test("Threads keep strangers out, change their key, and have one audit", long, async () => {
-  await using site = new Site();
-  const [tokenFile, keyFile] = ["tokens", "keys"].map((name) => `${site.directory}/${name}`);
-  const oldKey = `old:${"1a".repeat(32)}\n`;
-  Deno.writeTextFileSync(tokenFile, "theToken\n");
-  Deno.writeTextFileSync(keyFile, oldKey);
-  const files = ["--access-token-file", tokenFile, "--encryption-key-file", keyFile];
-  const node = site.node("a", ["--shards", "2", ...files, ...threads(2)], "theToken");
-  await start(node);
-  await setAll(node, "secret");
-  await untilSpread(node, 2);
-  const stranger = site.node("b", ["--join", `127.0.0.1:${node.setting.peerPort + 1}`]);
-  stranger.start();
-  await untilLogged(stranger, /secret/);
-  await stranger.kill();
-  equal((await json(node, "/v1/cluster")).members.length, 1);
-  await node.stop();
-  Deno.writeTextFileSync(keyFile, `new:${"2b".repeat(32)}\n${oldKey}`);
-  await start(node);
-  await setAll(node, "secret");
-  const { encryption } = JSON.parse(await run(node, "vacuum --output json"));
-  deepEqual(Object.keys(encryption), ["a", "a.2"]);
-  deepEqual(Object.keys((await json(node, "/v1/status")).encryption.bytesByKeyId), ["new"]);
-  await run(node, "audit verify");
-  ok(
-    ![...Deno.readDirSync(`${node.setting.dataDirectory}/threads/2`)].some(({ name }) =>
-      name === "audit"
-    ),
-  );
-});
+Deno.test(
+  "Threads keep strangers out, change their key, and have one audit",
+  { ignore: !isSweep },
+  async () => {
+    await using site = new Site();
+    const [tokenFile, keyFile] = ["tokens", "keys"].map((name) => `${site.directory}/${name}`);
+    const oldKey = `old:${"1a".repeat(32)}\n`;
+    Deno.writeTextFileSync(tokenFile, "theToken\n");
+    Deno.writeTextFileSync(keyFile, oldKey);
+    const files = ["--access-token-file", tokenFile, "--encryption-key-file", keyFile];
+    const node = site.node("a", ["--shards", "2", ...files, ...threads(2)], "theToken");
+    await start(node);
+    await setAll(node, "secret");
+    await untilSpread(node, 2);
+    const stranger = site.node("b", ["--join", `127.0.0.1:${node.setting.peerPort + 1}`]);
+    stranger.start();
+    await untilLogged(stranger, /secret/);
+    await stranger.kill();
+    equal((await json(node, "/v1/cluster")).members.length, 1);
+    await node.stop();
+    Deno.writeTextFileSync(keyFile, `new:${"2b".repeat(32)}\n${oldKey}`);
+    await start(node);
+    await setAll(node, "secret");
+    const { encryption } = JSON.parse(await run(node, "vacuum --output json"));
+    deepEqual(Object.keys(encryption), ["a", "a.2"]);
+    deepEqual(Object.keys((await json(node, "/v1/status")).encryption.bytesByKeyId), ["new"]);
+    await run(node, "audit verify");
+    ok(
+      ![...Deno.readDirSync(`${node.setting.dataDirectory}/threads/2`)].some(({ name }) =>
+        name === "audit"
+      ),
+    );
+  },
+);
 
 Deno.test(
   "A further thread takes new tokens, and a router asks the whole machine",

@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";
@@ -197,7 +197,7 @@ Deno.test({
 Deno.test({
   name:
     "a cluster begins to encrypt and changes its key, node by node, and needs the old one no more",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   async fn() {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_rotation_" });
     const keyFile = `${directory}/keys`;

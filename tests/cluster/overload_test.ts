@@ -7,12 +7,12 @@ import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { until } from "../bench/ankylo_node.ts";
 import { residentMebibytes } from "../bench/process_meter.ts";
 import { withServers } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test(
   "2,000 large commits of Deno KV at once all complete, each once",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   async () => {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_overload_" });
     const cluster = await ClusterProcesses.start({

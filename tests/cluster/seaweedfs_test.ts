@@ -4,14 +4,14 @@ import { SeededRandom, SystemClock } from "../../storage/env/mod.ts";
 import { type SeaweedServer, startSeaweed, weedProgram } from "../support/seaweedfs.ts";
 import { cli, withNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun, numbersTo } from "../support/share.ts";
+import { isSweep, numbersTo } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { get, put, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test({
   name: "a cluster of three nodes is backed up to SeaweedFS and restored from it",
-  ignore: !isLongRun || weedProgram === undefined,
+  ignore: !isSweep || weedProgram === undefined,
   fn: () =>
     withFolder(async (folder) => {
       await using seaweed = await startSeaweed(`${folder}/weed`, "shop");

@@ -1,11 +1,11 @@
 import { ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runCities } from "./cities.ts";
 
 // Guarantee: DUR-2
 Deno.test({
   name: "171,075 real places survive import, list, export and kill -9",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: async () => {
     const dataDirectory = Deno.makeTempDirSync({ prefix: "ankylo_cities_" });
     try {

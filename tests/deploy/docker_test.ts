@@ -7,14 +7,14 @@
 import { match } from "node:assert/strict";
 import { whyEngineCannotStart } from "../cluster/docker_engine.ts";
 import { findProgram } from "../support/programs.ts";
-import { isLongRun, isSweep } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runTask } from "./run_task.ts";
 
-const engineReason = isLongRun ? await whyEngineCannotStart() : undefined;
+const engineReason = isSweep ? await whyEngineCannotStart() : undefined;
 
 /** Returns the name of a test that also needs `program`, and whether to ignore it. The name gives the reason. */
 function withEngine(name: string, program: string): { name: string; ignore: boolean } {
-  if (!isLongRun) return { name, ignore: true };
+  if (!isSweep) return { name, ignore: true };
   const reason = engineReason ?? (findProgram(program) ? undefined : `not installed: ${program}`);
   return { name: reason ? `${name} (${reason})` : name, ignore: reason !== undefined };
 }
@@ -28,7 +28,6 @@ Deno.test({
 
 Deno.test({
   ...withEngine("nodes in Docker containers lose nothing under faults", "nft"),
-  ...!isSweep && { ignore: true },
   async fn() {
     const folder = Deno.makeTempDirSync({ prefix: "ankylo_chaos_" });
     try {

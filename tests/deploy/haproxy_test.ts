@@ -9,7 +9,7 @@ import { until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { canUse, startListening, untilPasses } from "../support/installed_programs.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { MockNode } from "./mock_node.ts";
 
 interface Proxy {
@@ -213,7 +213,7 @@ const scenarios: Record<string, (stack: AsyncDisposableStack) => Promise<void>> 
 
 Deno.test({
   name: "HAProxy avoids half-dead nodes, and closes only the connections of a silent one",
-  ignore: !isLongRun || !canUse("haproxy"),
+  ignore: !isSweep || !canUse("haproxy"),
   sanitizeOps: false,
   sanitizeResources: false,
   async fn(t) {

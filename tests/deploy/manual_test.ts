@@ -7,7 +7,7 @@
 import { equal, ok, rejects, throws } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { freePorts } from "../support/free_ports.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { runExamples, type ShellExample, shellExamples } from "./shell_examples.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -82,7 +82,11 @@ Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRu
       inBackground("ankylo serve"),
     ];
     for (const path of ["docs/data-model.md", "docs/queries.md"]) {
-      await t.step(path, () => follow(path, home, (examples) => [...setup, ...examples]));
+      await t.step({
+        name: path,
+        ignore: !isSweep,
+        fn: () => follow(path, home, (examples) => [...setup, ...examples]),
+      });
     }
   } finally {
     Deno.removeSync(home, { recursive: true });

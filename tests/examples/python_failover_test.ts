@@ -8,7 +8,7 @@ import { freePorts } from "../support/free_ports.ts";
 import { canUse, untilPasses } from "../support/installed_programs.ts";
 import { sh } from "../support/programs.ts";
 import { launchServer, ServerProcess } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { examplesFolder } from "./proxies.ts";
 
 /** Renews the lock and each job lease before their first use, so that every run covers renewals. */
@@ -19,7 +19,7 @@ python.renewing = lambda renew, seconds: (renew(), renewing(renew, 1))[1]
 python.shop(python.Client(sys.argv[1:]))`;
 
 Deno.test("the Python example applies each write once, although the leader dies", {
-  ignore: !isLongRun || !canUse("python3"),
+  ignore: !isSweep || !canUse("python3"),
 }, async () => {
   await using stack = new AsyncDisposableStack();
   const nodes = await startCluster(stack);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { testFilesUsing } from "../support/test_imports.ts";
 import { testFiles } from "../support/together.ts";
 import type { TestRun } from "./test_run.ts";
 
@@ -57,8 +58,12 @@ export function measuredDurations(
 /** Replaces the records of the files that ran, and removes those of deleted files. */
 export function recordDurations(runs: readonly TestRun[]): void {
   const all = new Map([...recorded, ...runs.flatMap((run) => [...measuredDurations(run)])]);
+  // The run has not measured what these files do only in a sweep, so their estimates must not fall.
+  const partlyRun = new Set(testFilesUsing(/\b(isSweep|isWholeRun)\b/));
   const lines = testFiles("tests").flatMap((path) => {
-    const { long, sweep, whole } = all.get(path) ?? unrecorded;
+    const { long, ...larger } = all.get(path) ?? unrecorded;
+    const [sweep, whole] = (["sweep", "whole"] as const)
+      .map((tier) => Math.max(larger[tier], partlyRun.has(path) ? durationOf(path)[tier] : 0));
     if (whole < recordedSecondsMin) return [];
     return [[path, long.toFixed(1), Math.ceil(sweep), Math.ceil(whole)].join("\t")];
   });

@@ -2,10 +2,16 @@
  * The gate: `deno task ok [--record]`. It runs the same cases every time, whatever the environment selects.
  *
  * It stops at the first static check that fails. All steps with tests run, so that one run shows every failure.
- * `--record` saves the durations of the test files. `.ci/run` reads the lines that begin with `gate:`.
+ * The simulations run beside all other steps, on the CPU time that those leave.
+ *
+ * `--record` saves the durations of the test files. `.ci/run` reads the lines that begin with `gate:`, and passes
+ * `--wait-for FILE`, which delays the tests until it has installed their programs and created that file.
  *
  * @module
  */
+import { existsSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { unprovenGuarantees } from "../lint/guarantee_rules.ts";
 import { readTree } from "../lint/tree.ts";
@@ -13,18 +19,23 @@ import { locked } from "../support/lockfile.ts";
 import { defaultSeed, environmentOf, type RunSettings } from "../support/run_settings.ts";
 import { recordDurations } from "./durations.ts";
 import { runLongTests } from "./long.ts";
-import { mapOnAllCores, print, runProcess, stopChildrenOnSignal } from "./processes.ts";
+import {
+  atLowestPriority,
+  mapOnAllCores,
+  print,
+  runProcess,
+  stopChildrenOnSignal,
+} from "./processes.ts";
 import { readRegressions } from "./regressions.ts";
 import { suiteFiles } from "./suites.ts";
-import { runTests, type TestRun } from "./test_run.ts";
+import { printIfFailed, runTests, type TestRun } from "./test_run.ts";
 
 /** The arguments of Deno for each static check. The slowest starts first, and the others run beside it. */
 const staticChecks: Readonly<Record<string, readonly string[]>> = {
-  "types": ["check", "--quiet", ...locked, "."],
+  "types": ["check", "--quiet", ...locked, "--doc", "."],
   "format": ["fmt", "--check"],
   "lint": ["lint"],
   "dashboard types": ["task", "check:dashboard"],
-  "types of examples": ["check", "--quiet", ...locked, "--doc-only", "."],
 };
 
 const source = ["mod.ts", "storage", "consensus", "sharding", "server", "client"];
@@ -58,6 +69,23 @@ async function checkStatically(): Promise<boolean> {
   return !signal.aborted;
 }
 
+/** Runs the fixed seeds. Their clocks are virtual, so waiting for a core cannot change a result. */
+async function simulate(signal: AbortSignal): Promise<{ succeeded: boolean; cpuSeconds: number }> {
+  let cpuSeconds = 0;
+  const succeeded = await step("simulations", async () => {
+    const command = atLowestPriority(["deno", "task", "sim", "--gate"]);
+    const run = await runProcess(command, { env: environmentOf(settings), signal, onLine: print });
+    cpuSeconds = Number(/^\d+ simulated runs in (\d+) CPU seconds$/m.exec(run.output)?.[1] ?? 0);
+    return signal.aborted ? "cancelled" : run.succeeded;
+  });
+  return { succeeded, cpuSeconds };
+}
+
+async function waitForFile(path: string): Promise<boolean> {
+  while (!existsSync(path)) await delay(250);
+  return true;
+}
+
 async function runCommands(commands: readonly string[]): Promise<boolean> {
   const outcomes = await mapOnAllCores(commands, async (command) => {
     const env = environmentOf(settings);
@@ -87,7 +115,10 @@ async function runAllTests({ record }: { readonly record?: boolean }): Promise<b
   const outcomes = [
     await step("default suite", async () => {
       // The test command of the README.
-      const run = await runTests(["task", "test"], { settings: { ...settings, tier: "default" } });
+      const run = await runTests(["task", "test"], {
+        settings: { ...settings, tier: "default" },
+        onLine: printIfFailed,
+      });
       print(run.output.trimEnd());
       runs.push(run);
       return run.succeeded;
@@ -106,9 +137,32 @@ async function runAllTests({ record }: { readonly record?: boolean }): Promise<b
   return outcomes.every(Boolean);
 }
 
-const { values } = parseArgs({ options: { record: { type: "boolean" } } });
+async function main(): Promise<boolean> {
+  const { values: { record, "wait-for": path } } = parseArgs({
+    options: { "record": { type: "boolean" }, "wait-for": { type: "string" } },
+  });
+  const stop = new AbortController();
+  const simulations = simulate(stop.signal);
+  try {
+    if (!await checkStatically()) return false;
+    if (path !== undefined) await step("wait for programs", () => waitForFile(path));
+    const havePassed = await runAllTests({ record });
+    const { succeeded, cpuSeconds } = await simulations;
+    const seconds = performance.now() / 1_000;
+    const percentage = Math.floor(100 * cpuSeconds / (seconds * availableParallelism()));
+    summary.push(
+      `gate: ${(seconds / 60).toFixed(1)} minutes on ${availableParallelism()} cores, ` +
+        `${percentage}% in cluster and switchover simulations (${cpuSeconds} CPU seconds)`,
+    );
+    return havePassed && succeeded;
+  } finally {
+    stop.abort();
+    await simulations;
+  }
+}
+
 stopChildrenOnSignal();
 Deno.env.delete("ANKYLO_FRONTS");
-const succeeded = await checkStatically() && await runAllTests(values);
+const succeeded = await main();
 print(`\n${summary.join("\n")}`);
 Deno.exit(succeeded ? 0 : 1);

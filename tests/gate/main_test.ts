@@ -27,9 +27,11 @@ const files = {
       "ok": "deno run -A tests/gate/main.ts",
       "long": "deno run -A tests/gate/long.ts",
       "test": "deno test -A --no-check tests/runner/part_1.ts",
+      "sim": "sh sim.sh",
       "check:dashboard": "true",
     },
   }),
+  "sim.sh": 'echo "niceness $(nice)"; echo 2 simulated runs in 3 CPU seconds; exit ${SIM_CODE:-0}',
   "deno.lock": '{ "version": "5" }',
   "mod.ts": "/**\n * ```ts\n * void one;\n * ```\n */\nexport const one = 1;\n",
   ...Object.fromEntries(
@@ -62,6 +64,13 @@ Deno.test("the gate", { ignore: !isLongRun }, async (t) => {
   await t.step("runs each file once, whatever the environment selects", async () => {
     const output = await run("ANKYLO_TEST_TIER=whole ANKYLO_TEST_CASE=4 deno task ok", true);
     equal(output.match(/\[tests\/\w+/g)?.join(), "[tests/a_test,[tests/b_test");
+    match(output, /niceness 19.* \d+% in cluster and switchover simulations \(3 CPU seconds\)/s);
+  });
+
+  await t.step("fails if a seed fails", async () => {
+    const output = await run("SIM_CODE=1 deno task ok --wait-for deno.json", false);
+    match(output, /gate: FAILED simulations/);
+    match(output, /gate: ok wait for programs.*gate: ok long suite/s);
   });
 
   await t.step("runs a failed case once it is added to the list", async () => {

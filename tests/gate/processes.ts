@@ -24,6 +24,8 @@ export interface ProcessOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Stops the process and its descendants. */
   readonly signal?: AbortSignal;
+  /** Receives each complete line of output as it is written. */
+  onLine?(line: string): void;
 }
 
 /** The process groups of the running children. */
@@ -35,7 +37,7 @@ const killDelayMs = 10_000;
 /** Runs a program in its own process group, so that stopping it also stops the servers that it started. */
 export async function runProcess(
   [program, ...args]: readonly string[],
-  { cwd, env, signal }: ProcessOptions = {},
+  { cwd, env, signal, onLine }: ProcessOptions = {},
 ): Promise<ProcessResult> {
   const startMs = performance.now();
   const path = `${dirname(Deno.execPath())}:${process.env.PATH}`;
@@ -47,7 +49,13 @@ export async function runProcess(
   });
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding("utf8").on("data", (text: string) => output += text);
+    let partial = "";
+    stream.setEncoding("utf8").on("data", (text: string) => {
+      output += text;
+      const lines = (partial + text).split("\n");
+      partial = lines.pop() ?? "";
+      for (const line of lines) onLine?.(line);
+    });
   }
   await once(child, "spawn");
   const group = Number(child.pid);
@@ -71,6 +79,13 @@ export async function runProcess(
   signalGroup(group, "SIGKILL");
   groups.delete(group);
   return { succeeded: code === 0, output, seconds: (performance.now() - startMs) / 1_000 };
+}
+
+/** Wraps a command for `runProcess`, so that it uses only the CPU time that other processes leave. */
+export function atLowestPriority(command: readonly string[]): string[] {
+  // Linux may schedule each session as a group, and `runProcess` starts a session. `nice` ranks only within a group.
+  const script = '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"';
+  return ["sh", "-c", script, "sh", ...command];
 }
 
 /** Makes this process stop its children when it is interrupted. They get no signal from the terminal. */

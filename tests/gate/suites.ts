@@ -12,11 +12,11 @@ import { durationOf } from "./durations.ts";
 const defaultSecondsMax = 1;
 
 /** Long enough to pay for starting and warming up a process, and short enough to keep all cores busy. */
-const batchSecondsMax = 60;
+const batchSecondsMax = 100;
 
 /** Returns the files of both suites. A file that does more in a long run is long, so that none runs twice. */
 export function suiteFiles(): Record<"default" | "long", string[]> {
-  const withLongTests = new Set(testFilesUsing(/\b(isLongRun|fewOf)\b/));
+  const withLongTests = new Set(testFilesUsing(/\b(isLongRun|isSweep|fewOf)\b/));
   const suites = Object.groupBy(
     testFiles("tests"),
     (path) =>

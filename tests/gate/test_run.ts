@@ -7,7 +7,7 @@ import { locked } from "../support/lockfile.ts";
 import { environmentOf, replayCommand, type RunSettings } from "../support/run_settings.ts";
 import type { Sample } from "../support/share.ts";
 import { readResults, type TestResult } from "../support/test_results.ts";
-import { type ProcessOptions, type ProcessResult, runProcess } from "./processes.ts";
+import { print, type ProcessOptions, type ProcessResult, runProcess } from "./processes.ts";
 
 /** The outcome of one `deno test`. */
 export interface TestRun extends ProcessResult {
@@ -28,6 +28,11 @@ export interface TestOptions extends ProcessOptions {
 export const simulatorFlags =
   "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64,--single-threaded-gc,--no-flush-bytecode";
 
+/** Prints a line of `deno test` if it reports a failure. The details follow only when the process ends. */
+export function printIfFailed(line: string): void {
+  if (/ \.\.\. FAILED \(/.test(line)) print(line);
+}
+
 /** Runs test files in one isolate. */
 export async function runTestFiles(
   paths: readonly string[],
@@ -36,6 +41,7 @@ export async function runTestFiles(
   const args = ["test", simulatorFlags, ...locked, "-A", "--no-check", "--no-prompt"];
   const run = await runTests([...args, "tests/gate/batch.ts"], {
     ...options,
+    onLine: printIfFailed,
     env: {
       ANKYLO_TEST_FILES: JSON.stringify(paths),
       ANKYLO_FRONTS: Deno.env.get("ANKYLO_FRONTS") ?? "0",

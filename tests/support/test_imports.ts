@@ -9,7 +9,7 @@ const root = new URL("../../", import.meta.url);
 const importForm = /^(?:import|export|\}) (?!type )(?:.* )?from "(\..+\.ts)";$/gm;
 
 /** These define the names that callers search for, or do the searching. */
-const definitions = /^tests\/(support\/share|gate\/suites|sweep\/tracks)\.ts$/;
+const definitions = /^tests\/(support\/share|gate\/(suites|durations)|sweep\/tracks)\.ts$/;
 
 /** Returns the test files in which a pattern occurs, or in a fixture that they import, directly or not. */
 export function testFilesUsing(pattern: RegExp): string[] {

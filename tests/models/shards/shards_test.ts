@@ -1,6 +1,6 @@
 import { equal, notEqual } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { fewOf, isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { explore, type Findings, wander } from "./explore.ts";
 import { protocol } from "./protocol.ts";
 import { type Mistake, mistakes, type Scenario } from "./scenario.ts";
@@ -24,7 +24,7 @@ for (const mistake of fewOf(4, Object.keys(mistakes) as Mistake[])) {
 
 Deno.test(
   "protocol() holds in the large scenarios",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare({ few: 1, sweep: 3 }, (share) => {
     for (const scenario of share.of(Object.values<Scenario>(large))) {
       assertHolds(scenario, explore(protocol(scenario)));

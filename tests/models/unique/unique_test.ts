@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { fewOf, isLongRun, withShare } from "../../support/share.ts";
+import { fewOf, isSweep, withShare } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { protocol } from "./protocol.ts";
 import { large, type Mistake, mistakes, type Scenario, small } from "./scenarios.ts";
@@ -22,7 +22,7 @@ for (const [mistake, [about, scenario, expected]] of fewOf(3, Object.entries(mis
 
 Deno.test(
   "protocol() holds in large scenarios",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare({ few: 1, sweep: 1 }, (share) => {
     for (const scenario of share.of(Object.values<Scenario>(large))) assertHolds(scenario);
   }),

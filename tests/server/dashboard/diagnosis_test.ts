@@ -6,7 +6,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { spawnServe } from "../../support/server_process.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
@@ -21,7 +21,7 @@ const pageSetup = `
 
 Deno.test({
   name: "dashboard: a browser shows what went wrong",
-  ignore: !hasChromium || !isLongRun,
+  ignore: !hasChromium || !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
   fn: (test) =>

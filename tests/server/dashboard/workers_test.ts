@@ -8,7 +8,7 @@ import type { Page } from "npm:playwright-core@1.64.1";
 import { connect } from "../../../client/mod.ts";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { untilPasses } from "../../support/installed_programs.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { spawnServe } from "../../support/server_process.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
@@ -24,7 +24,7 @@ const pageSetup = `
 
 Deno.test({
   name: "dashboard: a browser shows queues, leases and locks",
-  ignore: !hasChromium || !isLongRun,
+  ignore: !hasChromium || !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
   fn: (test) =>

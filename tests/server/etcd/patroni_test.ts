@@ -13,7 +13,7 @@ import { freePorts } from "../../support/free_ports.ts";
 import { areProgramsRequired, canUse, untilPasses } from "../../support/installed_programs.ts";
 import { findProgram, sh } from "../../support/programs.ts";
 import { RunningProcess } from "../../support/running_process.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { Gateway, prefix } from "./gateway_client.ts";
 
 const initdb = [postgresProgram("initdb"), findProgram("initdb") ?? ""].find(existsSync);
@@ -95,7 +95,7 @@ class Member {
 
 Deno.test(
   "Patroni bootstraps, replicates, and fails over when the primary's lease expires",
-  { ignore: !isLongRun || !canUse("patroni") || (initdb === undefined && !areProgramsRequired) },
+  { ignore: !isSweep || !canUse("patroni") || (initdb === undefined && !areProgramsRequired) },
   async () => {
     await using nodes = new Nodes();
     const { root, etcdUrl } = await nodes.start({ etcdListen: "127.0.0.1:0", shards: "2" });

@@ -1,9 +1,9 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { TestNode } from "../../support/sharding/test_node.ts";
 import { drain, keysOf, LinkedData, offerOf } from "./linked_data.ts";
 
-const keyCount = isLongRun ? 100_000 : 2_000;
+const keyCount = isSweep ? 100_000 : 2_000;
 const batches = Array.from({ length: keyCount / 500 }, (_, at) => keysOf("a/", 500, at * 500));
 const memtableSizeBytesMax = keyCount * 40;
 const options = { retentionMs: 1_000, tree: { memtableSizeBytesMax } };

@@ -33,7 +33,7 @@ import { folder, HandArchive, write } from "../hand_archive.ts";
 import { application } from "../../../support/server/application.ts";
 import { harness } from "../../../support/server/harness.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
-import { fewOf, isLongRun } from "../../../support/share.ts";
+import { fewOf, isSweep } from "../../../support/share.ts";
 
 const second = 1_000_000;
 const hour = 3_600 * second;
@@ -570,7 +570,7 @@ for (const shardCount of [1, 3]) {
 // Guarantee: BAK-2
 Deno.test(
   "restoreFolder() restores into the largest number of shards",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   async () => {
     const writes = [write("a", start + 1, "1"), write("b", start + 2, "2")];
     const to = start + second;
