@@ -13,12 +13,12 @@ export const gateSeedCounts = { cluster: 48, switchover: 18 } as const;
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense run divide theirs equally. */
 export const sweepPercentages = {
   cluster: 42,
-  switchover: 18,
-  dense: 28,
+  switchover: 13,
+  dense: 33,
   lone: 5,
-  links: 3,
+  links: 2,
   linkedQueues: 2,
-  tokens: 2,
+  tokens: 3,
 } as const;
 
 /** A seed that takes longer counts as hung. Time spent waiting for a core is not counted. */

@@ -11,7 +11,7 @@ import { freePorts } from "./free_ports.ts";
 import { findProgram } from "./programs.ts";
 import { RunningProcess } from "./running_process.ts";
 
-/** Undefined if it is not installed. `.ci/run` installs it. */
+/** Undefined if it is not installed. `.ci/run sweep` installs it. */
 export const weedProgram: string | undefined = findProgram("weed");
 
 /** A running server. */
