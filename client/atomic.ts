@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { refuseSurplus } from "./conditions.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
@@ -143,8 +144,8 @@ export function atomicOver(connection: Connection): Atomic {
       request.checks.push(fenceCheckOf(held));
       return atomic;
     },
-    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, options?: object) {
-      void request.write(enqueueOf(queue, value, { owner: "atomic()", options }));
+    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, ...rest: [options?: object]) {
+      void request.write(enqueueOf(queue, value, { owner: "atomic()", rest }));
       return atomic;
     },
     cancel(...given: Parameters<typeof cancelOf>) {
@@ -194,14 +195,15 @@ export function writesTo<Builder extends Record<KeyOp, unknown>>(
   write: (operation: Write<KeyOp>) => Builder,
 ): Record<KeyOp, (key: Key, given?: unknown, options?: object) => Builder> {
   return forEachKeyOp((op) => {
-    const method = (key: Key, given?: unknown, options?: object): Builder => {
+    const hasArgument = operations[op].argument !== undefined;
+    return (key: Key, ...rest: unknown[]): Builder => {
+      const given = hasArgument ? rest.shift() : undefined;
+      refuseSurplus(`${owner}.${op}`, rest);
+      // `keys.forEach(tx.delete)` passes an index.
+      const options = !hasArgument && typeof rest[0] === "number" ? undefined : rest[0];
       checkOnly(`${owner}.${op}`, options, optionNamesOf(op));
       return write(writeOf({ op, key, given }, options ?? {}));
     };
-    if (operations[op].argument !== undefined) return method;
-    // `keys.forEach(tx.delete)` passes an index.
-    return (key: Key, options?: unknown) =>
-      method(key, undefined, typeof options === "number" ? undefined : options as object);
   });
 }
 

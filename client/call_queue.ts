@@ -6,10 +6,10 @@
 import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import { BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, isConflict } from "./errors.ts";
+import { isConflict, timedOut } from "./errors.ts";
+import { failureOf } from "./failures.ts";
 import { host, type Timer } from "./host.ts";
 import type { Operation } from "./operation_types.ts";
-import { isScopeRefusal } from "./retry_scope.ts";
 import type { Routes } from "./routing.ts";
 import { isTypedPatch, patchJsonOf } from "./schema_patches.ts";
 import { batchFormsOf, type Encoded } from "./schema_upserts.ts";
@@ -29,12 +29,6 @@ const lengthMax = 65_536;
 const slackMsMax = 100;
 /** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
 const frontCountMax = 1_024;
-
-/** Failures that may be those of one shard. */
-const shardCodes = /no_leader|outcome_unknown|contended/;
-
-/** Failures after which the next attempt may reach a cluster without the records of the settled writes. */
-const clusterCodes = /read_only|standby/;
 
 /** A call about one key, on its way into a batch. */
 interface KeyCall {
@@ -295,7 +289,7 @@ export class CallQueue {
       leavePlace();
       keepOnly([]);
     };
-    const results = new BatchResults(calls);
+    const results = new BatchResults(calls, this.#connection.endpoints);
     if (hasPlace) this.#countBatch(leader, 1);
     this.#openCount++;
     this.#connection.send({
@@ -314,15 +308,16 @@ export class CallQueue {
       isPartlyApplied: () => results.open.length < calls.length,
       failed: (failure, isInDoubt) => {
         const { open } = results;
-        const mayLeave = isWrite && !isInDoubt &&
-          (isScopeRefusal(failure) || clusterCodes.test(failure.problem?.code ?? ""));
+        const { kind, scope } = failureOf(failure);
+        // The next attempt may reach a cluster without the records of the settled writes.
+        const mayLeave = isWrite && !isInDoubt && (kind === "wrongScope" || kind === "notPrimary");
         if (mayLeave && open.length < calls.length) {
           // None of them was applied, so they continue as a new request.
           this.#send(open, hasPlace);
           held.clear();
           throw failure;
         }
-        if (!shardCodes.test(failure.problem?.code ?? "")) return;
+        if (scope !== "shard") return;
         // Without any leader, each call would come to have a connection of its own.
         if (this.#openCount + (isWrite ? 0 : held.size) > openCountMax) return;
         leavePlace();
@@ -346,7 +341,7 @@ function isFull({ calls, length }: Batch): boolean {
 /** Tells whether a call that waits is still wanted. Rejects it if not. */
 function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
   const isOver = signal?.aborted || endsAt < time;
-  if (isOver) reject(new AnkyloError("unavailable", "Request timed out in the client queue"));
+  if (isOver) reject(timedOut("Request timed out in the client queue"));
   return !isOver;
 }
 

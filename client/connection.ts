@@ -5,14 +5,15 @@
  *
  * @module
  */
-import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { settingsOf, timeoutMsOf, tokenOf } from "./connection_settings.ts";
+import { type AnkyloError, attemptError, errorOf, isClusterProblem } from "./errors.ts";
+import { classified, type Endpoints, type FailureKind, failureOf } from "./failures.ts";
 import { host } from "./host.ts";
-import { Liveness, type SilenceWatch } from "./liveness.ts";
+import { Liveness, SilenceError, type SilenceWatch } from "./liveness.ts";
 import {
   alarm,
   type Instant,
   instant,
-  millisecondsOf,
   now,
   overloadDelayMs,
   pauseBefore,
@@ -97,6 +98,8 @@ export class Connection {
   /** Reads and writes values without rounding them silently. */
   readonly json: JsonCodec;
   readonly warnings: WarningReporter;
+  /** Identifies the cluster in the classification of this client's failures. */
+  readonly endpoints: Endpoints;
   readonly #options: ConnectOptions;
   readonly #urls: readonly string[];
   /** Number of failures: each moves on to the next URL. */
@@ -116,17 +119,10 @@ export class Connection {
   readonly #searchLeader = new SearchLeader();
 
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
-  constructor(given: readonly string[], options: ConnectOptions, reportsEveryWarning = false) {
-    const urls = given.map((url) =>
-      /^([\w.-]+|\[.+\]):\d+(\/|$)/.test(url) ? `http://${url}` : url
-    );
-    if (urls.length === 0 || urls.some((url) => !/^(https?:\/\/|\/|$)/.test(url))) {
-      throw new AnkyloError(
-        "invalid",
-        "Cannot connect: the URL must begin with http:// or https://",
-      );
-    }
-    this.#urls = urls.map((url) => url.replace(/\/$/, ""));
+  constructor(given: readonly string[], givenOptions: ConnectOptions, reportsEveryWarning = false) {
+    const { urls, options } = settingsOf(given, givenOptions);
+    this.endpoints = { urls, fetch: givenOptions.fetch };
+    this.#urls = urls;
     this.#options = options;
     this.json = new JsonCodec(options.bigint);
     this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
@@ -151,8 +147,13 @@ export class Connection {
   }
 
   /** Returns the time at which a call ends. */
-  endOf({ timeout = this.#options.timeout, endsAt }: Timed): number {
-    return endsAt ?? now() + (timeout ? millisecondsOf(timeout) : 10_000);
+  endOf(options: Timed): number {
+    return options.endsAt ?? now() + this.timeoutMsOf(options);
+  }
+
+  /** Returns the timeout of a call, or that of the client. */
+  timeoutMsOf({ timeout = this.#options.timeout }: Call = {}): number {
+    return timeoutMsOf(timeout);
   }
 
   /** Runs a call for which the end of the client waits. */
@@ -189,17 +190,21 @@ export class Connection {
     let appliedSince: Instant | undefined;
     /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
     let refusedCount = 0;
-    const { token, fetch = defaultFetch } = this.#options;
+    const { fetch = defaultFetch } = this.#options;
+    const { endpoints } = this;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.
-    const secret = typeof token === "function" ? token() : token;
+    const token = tokenOf(this.#options, { endsAt, signal });
+    const secret = token instanceof Promise ? await token : token;
     if (secret) headers.authorization = `Bearer ${secret}`;
     const write = isWrite
       ? this.#scopes.begin(secret, isLast && headers["idempotency-key"])
       : undefined;
     if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
     const leader = isStale || request.url ? undefined : this.routing.routes()?.urlOf(request.key);
-    let doubt: unknown;
+    let doubt: AnkyloError | undefined;
+    /** The time that each kind of failure has cost. */
+    let lostMs: Map<FailureKind, number> | undefined;
     /** The longest `Retry-After` of this round over the URLs; undefined without a 429. */
     let retryAfterMs: number | undefined;
     let shedRoundCount = 0;
@@ -284,44 +289,44 @@ export class Connection {
         throw errorOf(
           { ...problem, ...retryAfter && { retryAfter }, status: answer.status },
           isWrite,
+          { isFromCluster: isClusterProblem(answer, problem) },
         );
       } catch (cause) {
         silence?.clear();
         signal?.throwIfAborted();
-        const error = cause instanceof AnkyloError ? cause : new AnkyloError(
-          isWrite ? "unknown" : "unavailable",
-          `Cannot reach ${url}: ${(cause as Error).cause ?? cause}`,
-          undefined,
-          cause,
-        );
+        const isLate = late.signal.aborted && !(late.signal.reason instanceof SilenceError);
+        const error = attemptError(cause, { url, isWrite, isLate, endpoints });
+        const { kind, remedy, isInDoubt } = failureOf(error);
         if (write?.failed(error) && now() < endsAt) {
           request.failed?.(error, write.isInDoubt);
           tryCount--;
           continue;
         }
-        // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
-        const isBlind = error.code === "denied" || error.code === "quota_exceeded" ||
-          (error.code === "invalid" && !error.problem?.code);
         const isRouted = !tryCount && url === leader;
-        const isBypassRefused = isRouted && url !== this.#nextUrl && refusesAddress(error);
-        if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
-        if (error.code === "unknown") doubt ??= error;
+        // One address may refuse what another accepts, for example if it expects a proxy's headers.
+        const isAddressRefused = remedy === "access" && !error.problem?.needs;
+        if (remedy !== "retry" && !(isAddressRefused && isRouted && url !== this.#nextUrl)) {
+          if (isAddressRefused && url === this.#nextUrl) this.#failureCount++;
+          // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
+          throw remedy !== "none" && doubt || error;
+        }
+        if (isInDoubt) doubt ??= error;
         doubt = write?.outcome ?? doubt;
         if (isWrite && (doubt || request.isPartlyApplied?.())) appliedSince ??= tried;
         if (!error.problem && !late.signal.aborted) refusedCount++;
         // A write that the deadline cuts short would turn a definite failure into an unknown outcome.
         // Only contention predicts the next try: after other failures, another node may respond at once.
-        const isContended = isWrite && !doubt && error.problem?.code === "contended";
+        const isContended = isWrite && !doubt && kind === "contended";
         const nextTryMs = isContended ? Math.min(1_000, 2 * (now() - triedAt)) : 0;
         // The line may be slow, and the node gives up a little before the client does.
         if (options.attemptMsMax && now() - triedAt >= attemptMsMax * 0.8) attemptMsMax *= 2;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         // Forwarding through another node would not relieve an overloaded leader.
-        if (isRouted && error.problem?.status !== 429) this.routing.suspend(url);
+        if (isRouted && kind !== "overloaded") this.routing.suspend(url);
         // What it sends goes to the next node.
         request.failed?.(error, doubt !== undefined);
-        const isSkipped = /^(standby|read_only)$/.test(error.problem?.code ?? "");
+        const isSkipped = kind === "notPrimary";
         this.#hasLostPrimary ||= isSkipped;
         const isFollower = isSkipped && primary !== undefined && !isLast && !primary.isAbsent &&
           !this.#searchLeader.claim(request, { mayLead: waitMs === 0 });
@@ -330,27 +335,34 @@ export class Connection {
         if (isFollower || (isSkipped && (tryCount + 1) % this.#urls.length !== 0)) skippedCount++;
         else await pauseBefore(tryCount - skippedCount, endsAt - now());
         // The 429 may be that of one operation in a batch.
-        if (error.problem?.status === 429 && !isLast) {
-          retryAfterMs = Math.max(retryAfterMs ?? 0, 1_000 * Number(error.problem.retryAfter) || 0);
+        if (kind === "overloaded" && !isLast) {
+          retryAfterMs = Math.max(
+            retryAfterMs ?? 0,
+            1_000 * Number(error.problem?.retryAfter) || 0,
+          );
         }
         // Each node has limits of its own, so all are asked before the wait.
         if (retryAfterMs !== undefined && (tryCount + 1) % this.#urls.length === 0) {
           const leftMs = endsAt - now();
           const delayMs = overloadDelayMs(retryAfterMs, { roundCount: shedRoundCount++, leftMs });
           await sleep(delayMs, signal);
-          if (delayMs > leftMs) throw doubt ?? error;
+          if (delayMs > leftMs) throw classified(doubt ?? error, kind);
           retryAfterMs = undefined;
         }
+        lostMs ??= new Map();
+        lostMs.set(kind, (lostMs.get(kind) ?? 0) + now() - triedAt);
         if (appliedSince) {
           endsAt = Math.min(
             endsAt,
-            now() + retryMsLeft(appliedSince, (doubt ?? error) as AnkyloError),
+            now() + retryMsLeft(appliedSince, doubt ?? error),
           );
         }
         // No primary is listed after all, so the standby is asked again without the preference.
         const isWithdrawn = insists && isSkipped && this.#primary?.isAbsent;
         if (now() + nextTryMs >= endsAt || (!isWithdrawn && isLast?.(error, tryCount + 1))) {
-          throw doubt ?? error;
+          // The deadline cuts the last attempt short even in an outage, and a slow call may meet one dead node.
+          const [[costliest]] = [...lostMs].sort(([, left], [, right]) => right - left);
+          throw classified(doubt ?? error, isLast ? kind : costliest);
         }
         isRetried = !this.closing.signal.aborted;
       } finally {
@@ -407,9 +419,4 @@ function preferringPrimary(headers: Record<string, string>): Record<string, stri
     ...headers,
     prefer: headers.prefer ? `${headers.prefer}, role=primary` : "role=primary",
   };
-}
-
-/** Returns true if a refusal may be specific to one address, such as one that expects a proxy's headers. */
-function refusesAddress({ code, problem }: AnkyloError): boolean {
-  return !problem?.code || (code === "denied" && !problem.needs);
 }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { classified, type Endpoints, failureOf, kindOfResponse } from "./failures.ts";
 
 /** Reason why a call was not done. */
 export type ErrorCode =
@@ -67,8 +68,15 @@ const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
 /** Something that the caller held has ended, so a transaction must not run again. */
 const goneCodes = ["lease_not_found", "delivery_lost", "lock_lost"];
 
-/** Returns the error that a problem of the server stands for. */
-export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
+/** Returns the classified error that an error response, or a result within a batch, stands for. */
+export function errorOf(
+  problem: ShownProblem,
+  isWrite?: boolean,
+  { isFromCluster = true, endpoints }: {
+    readonly isFromCluster?: boolean;
+    readonly endpoints?: Endpoints;
+  } = {},
+): AnkyloError {
   const { status, code = "", detail = `Status ${status}`, retryable } = problem;
   const finalCodes: Record<number, ErrorCode> = {
     401: "denied",
@@ -91,7 +99,52 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     : status === 500
     ? "failed"
     : "unavailable";
-  return new AnkyloError(own, detail, { ...problem, code });
+  const error = new AnkyloError(own, detail, { ...problem, code });
+  return classified(error, kindOfResponse(problem, isFromCluster), {
+    isInDoubt: own === "unknown",
+    endpoints,
+  });
+}
+
+/** Tells an error response of a node from a proxy's. @param body Undefined if it is not JSON, or was cut off. */
+export function isClusterProblem(
+  { headers }: Response,
+  body: Partial<Problem> | undefined,
+): boolean {
+  const hasProblemType = /problem\+json/.test(headers.get("content-type") ?? "");
+  if (body === undefined) return hasProblemType;
+  // API gateways send JSON with codes too, but do not call their explanation `detail`.
+  return typeof body?.code === "string" && /^[a-z_]+$/.test(body.code) &&
+    (hasProblemType || (body.message ?? body.error) === undefined);
+}
+
+/** Returns the classified error for whatever an attempt has thrown. @param isLate Its time had run out. */
+export function attemptError(
+  cause: unknown,
+  { url, isWrite, isLate, endpoints }: {
+    readonly url: string;
+    readonly isWrite?: boolean;
+    readonly isLate: boolean;
+    readonly endpoints: Endpoints;
+  },
+): AnkyloError {
+  if (!(cause instanceof AnkyloError)) {
+    const message = `Cannot reach ${url}: ${(cause as Error | undefined)?.cause ?? cause}`;
+    const error = new AnkyloError(isWrite ? "unknown" : "unavailable", message, undefined, cause);
+    return classified(error, isLate ? "timeout" : "unreachable", { isInDoubt: isWrite, endpoints });
+  }
+  const { kind } = failureOf(cause);
+  // A program's own `fetch` or `read` asks for a retry with these codes.
+  const isRetried = kind === "caller" && ["unavailable", "unknown", "failed"].includes(cause.code);
+  return classified(cause, isRetried ? "unreachable" : kind, {
+    isInDoubt: cause.code === "unknown",
+    endpoints,
+  });
+}
+
+/** Returns the error for a request that was not sent, because the time of its call had run out. */
+export function timedOut(message: string): AnkyloError {
+  return classified(new AnkyloError("unavailable", message), "timeout");
 }
 
 /** Returns the error that the server would report. */
@@ -114,12 +167,6 @@ export function asConflict(error: unknown): unknown {
 export function withExpiryAdvice(error: unknown, advice: string): unknown {
   if (!(error instanceof AnkyloError) || error.code !== "gone") return error;
   return new AnkyloError("gone", `${error.message}. To recover, ${advice}`, error.problem, error);
-}
-
-/** Tells whether another try would change nothing. */
-export function isFinal(error: unknown): boolean {
-  return error instanceof AnkyloError &&
-    ["conflict", ...ownCodes, "invalid", "denied", "gone"].includes(error.code);
 }
 
 export function isConflict(error: unknown): error is AnkyloError {

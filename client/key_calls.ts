@@ -5,6 +5,7 @@
  */
 import { checkOf, CommitRequest } from "./atomic.ts";
 import { batchPath, type CallQueue } from "./call_queue.ts";
+import { refuseSurplus } from "./conditions.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError, asConflict, errorOf } from "./errors.ts";
 import { entryAt } from "./history.ts";
@@ -77,10 +78,12 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
     );
   };
   const method = (op: KeyOp) => {
-    const call = async (key: Key, given: unknown, options?: Call) =>
-      resultOf({ op, given }, await write({ op, key, given }, options));
+    const call = async (key: Key, given: unknown, ...rest: [options?: Call]) => {
+      refuseSurplus(op, rest);
+      return resultOf({ op, given }, await write({ op, key, given }, rest[0]));
+    };
     if (operations[op].argument !== undefined) return call;
-    return (key: Key, options?: Call) => call(key, undefined, options);
+    return (key: Key, ...rest: [options?: Call]) => call(key, undefined, ...rest);
   };
   return {
     get: async (key: Key, options?: Getting) => (await read("get", key, options))?.value,

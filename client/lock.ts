@@ -7,7 +7,9 @@
 import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import { batchPath } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, errorOf, isConflict, isFinal, refusal } from "./errors.ts";
+import { AnkyloError, errorOf, isConflict, refusal } from "./errors.ts";
+import { failureOf } from "./failures.ts";
+import { FaultTolerance } from "./fault_tolerance.ts";
 import { host, type Timer } from "./host.ts";
 import { type Arrival, beginArrival } from "./lock_arrivals.ts";
 import { renewalLabelOf } from "./lock_fence.ts";
@@ -49,8 +51,11 @@ export async function holdLock<T>(
   const graceMs = graceMsOf(options.grace, leaseMs);
   const lock = new LockKey(connection, key, { holder, lease });
   const queue = new LockQueue(db, key, { holder, leaseMs });
+  const tolerance = new FaultTolerance(connection.timeoutMsOf(options));
   const arrival = beginArrival(connection, key, signal);
-  const since = await acquire(db, { lock, queue, arrival, options }).finally(arrival.complete)
+  const since = await acquire(db, { lock, queue, arrival, tolerance, options }).finally(
+    arrival.complete,
+  )
     .catch(async (error) => {
       await queue.leave();
       throw error;
@@ -81,6 +86,8 @@ class LockKey {
   version: string | undefined;
   readonly #connection: Connection;
   readonly #operation: object;
+  /** Set once a renewal has failed that may have changed the version. */
+  #isVersionInDoubt = false;
 
   constructor(connection: Connection, key: string, { holder, lease = "30s" }: LockOptions) {
     this.key = key;
@@ -107,10 +114,10 @@ class LockKey {
   }
 
   /** Renews the lock, and labels the write so that fenced transactions still accept the token. */
-  async renew(token: string, options: Timed): Promise<void> {
+  async renew(token: string, options: Timed, isFenced: boolean = false): Promise<void> {
     const { key } = this;
     const body = JSON.stringify({
-      checks: [{ key, versionstamp: this.version }],
+      checks: [isFenced ? { key, token } : { key, versionstamp: this.version }],
       mutations: [this.#operation],
       label: renewalLabelOf(token),
     });
@@ -122,7 +129,11 @@ class LockKey {
       if ((error as AnkyloError)?.problem?.code === "invalid_request") {
         return await this.write(options);
       }
-      if (!isConflict(error) || error.problem?.code !== "check_failed") throw error;
+      this.#isVersionInDoubt ||= failureOf(error).remedy !== "none";
+      const code = (error as AnkyloError)?.problem?.code;
+      if (code !== "check_failed" && code !== "lock_lost") throw error;
+      // The token still identifies the holder.
+      if (this.#isVersionInDoubt && !isFenced) return await this.renew(token, options, true);
       const detail = "Cannot renew: the lock has expired, or was deleted or overwritten";
       throw refusal(412, "precondition_failed", detail, { key });
     }
@@ -138,6 +149,7 @@ interface Contender {
   readonly lock: LockKey;
   readonly queue: LockQueue;
   readonly arrival: Arrival;
+  readonly tolerance: FaultTolerance;
   readonly options: LockOptions;
 }
 
@@ -150,20 +162,26 @@ interface Blocker {
 }
 
 /** Waits for its turn, and takes the lock. @returns When the request that took it was sent. */
-async function acquire(db: Client, { lock, queue, arrival, options }: Contender): Promise<Instant> {
+async function acquire(
+  db: Client,
+  { lock, queue, arrival, tolerance, options }: Contender,
+): Promise<Instant> {
   const { wait, signal, timeout } = options;
   const call = { signal, timeout };
   const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
   await arrival.turn;
   for (;;) {
     const isLast = now() >= waitsUntil;
+    // A waiter keeps its place through a fault.
+    const waitOut = async (error: unknown): Promise<void> => {
+      if (!queue.hasJoined || isLast || signal?.aborted || !tolerance.tolerates(error)) throw error;
+      await pauseBefore(9);
+    };
     let ahead;
     try {
       ahead = await queue.ahead(call);
     } catch (error) {
-      // A waiter keeps its place through an outage.
-      if (!queue.hasJoined || isLast || signal?.aborted) throw error;
-      await pauseBefore(9);
+      await waitOut(error);
       continue;
     }
     let blocker: Blocker | undefined = ahead &&
@@ -173,6 +191,10 @@ async function acquire(db: Client, { lock, queue, arrival, options }: Contender)
       try {
         return await take(db, lock, options);
       } catch (error) {
+        if (failureOf(error).remedy === "access" && !isConflict(error)) {
+          await waitOut(error);
+          continue;
+        }
         if (!isConflict(error)) throw error;
         failure = error;
         const from = error.problem?.versionstamp as string | null;
@@ -181,6 +203,7 @@ async function acquire(db: Client, { lock, queue, arrival, options }: Contender)
         blocker = { key: lock.key, from: from as string };
       }
     }
+    tolerance.reset();
     if (isLast) {
       failure ??= new AnkyloError("conflict", "Cannot lock: others are waiting", {
         code: "locked",
@@ -203,7 +226,7 @@ async function take(db: Client, lock: LockKey, { signal, timeout }: LockOptions)
       // An aborted request might still take the lock, and block the others for a whole lease.
       const patience = lingering(signal);
       await lock.write({ timeout, signal: patience.signal }).catch((error) => {
-        if (isFinal(error)) lock.version = undefined;
+        if (isConflict(error)) lock.version = undefined;
         signal?.throwIfAborted();
         throw error;
       }).finally(patience.clear);

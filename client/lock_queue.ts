@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { isFinal } from "./errors.ts";
+import { failureOf, isFinal } from "./failures.ts";
 import { host, type Timer } from "./host.ts";
 import type { Call, Client, Duration, Entry } from "./types.ts";
 
@@ -87,11 +87,11 @@ export class LockQueue {
       // A place that has expired during an outage comes back with the next write.
       this.#timer = host.setTimeout(() => {
         this.#db.set(key, this.#value, { ttl, timeout: ttl })
-          .then(renewLater, (error) => isFinal(error) || renewLater());
+          .then(renewLater, (error) => failureOf(error).remedy === "none" || renewLater());
       }, this.#ttlMs / 3);
     };
     await this.#db.set(key, this.#value, { ...call, ttl })
-      .then(renewLater, (error) => this.#refuse(error));
+      .then(renewLater, (error) => isAccessLost(error) ? renewLater() : this.#refuse(error));
   }
 
   /** Gives up the place. If that fails, it expires. */
@@ -103,7 +103,15 @@ export class LockQueue {
   }
 
   #refuse(error: unknown): undefined {
-    if (!isFinal(error)) throw error;
+    if (!isFinal(error) || failureOf(error).source !== "cluster" || isAccessLost(error)) {
+      throw error;
+    }
     this.#isRefused = true;
   }
+}
+
+/** Such a refusal says nothing about the waiter's key, so the waiter keeps its place. */
+function isAccessLost(error: unknown): boolean {
+  const { remedy, scope } = failureOf(error);
+  return remedy === "access" && scope === "cluster";
 }

@@ -149,7 +149,12 @@ const filtering = ["where", "index", ...versionOptions];
 const listing = [...listOptions, ...versionOptions];
 const totaling = [...filtering, "sum", "avg", "min", "max"];
 
-/** Connects to the nodes at some URLs: to one of them, and to the next if it does not answer. */
+/**
+ * Connects to the nodes at some URLs: to one of them, and to the next if it does not answer.
+ *
+ * @param urls An array, or a comma-separated list as in `ANKYLO_URL`.
+ * @throws {AnkyloError} `invalid` if no request could be built from the settings.
+ */
 export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
   checkOnly("connect", options, connectOptions);
   const connection = new Connection([urls].flat(), options, true);

@@ -73,7 +73,9 @@ export class JsonCodec {
       const given = this[name];
       const isRounded = typeof given === "number" && Math.abs(given) > Number.MAX_SAFE_INTEGER &&
         rounded.has(fieldOf(this, name, given));
-      if (isRounded || (typeof given === "bigint" && !usesBigint)) throw inexact(given);
+      if (isRounded || (typeof given === "bigint" && !usesBigint)) {
+        throw inexact(`${given}${locationOf(value, this, name)}`);
+      }
       if (typeof given !== "bigint") {
         check?.(this, name);
         return shown;
@@ -83,6 +85,18 @@ export class JsonCodec {
     });
     return isMarked ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
   }
+}
+
+/** Returns the words that name a member of `holder` within a value, for an error. Empty for the value itself. */
+export function locationOf(value: unknown, holder: object, name: string): string {
+  const paths = new Map<unknown, string>([[value, ""]]);
+  for (const [item, path] of paths) {
+    if (item === holder) return ` in the field ${path}${name}`;
+    for (const [step, child] of Object.entries(item ?? {})) {
+      if (typeof child === "object" && !paths.has(child)) paths.set(child, `${path}${step}.`);
+    }
+  }
+  return "";
 }
 
 /** Identifies a number in a field, or at any position of an array. */

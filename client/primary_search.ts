@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { tokenOf } from "./connection_settings.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { alarm, now } from "./time.ts";
 import type { ConnectOptions } from "./types.ts";
@@ -115,8 +116,8 @@ export class PrimarySearch {
 
   /** A node of an older release states no role, and counts as a primary. */
   async #probe(url: string, signal: AbortSignal): Promise<"primary" | "secondary" | undefined> {
-    const { token, fetch = defaultFetch } = this.#options;
-    const secret = typeof token === "function" ? token() : token;
+    const { fetch = defaultFetch } = this.#options;
+    const secret = await tokenOf(this.#options, { endsAt: Infinity, signal });
     const headers: Record<string, string> = secret ? { authorization: `Bearer ${secret}` } : {};
     const response = await fetch(`${url}/v1/shards/map`, { headers, redirect: "manual", signal });
     const cluster: Cluster | undefined = (await response.json().catch(() => {}))?.cluster;

@@ -9,6 +9,7 @@ import { optionNamesOf } from "./operations.ts";
 import { jsonOf } from "./schema_writes.ts";
 import { parse } from "./schemas.ts";
 import type { CallQueue } from "./call_queue.ts";
+import { refuseNamedJob } from "./conditions.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { QueueCalls } from "./queue_calls.ts";
@@ -26,7 +27,7 @@ import type {
   Retrying,
   Taking,
 } from "./types.ts";
-import { checkOnly, checkOptions } from "./warnings.ts";
+import { callOptions, checkOnly, checkOptions } from "./warnings.ts";
 import { writeOf } from "./writes.ts";
 
 type Named = { readonly id: string } | string;
@@ -75,10 +76,13 @@ export function queueOf(
     }
     return limit === undefined ? valid[0] : valid;
   };
-  const add = (method: string, value: unknown, options: Enqueuing & Call = {}) =>
-    during([method, ...enqueueOptions], options, () => {
+  const add = (method: string, value: unknown, rest: [options?: Enqueuing & Call]) =>
+    connection.during(async () => {
+      const [options = {}] = rest;
+      refuseNamedJob(`queue.${method}`, [value, ...rest], [...enqueueOptions, ...callOptions]);
+      checkOptions(`queue.${method}`, options, enqueueOptions);
       const operation = operationOf(key, value, { defaults, options });
-      return requests.add(jsonOf(operation, connection), options);
+      return await requests.add(jsonOf(operation, connection), options);
     });
   const queue: Queue = {
     name,
@@ -86,8 +90,8 @@ export function queueOf(
       const dead = `${name}/dead`;
       return queueOf({ connection, calls }, typeof key === "string" ? dead : { ...key, key: dead });
     },
-    add: (value, options) => add("add", value, options).then(({ id }) => id),
-    addJob: (value, options) => add("addJob", value, options),
+    add: (value, ...rest) => add("add", value, rest).then(({ id }) => id),
+    addJob: (value, ...rest) => add("addJob", value, rest),
     take: (options = {}) =>
       during(["take", "lease", "wait", "limit"], options, () => take(options)) as Promise<never>,
     ack: (item, options = {}) =>
@@ -102,9 +106,7 @@ export function queueOf(
       during(["extend"], options, () => deliveryOf(requests, item).extend(lease, options)),
     job: (jobId, options = {}) => during(["job"], options, () => requests.job(jobId, options)),
     cancel: (jobId, options = {}) =>
-      connection.during(async () =>
-        await requests.cancel(jobId, checkedCancel(options, ["signal", "timeout", "onCut"]))
-      ),
+      during(["cancel", "state"], options, () => requests.cancel(jobId, checkedCancel(options))),
     peek: (options = {}) =>
       during(
         ["peek", "limit"],
@@ -136,8 +138,10 @@ export function queueOf(
 export function enqueueOf(
   target: Key | Queue<unknown, never>,
   value: unknown,
-  { owner, options = {} }: { readonly owner: string; readonly options?: Enqueuing },
+  { owner, rest }: { readonly owner: string; readonly rest: [options?: Enqueuing] },
 ): Write<"enqueue"> {
+  const [options = {}] = rest;
+  refuseNamedJob(`${owner}.enqueue`, [value, ...rest], [...enqueueOptions, ...callOptions]);
   checkOnly(`${owner}.enqueue`, options, enqueueOptions);
   const { key, defaults } = origins.get(target as object) ?? { key: target as Key, defaults: {} };
   return operationOf(key, value, { defaults, options });
@@ -149,8 +153,9 @@ export function cancelOf(
   jobId: string,
   options: Cancelling = {},
 ): Write<"cancel"> {
+  checkOnly("cancel", options, ["state"]);
   const key = origins.get(target as object)?.key ?? target as Key;
-  return writeOf({ op: "cancel", key, given: checkedJobId(jobId) }, checkedCancel(options, []));
+  return writeOf({ op: "cancel", key, given: checkedJobId(jobId) }, checkedCancel(options));
 }
 
 /** Returns the delivery behind the arguments of a commit's `ack`. @throws {AnkyloError} `invalid`. */
@@ -175,17 +180,13 @@ function deliveryOf(requests: QueueCalls, item: Named): Delivery {
   return delivery;
 }
 
-/** Ignoring a condition would cancel a running job. */
-function checkedCancel<Options extends Cancelling>(
-  options: Options,
-  others: readonly string[],
-): Options {
-  // `ids.map(queue.cancel)` passes an index.
-  const isValid = typeof options === "number" || (typeof options === "object" && options !== null &&
-    Object.entries(options).every(([name, value]) =>
-      value === undefined || others.includes(name) || (name === "state" && value === "waiting")
-    ));
-  if (isValid) return options;
+/** Ignoring a state would cancel a running job. A request context's `state`, which is an object, is no condition. */
+function checkedCancel<Options extends Cancelling>(options: Options): Options {
+  const state: unknown = options?.state;
+  if (state === "waiting") return options;
+  const isCondition = typeof options === "string" || typeof state === "string" ||
+    Array.isArray(state);
+  if (!isCondition) return state === undefined ? options : { ...options, state: undefined };
   throw new AnkyloError("invalid", 'Cannot cancel: the only condition is { state: "waiting" }');
 }
 

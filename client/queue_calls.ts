@@ -5,7 +5,8 @@
  */
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError } from "./errors.ts";
+import { AnkyloError, timedOut } from "./errors.ts";
+import { failureOf } from "./failures.ts";
 import { checkedJobId } from "./identifiers.ts";
 import { RefusalFallback } from "./refused_runs.ts";
 import { TakeSeries } from "./take_series.ts";
@@ -341,7 +342,7 @@ export class QueueCalls {
         const json = await next.json;
         signal?.throwIfAborted();
         if (endsAt < now()) {
-          throw new AnkyloError("unavailable", "Request timed out in the client queue");
+          throw timedOut("Request timed out in the client queue");
         }
         length += json.length;
         texts.push(json);
@@ -397,5 +398,6 @@ function undefinedIfLost(error: unknown): undefined {
 /** An older node may lack a route, which it reports with the same code. */
 function isLost(error: unknown): error is AnkyloError {
   return error instanceof AnkyloError && error.problem?.code === "not_found" &&
+    failureOf(error).source === "cluster" &&
     !error.message.startsWith("No such path");
 }

@@ -8,9 +8,9 @@
  * @module
  */
 import type { Timed } from "./connection.ts";
-import { AnkyloError, isFinal, refusal } from "./errors.ts";
+import { AnkyloError, refusal, timedOut } from "./errors.ts";
+import { classified, failureOf, isFinal } from "./failures.ts";
 import { host } from "./host.ts";
-import { isRefusal } from "./queue_backoff.ts";
 import type { Extension, QueueCalls } from "./queue_calls.ts";
 import { alarm, now } from "./time.ts";
 import type { Duration, Releasing } from "./types.ts";
@@ -24,6 +24,8 @@ export interface DeliveryObserver {
 /** The delivery behind each job and leased item that a program holds. */
 export const deliveries: WeakMap<object, Delivery> = new WeakMap();
 
+const notSentMessage = "Request timed out behind an earlier request for the same job";
+
 /** Sends the requests of a delivery with its current ID. */
 export class Delivery {
   readonly calls: QueueCalls;
@@ -33,8 +35,8 @@ export class Delivery {
   isInterrupted = false;
   /** Set while a commit that acknowledges it is being built. */
   isCommitUnsent = false;
-  /** Set if the database was full or unavailable at its last commit. */
-  isCommitRefused = false;
+  /** The error of its last commit, unless that is a result which a handler may accept, such as a conflict. */
+  commitError: unknown;
   readonly #observer: DeliveryObserver | undefined;
   /** Holds the current ID. Extensions update it in place, since programs read it. */
   #item: { readonly id: string };
@@ -60,7 +62,7 @@ export class Delivery {
     const all = [...acks.keys()];
     for (const one of all) {
       one.isCommitUnsent = false;
-      one.isCommitRefused = false;
+      one.commitError = undefined;
       one.#commitCount++;
     }
     return Delivery.#exclusively(all, options, async () => {
@@ -90,7 +92,7 @@ export class Delivery {
   /** True if a commit is unsent, is in progress, was refused, or has ended with an unknown outcome. */
   get hasUnresolvedCommit(): boolean {
     return this.isCommitUnsent || this.#commitCount > 0 || this.#isCommitInDoubt ||
-      this.isCommitRefused;
+      this.commitError !== undefined;
   }
 
   /** Returns the new ID. @throws {AnkyloError} `gone`. */
@@ -150,13 +152,16 @@ export class Delivery {
   }
 
   async #sendExtension(extension: Extension, options: Timed): Promise<void> {
+    const isRepeated = this.#extension === extension;
     this.#extension = extension;
     try {
       const kept = await this.calls.extend(extension, options);
       this.#item = Object.isFrozen(this.#item) ? kept : Object.assign(this.#item, kept);
       this.#extension = undefined;
     } catch (error) {
-      if (isFinal(error) && !options.signal?.aborted) this.#extension = undefined;
+      // A refusal of access says nothing about an earlier request.
+      const isSettled = isFinal(error) && !(isRepeated && failureOf(error).remedy === "access");
+      if (isSettled && !options.signal?.aborted) this.#extension = undefined;
       throw error;
     }
   }
@@ -167,13 +172,19 @@ export class Delivery {
       if (this.#extension) await this.#sendExtension(this.#extension, options);
     } catch (cause) {
       options.signal?.throwIfAborted();
-      if (this.#extension) throw notSent(cause);
+      if (!this.#extension) return;
+      const { kind, endpoints } = failureOf(cause);
+      if (isFinal(cause)) throw cause;
+      throw classified(new AnkyloError("unavailable", notSentMessage, undefined, cause), kind, {
+        endpoints,
+      });
     }
   }
 
   #noteFailedCommit(error: unknown, { at, options }: { at: number; options: Timed }): void {
-    this.isCommitRefused = isRefusal(error);
-    if (!(error instanceof AnkyloError) || error.code === "unknown" || options.signal?.aborted) {
+    const { kind, remedy, isInDoubt } = failureOf(error);
+    if (remedy !== "none" && kind !== "forbidden") this.commitError = error;
+    if (!(error instanceof AnkyloError) || isInDoubt || options.signal?.aborted) {
       this.#isCommitInDoubt = true;
     } else if (error.problem?.code === "delivery_lost" && !this.isAcknowledged) {
       const { failedAcks } = error.problem;
@@ -193,10 +204,5 @@ async function waitFor(
   }
   late.clear();
   signal?.throwIfAborted();
-  if (late.signal.aborted) throw notSent();
-}
-
-function notSent(cause?: unknown): AnkyloError {
-  const message = "Request timed out behind an earlier request for the same job";
-  return new AnkyloError("unavailable", message, undefined, cause);
+  if (late.signal.aborted) throw timedOut(notSentMessage);
 }

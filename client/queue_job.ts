@@ -5,7 +5,7 @@
  *
  * 1. A commit of the handler has acknowledged the job: nothing is left to do.
  * 2. The worker has aborted the job: it is released without counting the attempt.
- * 3. The handler failed because the database refused a request: likewise, and the worker backs off.
+ * 3. The handler failed because the worker's cluster refused a request or was unreachable: it is released as refused.
  * 4. The handler threw, called `release`, or may have returned with its work undone: the job is released.
  * 5. The job is acknowledged.
  *
@@ -13,7 +13,9 @@
  */
 import type { Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { type Backoff, isRefusal } from "./queue_backoff.ts";
+import { type Failure, failureOf, isFrom } from "./failures.ts";
+import { FaultTolerance } from "./fault_tolerance.ts";
+import type { Backoff } from "./queue_backoff.ts";
 import type { QueueCalls } from "./queue_calls.ts";
 import { deliveries, Delivery, type DeliveryObserver } from "./queue_delivery.ts";
 import { Renewal } from "./renewal.ts";
@@ -49,6 +51,9 @@ const settlePauseMs = 500;
 const cleanupMs = 250;
 /** Time for the release of an aborted job. Closing the client waits for it. */
 const giveBackMs = 5_000;
+/** Time for a healthy cluster to extend a lease. */
+const probeMs = 1_000;
+const causeDepthMax = 8;
 
 /** Returns an error as the reason of a release. */
 export function reasonOf(error: unknown): string {
@@ -74,8 +79,6 @@ export class JobRun implements DeliveryObserver {
   /** A handler that never obtained its signal cannot have been cut short by it. */
   #hasReadSignal = false;
   #hasEnded = false;
-  /** Set from when an extension is sent until the database has granted it, or has found the job gone. */
-  #isExtensionRefused = false;
 
   constructor(context: JobContext, item: LeasedItem) {
     this.#context = context;
@@ -93,7 +96,7 @@ export class JobRun implements DeliveryObserver {
         since = instant();
         await this.#extend({});
       }
-      if (delivery.isInterrupted) return;
+      if (delivery.isInterrupted) return this.#endHandler();
       const renew = (options: Timed) => this.#extend(options);
       this.#renewal = new Renewal(calls.connection, { ttlMs: leaseMs, since, graceMs: 0, renew });
       const { signal } = this.#renewal;
@@ -101,21 +104,20 @@ export class JobRun implements DeliveryObserver {
       signal.throwIfAborted();
       await handler(this.#job = this.#jobOf(value, signal));
       if (!delivery.isInterrupted && !delivery.isAcknowledged) this.#checkFinished(signal);
-      if (!this.#release && !delivery.isCommitRefused) this.#context.backoff.reset();
+      if (!this.#release && !delivery.commitError) this.#context.backoff.reset();
+      this.#endHandler();
     } catch (error) {
-      this.#release = this.#releaseAfter(error);
+      this.#endHandler();
       if (!this.#isInterruption(error)) this.#context.report(error, this.#job);
-    } finally {
-      this.#hasEnded = true;
-      this.#cleanup?.abort();
-      void this.#renewal?.stop();
+      if (!delivery.isInterrupted) this.#release = await this.#releaseAfter(error);
     }
   }
 
   /** Acknowledges or releases the delivery, unless `interrupt` does. Never rejects. */
   async settle(): Promise<void> {
-    const { report, unsettled, stopping, onSettled } = this.#context;
+    const { calls, report, unsettled, stopping, onSettled } = this.#context;
     if (this.#delivery.isInterrupted) return;
+    let tolerance: FaultTolerance | undefined;
     // An expired delivery stays valid until the job is taken again, so this outlasts an outage.
     for (let isRepeated = false;; isRepeated = true) {
       try {
@@ -123,13 +125,18 @@ export class JobRun implements DeliveryObserver {
         if (problem) report(problem, this.#job);
         break;
       } catch (error) {
-        if (!isRepeated || !isRefusal(error)) report(error, this.#job);
-        if (!isRefusal(error)) break;
-        if ((error as AnkyloError).problem?.status !== 507) unsettled.add(this);
+        tolerance ??= new FaultTolerance(calls.connection.timeoutMsOf());
+        const isTolerated = tolerance.tolerates(error);
+        if (!isRepeated || !isTolerated) report(error, this.#job);
+        if (!isTolerated) break;
+        const { kind, remedy } = failureOf(error);
+        if (kind !== "diskFull" && kind !== "quota") unsettled.add(this);
         // Unlike a refused batch, a refused extension makes the server reclaim space.
         else if (!this.#release && !stopping.aborted) await this.#extend({}).catch(() => {});
-        await sleep(settlePauseMs, stopping).catch(() => {});
-        if (stopping.aborted) break;
+        // A refusal of access has not had its timeout yet, so a stop waits for that.
+        const ending = remedy === "access" ? calls.connection.closing.signal : stopping;
+        await sleep(settlePauseMs, ending).catch(() => {});
+        if (ending.aborted) break;
       }
     }
     unsettled.delete(this);
@@ -155,6 +162,12 @@ export class JobRun implements DeliveryObserver {
     this.#renewal?.lose(error);
   }
 
+  #endHandler(): void {
+    this.#hasEnded = true;
+    this.#cleanup?.abort();
+    void this.#renewal?.stop();
+  }
+
   #jobOf(value: unknown, signal: AbortSignal): Job {
     const { jobId, tries, reason } = this.#item;
     const onRead = () => this.#hasReadSignal = true;
@@ -168,7 +181,7 @@ export class JobRun implements DeliveryObserver {
         return signal;
       },
       release: (options = {}) => {
-        checkOnly("job.release", options, ["reason", "delay", "dead", "interrupted"]);
+        checkOnly("job.release", options, ["reason", "delay", "dead", "interrupted", "refused"]);
         this.#release = options;
       },
     };
@@ -178,24 +191,33 @@ export class JobRun implements DeliveryObserver {
 
   async #extend(options: Timed): Promise<void> {
     const { signal } = this.#extending = new AbortController();
-    this.#isExtensionRefused = true;
-    try {
-      await this.#delivery.extend(this.#context.lease, { ...options, signal });
-      this.#isExtensionRefused = false;
-    } catch (error) {
-      this.#isExtensionRefused = isRefusal(error);
-      throw error;
-    }
+    await this.#delivery.extend(this.#context.lease, { ...options, signal });
   }
 
   /** Returns how the job is released after a failure. The handler's own options take precedence. */
-  #releaseAfter(error: unknown): Releasing {
+  async #releaseAfter(error: unknown): Promise<Releasing> {
+    const { calls, unsettled, backoff } = this.#context;
     const release = { reason: reasonOf(error), ...this.#release };
-    const isRefused = isRefusal(error) || this.#delivery.isCommitRefused ||
-      (this.#isExtensionRefused && this.#renewal?.signal.reason !== undefined);
-    if (!isRefused || release.dead) return release;
-    this.#context.unsettled.add(this);
-    return { interrupted: true, delay: `${this.#context.backoff.refuse()}ms`, ...release };
+    const failures = [error, this.#delivery.commitError, this.#renewal?.signal.reason]
+      .map((one) => failureBehind(one)).filter(({ remedy }) => remedy !== "none");
+    if (failures.length === 0 || release.dead || release.interrupted !== undefined) return release;
+    unsettled.add(this);
+    // Without a run, even a job with one attempt keeps it.
+    if (!this.#renewal) return { interrupted: true, ...release };
+    const refusal =
+      failures.find((one) => !one.isAmbiguous && isFrom(one, calls.connection.endpoints)) ??
+        await this.#probe();
+    if (refusal?.scope === "cluster") backoff.refuse();
+    return refusal ? { refused: true, ...release } : release;
+  }
+
+  /** Decides an ambiguous failure: it is the job's own unless the worker's next request fails too. Returns that failure. */
+  async #probe(): Promise<Failure | undefined> {
+    const failure = await this.#extend({ endsAt: now() + probeMs }).then(
+      () => undefined,
+      failureOf,
+    );
+    return failure?.remedy === "none" ? undefined : failure;
   }
 
   /** Returns the error to report, if any. @param isRepeated An earlier request may have ended the delivery. */
@@ -229,7 +251,8 @@ export class JobRun implements DeliveryObserver {
   /** A plain acknowledgment could end the job without the effects of its commit. */
   async #releaseUncommitted(endsAt: number): Promise<AnkyloError | undefined> {
     const reason = "The handler returned before its commit had succeeded";
-    if (!await this.#delivery.release({ ...this.#releaseAfter(reason), endsAt })) return undefined;
+    this.#release = await this.#releaseAfter(reason);
+    if (!await this.#delivery.release({ ...this.#release, endsAt })) return undefined;
     return new AnkyloError("unavailable", reason, { code: "not_committed" });
   }
 
@@ -242,4 +265,13 @@ export class JobRun implements DeliveryObserver {
     const { reason } = this.#item;
     await this.#delivery.release({ interrupted: true, reason, endsAt: now() + giveBackMs });
   }
+}
+
+/** Returns the classification of the client's error that a handler has thrown, or has wrapped as a `cause`. */
+function failureBehind(error: unknown, depth: number = 0): Failure {
+  const failure = failureOf(error);
+  const cause = error instanceof AnkyloError ? undefined : (error as Error | undefined)?.cause;
+  return failure.kind === "caller" && cause && depth < causeDepthMax
+    ? failureBehind(cause, depth + 1)
+    : failure;
 }

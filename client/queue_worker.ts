@@ -8,6 +8,8 @@
 import { onAbort } from "./abort_listeners.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { failureOf } from "./failures.ts";
+import { FaultTolerance } from "./fault_tolerance.ts";
 import { host, type Timer } from "./host.ts";
 import { Backoff } from "./queue_backoff.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
@@ -17,6 +19,7 @@ import { alarm, type Instant, millisecondsOf, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, QueueWorker, WorkOptions } from "./types.ts";
 import { checkOnly, warn } from "./warnings.ts";
 import { nameOf } from "./wire.ts";
+import { observableEnd } from "./worker_end.ts";
 
 /** What a worker does. */
 export interface Work {
@@ -37,9 +40,10 @@ const loops = new WeakMap<Connection, Set<WorkLoop>>();
 /** Starts a worker. @throws {AnkyloError} `invalid`. */
 export function startWorker(calls: QueueCalls, work: Work): QueueWorker {
   const loop = new WorkLoop(calls, work);
-  const done = loop.run();
-  // `onError` has heard of it.
-  done.catch(() => {});
+  const done = observableEnd(
+    loop.run(),
+    (error) => warn(`the worker of queue ${calls.name} has ended: ${reasonOf(error)}`),
+  );
   const stop = async (options: { readonly grace?: Duration } = {}) => {
     // As a signal handler, it receives the name of the signal.
     if (typeof options !== "string") checkOnly("worker.stop", options, ["grace"]);
@@ -173,6 +177,8 @@ class WorkLoop implements Taker {
   async #takeUntilStopped(): Promise<void> {
     const { signal: stopping } = this.#stopping;
     const { backoff, takes } = this.#context;
+    const tolerance = new FaultTolerance(this.#calls.connection.timeoutMsOf());
+    let hasStarted = false;
     for (let failureCount = 0; !stopping.aborted;) {
       const pauseMs = Math.ceil(backoff.remainingMs);
       if (this.wantedCount === 0) {
@@ -185,11 +191,16 @@ class WorkLoop implements Taker {
         const { items, since } = await takes.take(this);
         for (const item of items) this.#process(item, since).catch((error) => this.#report(error));
         failureCount = 0;
+        hasStarted = true;
+        tolerance.reset();
       } catch (error) {
         if (stopping.aborted) return;
-        const isFatal = !(error instanceof AnkyloError) || /^(invalid|denied)$/.test(error.code);
-        if (isFatal || failureCount++ === 0) this.#report(error);
-        if (isFatal) throw error;
+        const { kind } = failureOf(error);
+        // A token that never had the permission is a mistake. A rejection, as after a restore, concerns one take.
+        const mayContinue = (hasStarted || kind !== "forbidden") &&
+          (tolerance.tolerates(error) || kind === "rejected");
+        if (!mayContinue || failureCount++ === 0) this.#report(error);
+        if (!mayContinue) throw error;
         await sleep(retryMsMax * (1 + host.random()) / 2, stopping).catch(() => {});
       }
     }

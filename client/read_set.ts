@@ -13,6 +13,7 @@
 import { type Check, CommitRequest, type Committed } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { failureOf } from "./failures.ts";
 import type { RetryBudget } from "./retry_budget.ts";
 import type { Shown } from "./wire.ts";
 
@@ -152,14 +153,14 @@ export class ReadSet {
           body: JSON.stringify({ checks }),
           options: this.#options,
           failed(error) {
-            if (error.problem?.code === "upgrading") throw error;
+            if (failureOf(error).kind === "upgrading") throw error;
           },
         });
       } catch (error) {
         if (!(error instanceof AnkyloError)) throw error;
         // The check also fails if the version has left retention.
         if (error.code === "conflict") return false;
-        if (!/invalid|denied/.test(error.code) && error.problem?.code !== "upgrading") throw error;
+        if (!["invalid", "forbidden", "upgrading"].includes(failureOf(error).kind)) throw error;
         return this.#hasRangeChecks = false;
       }
     }

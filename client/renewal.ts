@@ -7,7 +7,9 @@
  */
 import { addAbortListener } from "./abort_listeners.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, isFinal } from "./errors.ts";
+import { AnkyloError } from "./errors.ts";
+import { classified, type Endpoints } from "./failures.ts";
+import { FaultTolerance } from "./fault_tolerance.ts";
 import { host, type Timer } from "./host.ts";
 import type { RenewalSlots } from "./renewal_slots.ts";
 import {
@@ -64,10 +66,15 @@ export class Renewal implements Holding {
   readonly #options: RenewalOptions;
   readonly #siblings: Set<Renewal>;
   readonly #lost: ReturnType<typeof alarm>;
+  readonly #endpoints: Endpoints;
+  readonly #tolerance: FaultTolerance;
   #since: Instant;
   /** How long the last acknowledged request took. */
   #latencyMs: number;
   #timer: Timer | undefined;
+  #timerDueAt = Infinity;
+  /** How late the timers have been since the last acknowledgment, because this process was busy or paused. */
+  #stalledMs = 0;
   #renewing: Promise<void> | undefined;
   #lastFailure: unknown;
   #isStopped = false;
@@ -75,6 +82,8 @@ export class Renewal implements Holding {
 
   constructor(connection: Connection, options: RenewalOptions) {
     this.#options = options;
+    this.#endpoints = connection.endpoints;
+    this.#tolerance = new FaultTolerance(connection.timeoutMsOf());
     this.#since = options.since;
     this.#latencyMs = elapsedMs(options.since);
     this.ended = new Promise((resolve) => this.#end = resolve);
@@ -106,6 +115,10 @@ export class Renewal implements Holding {
     return this.#wasLate ? ttlMs : this.remainingMs - graceMs;
   }
 
+  get #overdueMs(): number {
+    return Math.max(0, now() - this.#timerDueAt);
+  }
+
   /** Stops renewing. The result resolves once no renewal is in flight. */
   stop(): Promise<void> | undefined {
     this.#isStopped = true;
@@ -131,6 +144,8 @@ export class Renewal implements Holding {
       { code: "not_renewed" },
       this.#lastFailure,
     );
+    const wasStalled = this.#stalledMs + this.#overdueMs > this.#options.ttlMs / 10;
+    classified(error, wasStalled ? "timeout" : "unreachable", { endpoints: this.#endpoints });
     if (!this.#options.outlastsDeadline) return this.lose(error);
     this.#wasLate = true;
     this.#lost.abort(error);
@@ -140,6 +155,7 @@ export class Renewal implements Holding {
     host.clearTimeout(this.#timer);
     this.#checkDeadline();
     if (this.#isStopped) return;
+    this.#stalledMs += this.#overdueMs;
     const dueMs = this.#options.ttlMs / 3 - elapsedMs(this.#since);
     if (dueMs <= 0) {
       this.#renewing ??= (this.#options.slots?.run(() => this.#renew()) ?? this.#renew()).then(
@@ -150,6 +166,7 @@ export class Renewal implements Holding {
       );
     }
     const delayMs = Math.min(checkMsMax, this.#renewing ? this.#leftMs : dueMs);
+    this.#timerDueAt = now() + delayMs;
     this.#timer = host.setTimeout(() => this.#tick(), Math.max(1, delayMs));
   }
 
@@ -162,9 +179,11 @@ export class Renewal implements Holding {
       await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax });
       this.#since = sent;
       this.#latencyMs = elapsedMs(sent);
+      this.#stalledMs = 0;
+      this.#tolerance.reset();
     } catch (error) {
       if (this.#isStopped) return;
-      if (isFinal(error)) return this.lose(error);
+      if (!this.#tolerance.tolerates(error)) return this.lose(error);
       this.#lastFailure = error;
       await pauseBefore(4, this.#leftMs);
     }

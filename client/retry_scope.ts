@@ -7,7 +7,8 @@
  *
  * @module
  */
-import { AnkyloError, isFinal } from "./errors.ts";
+import { AnkyloError } from "./errors.ts";
+import { classified, failureOf, isFinal } from "./failures.ts";
 import { now } from "./time.ts";
 import type { Warning } from "./types.ts";
 import type { WarningReporter } from "./warning_reporter.ts";
@@ -139,19 +140,21 @@ export class ScopedWrite {
    */
   failed(error: AnkyloError): boolean {
     const stated = this.#stated;
-    if (error.code === "unknown") {
+    const { kind, isInDoubt } = failureOf(error);
+    if (isInDoubt) {
       this.#doubt ??= { firstSentAt: this.#sentAt, isRefused: true };
       this.#doubt.isRefused &&= isConnectionRefused(error);
       // The cluster may be gone. A write that only asks it for its scope can still move to its successor.
       if (!error.problem?.code) this.#known.id = undefined;
     }
     if (stated === undefined) {
-      if (error.problem?.code !== "retry_scope_required") return false;
+      // A gateway may have replaced the body as well as the headers.
+      if (error.problem?.status !== 428) return false;
       this.#known.hiddenUntil = now() + hiddenMs;
       this.#warnings.reportOnce(this.#known, header, hiddenWarning);
       return ++this.#moveCount <= moveCountMax;
     }
-    if (!isScopeRefusal(error)) {
+    if (kind !== "wrongScope") {
       // Such a failure says nothing about an attempt on another cluster.
       if (isFinal(error) && this.isStranded) throw unknownOutcome(error);
       return false;
@@ -185,12 +188,6 @@ export class ScopedWrite {
   }
 }
 
-/** Tells whether a server has refused an attempt because it named no scope, or another one. */
-export function isScopeRefusal({ problem }: AnkyloError): boolean {
-  // The body of the response may have been cut off.
-  return problem?.status === 428 || problem?.code === "retry_scope_changed";
-}
-
 function isConnectionRefused({ problem, message, cause }: AnkyloError): boolean {
   const failure = cause as { code?: string; cause?: { code?: string } } | undefined;
   const text = `${message} ${failure?.code} ${failure?.cause?.code}`;
@@ -201,10 +198,7 @@ function unknownOutcome(cause: AnkyloError): AnkyloError {
   const detail =
     "The write may or may not have been applied: an attempt got no response, and the cluster " +
     "that responds now cannot know its outcome. Read the data before you repeat the write";
-  return new AnkyloError(
-    "unknown",
-    detail,
-    { status: 504, code: "outcome_unknown", detail },
-    cause,
-  );
+  const problem = { status: 504, code: "outcome_unknown", detail };
+  const error = new AnkyloError("unknown", detail, problem, cause);
+  return classified(error, "unreachable", { ...failureOf(cause), isInDoubt: true });
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { AnkyloError } from "./errors.ts";
+import { classifiedLike } from "./failures.ts";
 import { elapsedMs, type Instant } from "./time.ts";
 
 /** The cluster forgets an `Idempotency-Key` after twice as long. */
@@ -24,5 +25,6 @@ export function retryMsLeft(since: Instant, failure: AnkyloError): number {
     : "repeat the call";
   const reason =
     "retries end after five minutes, before the cluster forgets the write's idempotency key";
-  throw new AnkyloError(code, `${message}; ${reason}: ${advice}`, problem, cause);
+  const error = new AnkyloError(code, `${message}; ${reason}: ${advice}`, problem, cause);
+  throw classifiedLike(error, failure);
 }

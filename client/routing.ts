@@ -9,6 +9,7 @@
  *
  * @module
  */
+import { tokenOf } from "./connection_settings.ts";
 import { hashOfKey, type PartitionRule } from "./key_hash.ts";
 import { alarm, now } from "./time.ts";
 import type { ConnectOptions } from "./types.ts";
@@ -134,11 +135,11 @@ export class Routing {
   }
 
   async #refresh(time: number): Promise<void> {
-    const { token } = this.#options;
+    const token = tokenOf(this.#options, { endsAt: time + refreshMs, signal: this.#closing });
     const seeds = this.#seeds;
     const [map] = await this.#getAll<ShardMap>(
       [`${seeds[this.#seedIndex]}/v1/shards/map`],
-      typeof token === "function" ? token() : token,
+      token instanceof Promise ? await token : token,
     );
     if (map === undefined) throw new Error("Cannot read the shard map");
     if (map === null) {

@@ -9,6 +9,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { failureOf, isFinal } from "./failures.ts";
 import { host, type Timer } from "./host.ts";
 import { itemCountMax, type QueueCalls, type Taken } from "./queue_calls.ts";
 import { isOverLimit, TakeSeries } from "./take_series.ts";
@@ -225,10 +226,9 @@ export class SharedTakes {
       const { acks: results } = await taking;
       end((at) => outcomeOf(results[at]));
     } catch (error) {
-      const isRejected = error instanceof AnkyloError && /^(invalid|denied)$/.test(error.code);
-      if (isRejected) this.#rejectedUntil = now() + rejectedMs;
-      const isUnapplied = isRejected || isSessionLost(error) ||
-        (error instanceof AnkyloError && isOverLimit(error));
+      const { kind, remedy } = failureOf(error);
+      if (kind === "invalid" || remedy === "access") this.#rejectedUntil = now() + rejectedMs;
+      const isUnapplied = (isFinal(error) && kind !== "caller") || isOverLimit(error);
       end(() => isUnapplied ? "unsent" : "unknown");
     }
   }

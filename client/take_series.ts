@@ -4,6 +4,7 @@
  * @module
  */
 import type { AnkyloError } from "./errors.ts";
+import { failureOf } from "./failures.ts";
 import { host } from "./host.ts";
 import { elapsedMs, type Instant, instant } from "./time.ts";
 
@@ -28,6 +29,6 @@ export class TakeSeries {
 }
 
 /** Such a take has had no effect, whereas even `read_only` may stand for a discarded response of a former primary. */
-export function isOverLimit({ problem }: AnkyloError): boolean {
-  return problem?.status === 429 || problem?.status === 507;
+export function isOverLimit(error: unknown): boolean {
+  return ["overloaded", "diskFull", "quota"].includes(failureOf(error).kind);
 }

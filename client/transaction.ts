@@ -5,7 +5,7 @@
  */
 import { checkOf, CommitRequest, writesTo } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, asConflict, isConflict } from "./errors.ts";
+import { AnkyloError, asConflict, isConflict, timedOut } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
 import { exactJson } from "./mutations.ts";
 import type { KeyMutation, KeyOp, Write } from "./operation_types.ts";
@@ -121,8 +121,8 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     ...writesTo<Transaction>("tx", write),
     get: async (key: Key, options?: unknown) => (await getEntry(key, options))?.value,
     getEntry,
-    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, options?: object) {
-      void request.write(enqueueOf(queue, value, { owner: "tx", options }));
+    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, ...rest: [options?: object]) {
+      void request.write(enqueueOf(queue, value, { owner: "tx", rest }));
       return tx;
     },
     cancel(...given: Parameters<typeof cancelOf>) {
@@ -157,8 +157,7 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     // What was only read has been true together at the last read.
     if (request.isEmpty) return;
     if (!budget.canCommit) {
-      throw new AnkyloError(
-        "unavailable",
+      throw timedOut(
         "Cannot commit: too little of the timeout is left; it includes the time of the callback, so raise `timeout` for a slow one",
       );
     }

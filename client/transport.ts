@@ -5,4 +5,6 @@
  */
 export { Connection } from "./connection.ts";
 export { AnkyloError, type Problem } from "./errors.ts";
+export { classifiedLike } from "./failures.ts";
+export { FaultTolerance } from "./fault_tolerance.ts";
 export { Liveness, SilenceError } from "./liveness.ts";

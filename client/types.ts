@@ -316,8 +316,8 @@ export interface Warning {
 
 /** Options of {@linkcode connect}. */
 export interface ConnectOptions {
-  /** Access token, or a function that returns the one for the next request. */
-  readonly token?: string | (() => string);
+  /** Access token, or a function that returns the one for the next request. The function may be async. */
+  readonly token?: string | (() => string | PromiseLike<string>);
   /** Time for each call with all its tries; "10s" if left out. */
   readonly timeout?: Duration;
   /** Session of another client: reads see at least what that one saw. */

@@ -4,6 +4,7 @@
  * @module
  */
 import type { AnkyloError, Client } from "./mod.ts";
+import { isFinal } from "./failures.ts";
 import { pauseBefore } from "./time.ts";
 
 /** Options of a write: the time to live in seconds, as other drivers have it. */
@@ -98,7 +99,7 @@ async function followKeys(db: Client, listener: KeyListener): Promise<void> {
       return;
     } catch (error) {
       // An open watch resumes by itself. This one never opened, or its position is no longer retained.
-      if (!/^(unavailable|failed|gone)$/.test((error as AnkyloError).code)) throw error;
+      if (isFinal(error) && (error as AnkyloError).code !== "gone") throw error;
       report(error);
       await pauseBefore(tryCount);
     }

@@ -7,11 +7,14 @@ import { refuseConditions } from "./conditions.ts";
 import type { Warning } from "./types.ts";
 
 /** The options of every call. */
-const callOptions: readonly string[] = ["signal", "timeout", "onCut"];
+export const callOptions: readonly string[] = ["signal", "timeout", "onCut"];
 
 /** Names from other clients and from the HTTP API, with the options that replace them. */
 const replacements: ReadonlyMap<string, string> = new Map([
   ...["expirein", "expiresin", "expirationttl", "ex", "px"].map((name) => [name, "ttl"] as const),
+  ["ifmatch", "ifVersion"],
+  ["versionstamp", "ifVersion"],
+  ["filter", "where"],
   ["consistency", "maxStaleness"],
   ["orderby", "order"],
   ["sort", "order"],
@@ -42,6 +45,7 @@ export function checkOptions(
   known: readonly string[] = [],
 ): void {
   warnOfZeros(method, options);
+  if (known.includes("ifVersion")) warnOfMissingVersion(method, options);
   if (hasUnknown(options, known, callOptions)) report(method, options, [...known, ...callOptions]);
 }
 
@@ -85,6 +89,16 @@ function warnOfZeros(method: string, options: unknown): void {
       continue;
     }
     warn(`${method}() uses the default for ${name}: 0, which has no unit; for no time, write "0s"`);
+  }
+}
+
+/** `{ ifVersion: entry?.version }` for a missing entry would overwrite a concurrent write. */
+function warnOfMissingVersion(method: string, options: unknown): void {
+  const given: { readonly ifVersion?: unknown } = Object(options);
+  if ("ifVersion" in given && given.ifVersion === undefined && isNew(`${method} no version`)) {
+    warn(
+      `${method}() checks nothing for ifVersion: undefined; to require a missing key, pass null`,
+    );
   }
 }
 

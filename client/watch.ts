@@ -3,8 +3,11 @@
  *
  * @module
  */
+import { countStream } from "./browser_streams.ts";
 import type { Connection } from "./connection.ts";
-import { AnkyloError, errorOf, isFinal, withExpiryAdvice } from "./errors.ts";
+import { AnkyloError, errorOf, withExpiryAdvice } from "./errors.ts";
+import { failureOf } from "./failures.ts";
+import { FaultTolerance } from "./fault_tolerance.ts";
 import { host } from "./host.ts";
 import type { SilenceWatch } from "./liveness.ts";
 import { jsonSizeOf, readAhead } from "./read_ahead.ts";
@@ -114,6 +117,7 @@ async function* follow(
   from: string | null | undefined,
 ): AsyncGenerator<News> {
   checkRange(range);
+  const tolerance = new FaultTolerance(connection.timeoutMsOf(options));
   const ending = alarm(Infinity, connection.closing.signal, options.signal);
   const { signal } = ending;
   const after = watchPositionOf(from ?? undefined);
@@ -122,6 +126,7 @@ async function* follow(
   try {
     for (;;) {
       let answer: Response | undefined;
+      let endCount: (() => void) | undefined;
       try {
         const start = after && version === from
           ? watchStartOf(after)
@@ -140,6 +145,8 @@ async function* follow(
           read: (answer) => answer,
         });
         isOpen = true;
+        tolerance.reset();
+        endCount = countStream(stream, connection.warnings);
         const watchSender = (end: () => void) => connection.watchSender(stream, end);
         for await (const { id, events } of commitsOf(stream, signal, watchSender)) {
           const changes = withCursors({ id, events }, { isInitial: isWhole, after }).map((
@@ -164,12 +171,20 @@ async function* follow(
       } catch (error) {
         options.signal?.throwIfAborted();
         if (signal.aborted) return;
-        // A mirror may begin anew, but not without a token.
-        const isDenied = (error as AnkyloError).code === "denied";
-        if (!isOpen || isDenied || (isFinal(error) && (from !== null || options.initial))) {
-          throw error;
+        // Only a reset is the cluster's word. Any other error in a stream means that it is broken.
+        const isBroken = answer !== undefined && !(error instanceof AnkyloError);
+        const { source, remedy } = failureOf(error);
+        // The first request fails as any call does, once it has had its timeout or the cluster's response.
+        if (!isOpen && (remedy !== "access" || source === "cluster")) throw error;
+        if (!isBroken && !tolerance.tolerates(error)) {
+          // A mirror starts again where it cannot resume.
+          const isMirror = from === null && !options.initial;
+          const isPositionLost = remedy === "none" || (error as AnkyloError).code === "gone";
+          if (!isOpen || !isMirror || !isPositionLost) throw error;
+          version = null;
         }
-        if (isFinal(error)) version = null;
+      } finally {
+        endCount?.();
       }
       if (answer && !signal.aborted) connection.failOver(answer);
       if (!signal.aborted) await pauseBefore(4);

@@ -5,7 +5,7 @@
  */
 import { AnkyloError } from "./errors.ts";
 import { checkedQueueName } from "./identifiers.ts";
-import type { JsonCodec } from "./numbers.ts";
+import { type JsonCodec, locationOf } from "./numbers.ts";
 import type { Op, Operation, OptionsOf, Write } from "./operation_types.ts";
 import { isOfQueue, operations } from "./operations.ts";
 import type { Key } from "./types.ts";
@@ -55,7 +55,13 @@ function valueJson(value: unknown, codec: JsonCodec): string {
           `${Object.getPrototypeOf(given)?.constructor?.name}`,
         );
     if (isKept) return;
-    throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
+    const shown = Object(given) === given
+      ? `an instance of ${Object.getPrototypeOf(given).constructor.name || "a class"}`
+      : String(given);
+    throw new AnkyloError(
+      "invalid",
+      `Cannot store ${shown}${locationOf(value, holder, name)}: JSON would change it`,
+    );
   });
   return `"value":${json}`;
 }

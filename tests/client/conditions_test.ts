@@ -1,4 +1,4 @@
-import { deepEqual, equal, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { connect } from "../../client/mod.ts";
 
@@ -13,7 +13,7 @@ Deno.test("a condition that a call cannot honor is an error each time, and nothi
   const [item] = await queue.take({ limit: 1 });
   await using lease = await db.lease("1m");
   const before = await db.list({}).toArray();
-  const conditions = [{ ifVersion: null }, { fence: lease }, { if_match: version }, { NX: true }];
+  const conditions = [{ ifVersion: null }, { fence: lease }, { condition: "XX" }, { NX: true }];
   for (const given of [...conditions, ...conditions, version] as never[]) {
     const calls = [
       db.add("k", 1, given),
@@ -41,4 +41,70 @@ Deno.test("a condition that a call cannot honor is an error each time, and nothi
   await rejects(queue.redrive({ jobId: "a" } as never), invalid);
   deepEqual(await db.list({}).toArray(), before);
   equal(await db.add("k", 1, { ifVersion: undefined } as never), 2);
+});
+
+/** Collects the console's warnings. */
+function warnings() {
+  const { warn } = console;
+  const lines: string[] = [];
+  Object.assign(console, { warn: (line: string) => lines.push(line) });
+  return { lines, [Symbol.dispose]: () => void Object.assign(console, { warn }) };
+}
+
+Deno.test("a request context may stand for the options, and an undefined version causes a warning", async () => {
+  using output = warnings();
+  await using db = connect("http://test", { fetch: memory() });
+  const { signal } = new AbortController();
+  const context = {
+    signal,
+    state: { user: "ada" },
+    version: "2.1",
+    lock: 1,
+    onlyAdmins: true,
+  } as never;
+  await db.set("k", { a: 1 }, context);
+  deepEqual(await db.get("k", context), { a: 1 });
+  const { jobId } = await db.queue("jobs").addJob("text", context);
+  equal(await db.queue("jobs").cancel(jobId, context), "ready");
+  match(output.lines[0], /ignores the unknown option .*onlyAdmins/);
+  await db.merge("k", { a: 2 }, { ifVersion: undefined });
+  match(output.lines.join(), /merge\(\) checks nothing for ifVersion: undefined/);
+});
+
+Deno.test("calls in the style of Redis and BullMQ are refused, and callbacks of iterations are not", async () => {
+  using _ = warnings();
+  await using db = connect("http://test", { fetch: memory() });
+  const queue = db.queue("jobs");
+  await db.set("k", 1);
+  const calls = [
+    [db.set, "k", 2, "PX", 30_000, "NX"],
+    [db.set, "k", 2, "EX", 30],
+    [db.set, "k", 2, { ttl: "1m" }, "NX"],
+    [db.touch, "k", "1s", "GT"],
+    [db.delete, "k", "other"],
+    [db.atomic().set, "k", 2, "EX", 30, "NX"],
+    [queue.add, "welcome", { to: "ada" }],
+    [queue.add, "welcome", "ada"],
+    [queue.addJob, "welcome", { jobId: "a" }, { attempts: 3 }],
+    [db.atomic().enqueue, queue, "welcome", { to: "ada" }],
+  ] as const;
+  for (const [method, ...given] of calls) {
+    await rejects(Promise.try(() => Reflect.apply(method, undefined, given)), invalid);
+  }
+  deepEqual([await db.get("k"), await db.count({})], [1, 1]);
+  await Promise.all(["a", "b"].map(queue.add as never));
+  await db.transaction((tx) => new Set(["k"]).forEach(tx.delete));
+  deepEqual([await db.get("k"), (await queue.stats()).ready], [undefined, 2]);
+});
+
+Deno.test("the error for a value that cannot be stored names its field", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  class Cookie {}
+  await rejects(
+    db.set("k", { session: { cookie: new Cookie() } }),
+    /of Cookie in the field session.cookie:/,
+  );
+  await rejects(db.queue("q").add({ rows: [1, { n: NaN }] }), /NaN in the field rows.1.n:/);
+  await rejects(db.set("k", { id: 1n }), /1 in the field id /);
+  await rejects(db.set("k", new Date()), /an instance of Date:/);
 });

@@ -205,7 +205,8 @@ Deno.test("a token on one prefix does all ordinary work, hears of cuts, and can 
     deepEqual([await db.count({ prefix: "shop/" }, told), cutCount], [2, 0]);
     deepEqual([await db.count({}, told), cutCount], [2, 1]);
     deepEqual([(await db.list({}, told).toArray()).length, cutCount], [2, 2]);
-    const changes = db.watch({}, { ...told, from: db.session })[Symbol.asyncIterator]();
+    const changes = db.watch({}, { ...told, from: db.session, timeout: "3s" })
+      [Symbol.asyncIterator]();
     const next = async (key: string) => {
       await root.atomic().set("other", 3).set(key, 1).commit();
       return (await changes.next()).value.key;

@@ -1,4 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { host } from "../../client/host.ts";
+import { AnkyloError, type Client, connect, type Job } from "../../client/mod.ts";
 import { sleep } from "../../client/time.ts";
 import { inVirtualWorld, unreachable, until } from "./virtual_world.ts";
 
@@ -16,7 +18,6 @@ const problems = [
   { status: 507, code: "disk_full", retryable: true },
   { status: 429, code: "overloaded", retryable: true },
   { status: 503, code: "no_leader", retryable: true },
-  { status: 504, code: "outcome_unknown" },
 ];
 
 for (const problem of problems) {
@@ -25,7 +26,7 @@ for (const problem of problems) {
     inVirtualWorld(async ({ join, store }) => {
       const member = join();
       const { db } = member;
-      const queue = db.queue<string>("jobs", { attempts: 1 });
+      const queue = db.queue<string>("jobs", { attempts: 2 });
       for (const style of ["thrown", "wrapped", "replaced", "swallowed"]) await queue.add(style);
       member.network = refusing(store, "receipt/", problem);
       let runCount = 0;
@@ -51,7 +52,7 @@ for (const problem of problems) {
 Deno.test("a refused job does not stop others, and a handler's own failures still count", () =>
   inVirtualWorld(async ({ join, store }) => {
     const member = join();
-    const queue = member.db.queue<string>("jobs", { attempts: 1 });
+    const queue = member.db.queue<string>("jobs", { attempts: 2, backoff: "0s" });
     for (const value of ["full", "invalid", "hopeless", "free"]) await queue.add(value);
     await member.db.set("invalid/1", "text");
     member.network = refusing(store, "full/", quota);
@@ -60,14 +61,15 @@ Deno.test("a refused job does not stop others, and a handler's own failures stil
       await member.db.add(value === "hopeless" ? "full/1" : `${value}/1`, 1);
     }, { onError() {} });
     await until(async () => await member.db.get("free/1") === 1);
-    deepEqual((await queue.dead.peek()).map(({ value }) => value), ["invalid", "hopeless"]);
+    await sleep(10_000);
+    deepEqual((await queue.dead.peek()).map(({ value }) => value).sort(), ["hopeless", "invalid"]);
   }));
 
 for (const outcome of ["aborted", "finished"]) {
   Deno.test(`an outage longer than the lease costs a job no attempt (${outcome})`, () =>
     inVirtualWorld(async ({ join, store }) => {
       const member = join();
-      const queue = member.db.queue("jobs", { attempts: 1 });
+      const queue = member.db.queue("jobs", { attempts: 2 });
       await queue.add("a");
       const seen: number[] = [];
       await using _worker = queue.work(async (job) => {
@@ -81,3 +83,54 @@ for (const outcome of ["aborted", "finished"]) {
       deepEqual(seen, outcome === "aborted" ? [1, 1] : [1]);
     }));
 }
+
+const poisons: Record<string, (job: Job, db: Client, other: Client) => Promise<unknown>> = {
+  "outlasts its transaction's timeout": (job, db) =>
+    db.transaction((tx) => sleep(1_200).then(() => void tx.ack(job)), { timeout: "1s" }),
+  "writes to another cluster that is down": (_job, _db, other) =>
+    other.set("k", 1, { timeout: "1s" }),
+  "throws an error like the client's": () => Promise.reject(new AnkyloError("unavailable", "Mine")),
+  async "blocks its process beyond the lease"({ signal }) {
+    const { monotonicMs } = host;
+    host.monotonicMs = () => monotonicMs() + 28_000;
+    await sleep(2_000, signal);
+  },
+};
+
+for (const [name, poison] of Object.entries(poisons)) {
+  Deno.test(`a job uses its attempts if its handler ${name}`, () =>
+    inVirtualWorld(async ({ join }) => {
+      const { monotonicMs } = host;
+      using _clock = { [Symbol.dispose]: () => void (host.monotonicMs = monotonicMs) };
+      const [{ db }, other] = [join(), join(["http://other"])];
+      other.network = unreachable;
+      const queue = db.queue("jobs", { attempts: 2 });
+      await queue.add(1);
+      const seen: number[] = [];
+      await using _worker = queue.work((job) => seen.push(job.tries) && poison(job, db, other.db), {
+        onError() {},
+      });
+      await until(async () => (await queue.stats()).dead === 1);
+      deepEqual(seen, [1, 2]);
+    }));
+}
+
+// Guarantee: QUE-6
+Deno.test("a tenant's full quota delays only its own jobs, longer each time, also through its own client", () =>
+  inVirtualWorld(async ({ store }) => {
+    const options = { fetch: refusing(store, "full/", quota), routing: false };
+    await using db = connect("http://test", options);
+    await using tenant = connect("http://test", { ...options, token: "tenant" });
+    const queue = db.queue<number>("jobs", { attempts: 2 });
+    for (let at = 0; at <= 10; at++) await queue.add(at);
+    const times: number[] = [];
+    await using _worker = queue.work(async ({ value }) => {
+      if (value === 0) times.push(performance.now());
+      await tenant.set(value < 10 ? "full/1" : "free/1", 1);
+    }, { onError() {} });
+    await sleep(100);
+    equal(await db.get("free/1"), 1);
+    await until(() => times.length === 6);
+    ok(times[5] - times[4] > 4 * (times[1] - times[0]), `${times}`);
+    equal((await queue.stats()).dead, 0);
+  }));

@@ -251,7 +251,7 @@ testBoth("a cancellation can be limited to waiting jobs, and be part of a commit
     await rejects(queue.cancel(id, waiting), { code: "conflict" });
   }
   for (const id of ["dead", "running", "absent"]) await rejects(cancel(id), { code: "conflict" });
-  await rejects(queue.cancel("running", { ifWaiting: true } as object), { code: "invalid" });
+  await rejects(queue.cancel("running", { state: "ready" } as object), { code: "invalid" });
   await rejects(db.atomic().enqueue(queue, 1, { jobId: "b" }).cancel(queue, "b").commit(), {
     code: "invalid",
   });

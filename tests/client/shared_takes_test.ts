@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { AnkyloError, type Queue } from "../../client/mod.ts";
+import { type AnkyloError, type Queue } from "../../client/mod.ts";
 import { sleep } from "../../client/time.ts";
 import { numbersTo } from "../support/share.ts";
 import { inVirtualWorld, unreachable, until } from "./virtual_world.ts";
@@ -86,7 +86,7 @@ for (const cause of ["stop", "abort", "stop in an outage", "refusal", "endless h
           number === survivor
             ? queue.work((job) => tries.push(job.tries), { onError: (error) => errors.push(error) })
             : queue.work(async ({ signal }) => {
-              if (cause === "refusal") throw new AnkyloError("quota_exceeded", "Full");
+              if (cause === "refusal") await member.db.set("full", 1, { timeout: "10ms" });
               otherCount++;
               if (cause === "endless handler") await sleep(1e6, signal);
             }, { signal: aborter.signal, onError() {} })
@@ -97,8 +97,10 @@ for (const cause of ["stop", "abort", "stop in an outage", "refusal", "endless h
         if (cause === "abort") aborter.abort();
         const stops = cause.startsWith("stop") ? workers.map((worker) => worker.stop()) : [];
         if (cause === "stop in an outage") await Promise.all(stops);
-        member.network = store;
-        await fill(queue, 10);
+        const full = { code: "disk_full", status: 507, retryable: true };
+        member.network = async (url, init) =>
+          `${init?.body}`.includes('"full"') ? Response.json(full, full) : await store(url, init);
+        await Promise.all(numbersTo(10).map((value) => queue.add(value, { attempts: 2 })));
         await sleep(400);
         ok(tries.length >= 7, `${tries.length} jobs`);
         // They might receive the jobs that they have released again and again.

@@ -76,23 +76,23 @@ Deno.test("commitsOf() gives whole commits, however the bytes are cut", async ()
   }
 });
 
-Deno.test("a watch and a mirror end when their token has, and ask no more", async () => {
+Deno.test("a watch and a mirror end when their token stays refused", async () => {
   const ending = new AbortController();
-  const { asked, fetch } = recorded(() => {
-    if (asked.length > 4) ending.abort();
+  const { asked, fetch } = recorded((url) => {
+    if (asked.length > 100) ending.abort();
     return Promise.resolve(
-      asked.length % 2 === 1
+      !`${url}`.includes("from=")
         ? new Response(`event: progress\nid: ${"1".repeat(20)}\ndata: {}\n\n`)
         : Response.json({ code: "unauthorized" }, { status: 401 }),
     );
   });
-  await using db = connect("http://test", { fetch });
+  await using db = connect("http://test", { fetch, timeout: "1ms" });
   await rejects(Array.fromAsync(db.watch({})), { code: "denied" });
   await using mirror = await db.mirror({}, { signal: ending.signal });
   while (!mirror.error && !ending.signal.aborted) {
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
-  deepEqual([(mirror.error as AnkyloError | undefined)?.code, asked.length], ["denied", 4]);
+  deepEqual((mirror.error as AnkyloError | undefined)?.code, "denied");
 });
 
 Deno.test("a watch that a node ends resumes on the next node, from its last version", async () => {

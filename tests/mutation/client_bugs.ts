@@ -59,8 +59,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's mirror asks for ever with a token that has ended",
     file: "client/watch.ts",
-    find: "!isOpen || isDenied ||",
-    replace: "!isOpen ||",
+    find: "!isMirror || !isPositionLost",
+    replace: "!isMirror",
     tests: ["tests/client/watch_test.ts"],
   },
   {
@@ -68,7 +68,7 @@ export const clientBugs: readonly PlantedBug[] = [
     file: "client/connection.ts",
     find: "this.closing.signal.throwIfAborted();",
     replace:
-      'this.closing.signal.throwIfAborted(); if (typeof token === "function" && tryCount) headers.authorization = `Bearer ${token()}`;',
+      "this.closing.signal.throwIfAborted(); if (tryCount) headers.authorization = `Bearer ${tokenOf(this.#options, { endsAt })}`;",
     tests: ["tests/client/connection_test.ts"],
   },
   {

@@ -15,6 +15,7 @@ import {
   watchStartOf,
   withCursors,
 } from "../../../client/mod.ts";
+import { FaultTolerance } from "../../../client/transport.ts";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
@@ -227,6 +228,9 @@ function lineOf(
   return visible(`${versionstamp} ${kind.padEnd(6)} ${name}${value}${origin}${before}`) + "\n";
 }
 
+/** How long an open watch outlasts refusals of its token, or a proxy's. This is the client's default timeout. */
+const refusalMsMax = 10_000;
+
 /** A watch to follow. */
 interface FollowRequest {
   /** Path and query, without `from`. */
@@ -253,6 +257,7 @@ export async function* watchedCommits(
   const stopped = new Promise((resolve) => signal.addEventListener("abort", resolve));
   const headers: Record<string, string> = { accept: "text/event-stream, application/problem+json" };
   if (from !== undefined) headers["last-event-id"] = from;
+  const tolerance = new FaultTolerance(refusalMsMax, () => clock.monotonicMs());
   let wasOpen = false;
   for (let failureCount = 1; !signal.aborted; failureCount++) {
     let answer: Response | undefined;
@@ -262,6 +267,7 @@ export async function* watchedCommits(
     try {
       answer = await client.send(path, { headers, signal });
       wasOpen = true;
+      tolerance.reset();
       for await (const commit of commitsOf(answer, signal)) {
         hasHeard = true;
         headers["last-event-id"] = commit.id;
@@ -269,7 +275,9 @@ export async function* watchedCommits(
       }
     } catch (error) {
       if (error instanceof AnkyloError && !isPassing(error)) throw resetError(error);
-      if (!signal.aborted && !(wasOpen && isPassing(error))) throw error;
+      if (!signal.aborted && !(wasOpen && (tolerance.tolerates(error) || isPassing(error)))) {
+        throw error;
+      }
       retryAfter = retryAfterOf(error);
       reason = oneLine(error instanceof Error ? error.message : String(error));
     }
@@ -289,8 +297,7 @@ function isPassing(error: unknown): boolean {
   if (error instanceof AnkyloError) return error.problem?.code === "too_slow";
   if (!(error instanceof CliError)) return error instanceof TypeError;
   const problem = error.cause as { retryable?: unknown } | undefined;
-  // A proxy responds with a bare status while it has no node.
-  return /^(unreachable|http_50[234])$/.test(error.code) || problem?.retryable === true;
+  return error.code === "unreachable" || problem?.retryable === true;
 }
 
 function resetError({ message, problem }: AnkyloError): CliError {

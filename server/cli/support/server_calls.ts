@@ -20,6 +20,7 @@
  */
 import {
   AnkyloError,
+  classifiedLike,
   Connection,
   Liveness,
   type Problem,
@@ -298,9 +299,10 @@ export class ServerCalls {
           this.urls.map((url) => proxyNote(url)).find(Boolean) ?? ""
         }`;
       const advice = problem.code === "query_too_large" ? `. ${problem.advice}` : "";
-      throw new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
+      const refusal = new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
         cause: problem,
       });
+      throw classifiedLike(refusal, error);
     }
   }
 

@@ -67,7 +67,7 @@ scenario("draining a full quota disturbs no watch, transaction or standby", layo
         if (batch.kind === "events") { for (const { key } of batch.events) keys.add(key); }
       }
     })().catch(() => {});
-    const queue = db.queue("q", { attempts: 1 });
+    const queue = db.queue("q", { attempts: 2, backoff: "1h" });
     for (const value of [0, 1, 2]) await queue.add(value);
     await garbage.fill(clients);
     let runCount = 0;

@@ -1,5 +1,5 @@
 /**
- * Real workers during outages, switchovers and failovers. Each job has a single attempt.
+ * Real workers during outages, switchovers and failovers. A job that used an attempt would not run again.
  *
  * @module
  */
@@ -49,7 +49,9 @@ inCluster("job leases that expire in an outage cost no attempt", async (sites, e
   let isCut = false;
   const fetch: typeof clients.fetch = (...request) =>
     isCut ? Promise.reject(new TypeError("Cut")) : clients.fetch(...request);
-  const queues = [0, 1, 2].map(() => clients.connect(urlsOf(east), { fetch }).queue("q", once));
+  const queues = [0, 1, 2].map(() =>
+    clients.connect(urlsOf(east), { fetch }).queue("q", { attempts: 2, backoff: "1h" })
+  );
   for (const value of [0, 1, 2]) await queues[0].add(value);
   const runCounts = [0, 0, 0];
   const workers = queues.map((queue) =>

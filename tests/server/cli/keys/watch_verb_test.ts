@@ -232,3 +232,18 @@ Deno.test("watchedCommits() ends with its signal where it waits for the next eve
   await ended;
   equal(client.lastIds.length, 1);
 });
+
+Deno.test("watch outlasts a proxy's error page and a refused token", async () => {
+  const responses = [
+    stream(event("progress", "", 1)),
+    () => new Response("<h1>Not Found</h1>", { status: 404 }),
+    () => Response.json({ code: "unauthorized" }, { status: 401 }),
+    stream(set + removed),
+  ];
+  let count = 0;
+  await withStub(() => responses[Math.min(count++, 3)](), async (run) => {
+    const { exitCode, stdout } = await run(["watch", "--prefix", "a", "--count", "1"]);
+    equal(exitCode, 0);
+    match(stdout, / set /);
+  });
+});
