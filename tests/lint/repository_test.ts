@@ -19,6 +19,8 @@ import {
 } from "./source_rules.ts";
 import { codePaths, readTree } from "./tree.ts";
 import { program } from "../server/cli/loaded_program.ts";
+import { unreadSettings } from "./setting_rules.ts";
+import { apiSettings, startupSettings } from "../../server/config/readers.ts";
 
 const tree = readTree(new URL("../../", import.meta.url));
 
@@ -49,6 +51,10 @@ const rules: { name: string; find: () => string[] }[] = [
   {
     name: "only listed files branch on a mutation's kind",
     find: () => strayMutationBranches(tree),
+  },
+  {
+    name: "every setting is read",
+    find: () => unreadSettings(tree, { apiSettings, startupSettings }),
   },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
   { name: "guarantees and their tests cite the same IDs", find: () => unmatchedGuarantees(tree) },

@@ -133,6 +133,6 @@ export function unusedPackages(tree: Tree, facts: readonly SourceFacts[]): strin
   ).map((name) => `server/import_map.json: nothing imports ${name}`);
 }
 
-function withoutComments(text: string): string {
+export function withoutComments(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\//g, "").replace(/(^|\s)\/\/.*$/gm, "");
 }

@@ -7,6 +7,7 @@ import {
   settingChoices,
   settingDefault,
 } from "../../../server/config/settings.ts";
+import { readApiSettings } from "../../../server/config/readers.ts";
 
 type Accepts<Method extends (name: never) => unknown, Name> = [Name] extends Parameters<Method>
   ? true
@@ -57,4 +58,16 @@ Deno.test("settingChoices() keeps the order of the audit levels, whose index pee
 Deno.test("isSetting() matches only the named fields", () => {
   const fields = configFields.filter((field) => isSetting(field, "zone", "name"));
   deepEqual(fields.map(({ name }) => name), ["name", "zone"]);
+});
+
+Deno.test("readApiSettings() returns the given values, and otherwise the defaults", () => {
+  const config = readConfig({ flags: { streamIdle: "7s", accessLog: true, zone: "east" } });
+  const defaults = readApiSettings();
+  equal(defaults.zone, "");
+  deepEqual(readApiSettings(config), {
+    ...defaults,
+    streamIdleMs: 7_000,
+    isAccessLogged: true,
+    zone: "east",
+  });
 });

@@ -1,0 +1,14 @@
+/**
+ * Mistakes that must not compile, each beside its correct form. This file never runs: the gate's type check fails
+ * if an expected error is missing.
+ *
+ * @module
+ */
+import type { Unread } from "../../server/config/readers.ts";
+import type { None } from "../../server/wire/type_checks.ts";
+
+export type Settings = [
+  None<Unread<{ name: "cursorsMax" | "retention" } | { name: "old"; deprecation: "ignored" }>>,
+  // @ts-expect-error: Nothing reads the setting.
+  None<Unread<{ name: "unread" }>>,
+];
