@@ -14,6 +14,7 @@ import { type MadeToken, ratesOf } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Buckets } from "../http/commons.ts";
+import type { RequestCounts } from "../telemetry/request_counts.ts";
 
 const burstMs = 1_000;
 /** Sums of fractions are not exact. */
@@ -22,15 +23,15 @@ const sweepCountMin = 1_024;
 
 /** The buckets of one node. */
 export class Rates {
-  /** Requests that were refused. */
-  refusedCount = 0;
+  readonly #counts: RequestCounts | undefined;
   readonly #clock: Pick<Clock, "monotonicMs">;
   /** By the ids of tokens. */
   readonly #fullAtMs = new Map<string, number>();
   readonly #shared: Buckets | undefined;
   #sweepCount = sweepCountMin;
 
-  constructor(clock: Pick<Clock, "monotonicMs">, shared?: Buckets) {
+  constructor(clock: Pick<Clock, "monotonicMs">, shared?: Buckets, counts?: RequestCounts) {
+    this.#counts = counts;
     this.#clock = clock;
     this.#shared = shared;
   }
@@ -56,7 +57,7 @@ export class Rates {
       if (againMs > waitMs) [waitMs, limit] = [againMs, perSecond];
     }
     if (limit !== undefined) {
-      this.refusedCount++;
+      if (this.#counts !== undefined) this.#counts.http.rateRefusedCount++;
       const message = `Rate limit exceeded: the token is limited to ${limit} operations per second`;
       throw new RequestError("overloaded", message, {
         limit,

@@ -49,13 +49,13 @@ import {
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
+import type { RequestCounts } from "../telemetry/request_counts.ts";
 
 /** Parts of the application that its exchanges share. */
 export interface ExchangeHost extends ResourcePools {
   readonly quotas: Quotas;
   readonly hotKeys: HotKeys;
-  /** Reads and writes that were answered, each operation of a batch for itself. */
-  readonly dataCounts: { readCount: number; writeCount: number };
+  readonly counts: RequestCounts;
   readonly timeouts: Timeouts;
   /** Returns a name for a request that has none. */
   nextRequestId(): string;
@@ -264,14 +264,14 @@ export class Exchange implements RequestView {
    * @param subject The key, the range or the command that it answers.
    */
   sawVersion(version: number, subject: string | KeyRange | Command): void {
-    if (typeof subject === "string" || !("kind" in subject)) this.#host.dataCounts.readCount++;
-    else this.#host.dataCounts.writeCount++;
+    if (typeof subject === "string" || !("kind" in subject)) this.counts.data.readCount++;
+    else this.counts.data.writeCount++;
     this.#noteVersion(version, subject);
   }
 
   /** Notes the version of a write in a batch. */
   wroteKey(version: number, key: string): void {
-    this.#host.dataCounts.writeCount++;
+    this.counts.data.writeCount++;
     this.#noteVersion(version, key);
   }
 
@@ -326,6 +326,11 @@ export class Exchange implements RequestView {
   /** The quotas of all requests. */
   get quotas(): Quotas {
     return this.#host.quotas;
+  }
+
+  /** The counters of this thread. */
+  get counts(): RequestCounts {
+    return this.#host.counts;
   }
 
   /** Time limits of all requests. */

@@ -19,8 +19,8 @@ export const frontBugs: readonly PlantedBug[] = [
   {
     name: "each front has a rate of its own",
     file: "server/pipeline/serve.ts",
-    find: "new Rates(clock, commons)",
-    replace: "new Rates(clock)",
+    find: "new Rates(clock, commons,",
+    replace: "new Rates(clock, undefined,",
     tests,
   },
   {

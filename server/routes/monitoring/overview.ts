@@ -254,7 +254,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
   const counts = () => {
     const { user, system } = process.cpuUsage();
     return {
-      ...server.dataCounts,
+      ...server.counts.data,
       readTimes: server.timesOf("read"),
       writeTimes: server.timesOf("write"),
       cpuMs: (user + system) / 1_000,

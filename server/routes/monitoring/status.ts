@@ -193,8 +193,13 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges): readon
   ]);
 }
 
+/** The parts of the server that cover the whole node. Any other part knows only the requests of the main thread. */
+type NodeTotals =
+  & Parameters<typeof machineLoad>[0]
+  & Pick<RequestServer, "counts" | "statistics" | "admissionStatus" | "audit" | "quotas" | "proxy">;
+
 async function readMetrics(
-  server: RequestServer,
+  server: NodeTotals,
   sampler: ProcessSampler,
   queues: Promise<object>,
 ): Promise<string> {
@@ -227,7 +232,7 @@ async function readMetrics(
     admission: server.admissionStatus(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),
-    queue: { ...server.queues, ...gauges },
+    queue: { ...server.counts.queue, ...gauges },
     forwarding: server.proxy.counts,
     archive: archiveStatistics(node.archives),
     process: { ...sampler.statistics(), coreCount: load.cores.count },

@@ -209,3 +209,19 @@ Deno.test(
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
 );
+
+Deno.test(
+  "every counter of an HTTP worker reaches the main thread once",
+  withFronts(2, async () => {
+    const { server, fronts } = harness();
+    ok(fronts);
+    for (const { front } of fronts.all) {
+      for (const group of Object.values(front.server.counts)) {
+        for (const name in group) group[name] += 3;
+      }
+    }
+    await fronts.host.gather();
+    await fronts.host.gather();
+    deepEqual(new Set(Object.values(server.counts).flatMap(Object.values)), new Set([6]));
+  }),
+);
