@@ -17,9 +17,9 @@
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import type { AccessState, MadeToken } from "../node/mod.ts";
+import type { MadeToken } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../http/context.ts";
+import type { WorkerContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Caller, everybody } from "./caller.ts";
 import { Rights } from "./rights.ts";
@@ -35,7 +35,7 @@ const lookMs = 1_000;
 const waitMsMax = 3_000;
 
 /** Dependencies of an {@linkcode Authenticator}. */
-export type AuthenticatorContext = Pick<AppContext, "cluster" | "clock" | "closing" | "config">;
+export type AuthenticatorContext = Pick<WorkerContext, "cluster" | "clock" | "closing" | "config">;
 
 type Holder = { -readonly [Name in keyof Caller]: Caller[Name] };
 
@@ -58,7 +58,7 @@ export class Authenticator {
   #isBehind = false;
   #waiting: PromiseWithResolvers<void> & { readonly timer: Timer } | undefined;
   /** The state that `#made` comes from. */
-  #access: AccessState | undefined;
+  #access: WorkerContext["cluster"]["access"] | undefined;
   /** The earliest end of a secret. */
   #nextEndMicros = Infinity;
   #lookAtMs = -Infinity;

@@ -46,12 +46,22 @@ const renewalSizeBytes = 1_073_741_824;
 /** Usage from which etcd's history is released, early enough for VACUUM to prevent refusals. */
 const nearlyFullRatio = 0.9;
 
-/** The quotas, as one node knows them. */
-export class Quotas {
+/** Enforces quotas in one thread. */
+export class QuotaLimits {
   /** Returns the error for a command that adds to a full prefix. Undefined while none is full. */
   refusalOf: ((command: Command) => RequestError | undefined) | undefined;
   /** In the order of their prefixes. */
   uses: readonly QuotaUse[] = [];
+
+  /** Refuses writes by these figures. A front has them from the main thread. */
+  take(uses: readonly QuotaUse[]): void {
+    this.uses = uses;
+    this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
+  }
+}
+
+/** The quotas, as one node measures them. */
+export class Quotas extends QuotaLimits {
   /** Called when `uses` has changed. */
   onUses: (() => void) | undefined;
   /** Resolves once the look that has begun last is over. */
@@ -64,6 +74,7 @@ export class Quotas {
   #isLooking = false;
 
   constructor(context: AppContext) {
+    super();
     const { cluster, node, closing } = context;
     this.#context = context;
     this.#question = new NodeQuestion(context, {
@@ -156,12 +167,6 @@ export class Quotas {
       this.#context.node.releaseHistory?.();
     }
     this.onUses?.();
-  }
-
-  /** Refuses writes by these figures. A front has them from the main thread. */
-  take(uses: readonly QuotaUse[]): void {
-    this.uses = uses;
-    this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
   }
 }
 

@@ -3,16 +3,16 @@
  *
  * @module
  */
-import type { AppContext } from "../http/context.ts";
+import type { WorkerContext } from "../http/context.ts";
 import type { Touched } from "./audit_notes.ts";
 import type { Caller } from "./caller.ts";
-import type { Quotas } from "./quotas.ts";
+import type { QuotaLimits } from "./quotas.ts";
 
 /** An authenticated request. */
 export interface RequestView {
-  readonly context: AppContext;
+  readonly context: WorkerContext;
   readonly caller: Caller;
-  readonly quotas: Quotas;
+  readonly quotas: QuotaLimits;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** `isCut` marks a response that was filtered by the caller's permissions. */

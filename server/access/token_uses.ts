@@ -8,7 +8,7 @@
  */
 import type { MadeToken } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../http/context.ts";
+import type { WorkerContext } from "../http/context.ts";
 
 const hourMicros = 3_600_000_000;
 /** Uses gather for this long. */
@@ -17,7 +17,7 @@ const tellMsMax = 15_000;
 
 /** Notes uses, and tells the cluster. */
 export class TokenUses {
-  readonly #context: Pick<AppContext, "cluster" | "clock" | "closing">;
+  readonly #context: Pick<WorkerContext, "cluster" | "clock" | "closing">;
   readonly #askAgain: () => void;
   /** The beginning of this hour. */
   #hourMicros = 0;
@@ -26,7 +26,7 @@ export class TokenUses {
   #timer: Timer | undefined;
 
   /** @param askAgain Has the next use of each token noted. */
-  constructor(context: Pick<AppContext, "cluster" | "clock" | "closing">, askAgain: () => void) {
+  constructor(context: Pick<WorkerContext, "cluster" | "clock" | "closing">, askAgain: () => void) {
     this.#context = context;
     this.#askAgain = askAgain;
     context.closing.addEventListener("abort", () => this.#timer?.cancel(), { once: true });

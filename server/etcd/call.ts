@@ -5,7 +5,7 @@
  */
 import { hash } from "node:crypto";
 import type { AppContext } from "../http/context.ts";
-import type { Exchange } from "../middleware/exchange.ts";
+import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import type { HeaderList } from "../wire/deno_internals.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
@@ -98,7 +98,7 @@ export class HeaderSource {
 
 /** A request in the pipeline, as a method sees it. */
 export class Call {
-  readonly exchange: Exchange;
+  readonly exchange: MainExchange;
   readonly headers: HeaderSource;
   /** True for the gateway. */
   readonly isJson: boolean;
@@ -108,7 +108,7 @@ export class Call {
   message: object | undefined;
   messageSizeBytes = 0;
 
-  constructor(exchange: Exchange, headers: HeaderSource) {
+  constructor(exchange: MainExchange, headers: HeaderSource) {
     this.exchange = exchange;
     this.headers = headers;
     this.isJson = isGatewayPath(exchange.path);

@@ -10,7 +10,7 @@
 import { InvariantError, runSteps } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { submit } from "../access/gate.ts";
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { leaseIdOfEtcd, type Mutation, pause, ShardError, writeCountersOf } from "../node/mod.ts";
 import { committedOf } from "../routes/keys/commands.ts";
@@ -39,7 +39,7 @@ const bytesPerWatch = 4_096;
 
 /** Returns the mutation that stores a candidate's value. */
 export async function putOf(
-  { context: { clock } }: Exchange,
+  { context: { clock } }: MainExchange,
   { key, bytes, lease }: {
     readonly key: string;
     readonly bytes: Uint8Array;
@@ -52,7 +52,7 @@ export async function putOf(
 
 /** Applies a mutation, unless `ifCreatedAt` differs from the key's creation. @throws {RequestError} @throws {ShardError} */
 export async function changeKey(
-  exchange: Exchange,
+  exchange: MainExchange,
   mutation: Mutation,
   { ifCreatedAt }: { readonly ifCreatedAt?: bigint } = {},
 ): Promise<KeyChange> {

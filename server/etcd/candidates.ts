@@ -7,7 +7,7 @@
  * @module
  */
 import { submit } from "../access/gate.ts";
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import { writeCountersOf } from "../node/mod.ts";
 import { callMsDefault } from "./call.ts";
 import { etcdError } from "./errors.ts";
@@ -34,7 +34,7 @@ export function spanOfKey(key: string): Span {
 }
 
 /** Returns a snapshot for one step of a call, with a deadline of its own. It is the current one by default. */
-export async function snapshotFor(exchange: Exchange, version?: number): Promise<Snapshot> {
+export async function snapshotFor(exchange: MainExchange, version?: number): Promise<Snapshot> {
   const { context: { database, clock }, owner } = exchange;
   const deadlineMs = clock.monotonicMs() + callMsDefault;
   const store: Store = {
@@ -81,7 +81,7 @@ export async function predecessorOf(
  * @returns Its version; undefined if it is unknown, or after the signal has aborted.
  */
 export async function nextChange(
-  { context, owner }: Exchange,
+  { context, owner }: MainExchange,
   spans: readonly Span[],
   { from, signal }: { readonly from: number; readonly signal: AbortSignal },
 ): Promise<number | undefined> {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
@@ -102,7 +102,7 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
  * @param untilMs The end of the wait for each member, by its ID. One without an etcd port is thus awaited only once.
  */
 async function awaitAnnouncements(
-  { context: { cluster, clock } }: Exchange,
+  { context: { cluster, clock } }: MainExchange,
   untilMs: Map<number, number>,
 ): Promise<void> {
   for (;; await clock.sleep(announcePollMs)) {
@@ -118,7 +118,7 @@ async function awaitAnnouncements(
 
 /** Returns the current revision, and why this node cannot serve linearizable reads, if so. */
 export async function probe(
-  { context, startedAtMs }: Exchange,
+  { context, startedAtMs }: MainExchange,
 ): Promise<{ revision?: number; failure?: string }> {
   try {
     const { database } = context;

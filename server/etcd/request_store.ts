@@ -9,7 +9,7 @@
 import { runSteps } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
 import type { AppContext } from "../http/context.ts";
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import type { ResponseMemory } from "../middleware/response_memory.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault } from "./call.ts";
@@ -58,13 +58,13 @@ export class RequestStore implements Store {
   /** The version of its commit, if any. */
   committedAt: number | undefined;
   encode: Store["encode"];
-  readonly #exchange: Exchange;
+  readonly #exchange: MainExchange;
   #memory: ResponseMemory | undefined;
   #keptBytes = 0;
   /** The error with which `keep` last reported a lack of memory. */
   #shortage: RequestError | undefined;
 
-  constructor(exchange: Exchange) {
+  constructor(exchange: MainExchange) {
     this.#exchange = exchange;
     ({ database: this.database, clock: this.clock } = exchange.context);
     this.shared = sharedStateOf(exchange.context);

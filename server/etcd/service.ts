@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
@@ -188,7 +188,7 @@ const probeRoutes: ReadonlyMap<string, Route> = new Map([
 const unknownRoute: Route = {
   ...plain,
   operation: "etcdUnknown",
-  handle({ method, path }: Exchange): never {
+  handle({ method, path }: MainExchange): never {
     const [, advice = "see docs/etcd.md for what this port serves"] =
       equivalents.find(([pattern]) => pattern.test(path)) ?? [];
     throw unimplemented(`${method} ${path.slice(0, 200)}`, advice);

@@ -6,7 +6,7 @@
 import type { ArchiveState } from "../node/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
-import type { Exchange } from "../middleware/exchange.ts";
+import type { MainExchange } from "../middleware/exchange.ts";
 import { forwardedHeader } from "./passed_requests.ts";
 import type { Proxy } from "./proxy.ts";
 
@@ -28,7 +28,7 @@ export class Archivers {
    * @throws {RequestError} `not_found`, `invalid_request`, `no_leader`.
    */
   async answer(
-    exchange: Exchange,
+    exchange: MainExchange,
     target: string | undefined,
     answer: (archive: ArchiveState) => Response | Promise<Response>,
   ): Promise<Response> {
@@ -54,7 +54,7 @@ export class Archivers {
    * @param part Reads the part of another node from its answer.
    */
   async gather<Part>(
-    exchange: Exchange,
+    exchange: MainExchange,
     own: (archive: ArchiveState) => Part,
     part: (answer: Record<string, unknown>) => readonly Part[],
   ): Promise<readonly Part[]> {

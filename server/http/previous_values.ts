@@ -4,19 +4,19 @@
  * @module
  */
 import type { SnapshotHold, WatchEvent, WatchRequest } from "../node/mod.ts";
-import type { AppContext } from "./context.ts";
+import type { WorkerContext } from "./context.ts";
 
 const readMsMax = 10_000;
 
 /** Keeps the previous values of one batch readable until it is released. */
 export class PreviousValues {
-  readonly #context: Pick<AppContext, "database" | "clock">;
+  readonly #context: Pick<WorkerContext, "database" | "clock">;
   readonly #hold: Promise<SnapshotHold>;
 
   /** Returns undefined if the events are complete. */
   static of(
     events: readonly WatchEvent[],
-    context: Pick<AppContext, "database" | "clock">,
+    context: Pick<WorkerContext, "database" | "clock">,
     { range, owner }: Pick<WatchRequest, "range" | "owner">,
   ): PreviousValues | undefined {
     if (!events.some(({ isPreviousDeferred }) => isPreviousDeferred)) return undefined;
@@ -26,7 +26,7 @@ export class PreviousValues {
   }
 
   private constructor(
-    context: Pick<AppContext, "database" | "clock">,
+    context: Pick<WorkerContext, "database" | "clock">,
     hold: Promise<SnapshotHold>,
   ) {
     this.#context = context;

@@ -18,10 +18,10 @@
  * @module
  */
 import { prefixRange } from "../node/mod.ts";
-import type { AppContext } from "../http/context.ts";
+import type { AppContext, WorkerContext } from "../http/context.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
-import type { Exchange } from "../middleware/exchange.ts";
-import type { Route } from "../middleware/route.ts";
+import type { Exchange, MainExchange } from "../middleware/exchange.ts";
+import type { Route, WorkerRoute } from "../middleware/route.ts";
 import { readRanges, readWrite, writeSizeBytesMax } from "../wire/kv_messages.ts";
 import { itemCountOf, traits } from "../middleware/route_traits.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";
@@ -41,9 +41,14 @@ const bearer = /^bearer +(\S+) *$/i;
 
 /** Returns the routes of KV Connect. No document describes them. */
 export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readonly Route[] {
+  const open = { operation: "openKv", traits: traits.localRead, path: "", handle: answerMetadata };
+  return [...routesOf([open]), ...kvDataRoutes(context, timeouts)];
+}
+
+/** Returns the routes of KV Connect that HTTP workers serve. */
+export function kvDataRoutes(context: WorkerContext, timeouts: Timeouts): readonly WorkerRoute[] {
   const pacer = new StreamPacer(context.clock, context.closing);
-  const calls: readonly Pick<Route, "operation" | "traits" | "path" | "workload" | "handle">[] = [
-    { operation: "openKv", traits: traits.localRead, path: "", handle: answerMetadata },
+  return routesOf([
     {
       operation: "readKv",
       traits: {
@@ -85,7 +90,13 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
         return response;
       },
     },
-  ];
+  ]);
+}
+
+/** Returns each call's routes, for the default database and for named ones. */
+function routesOf<Context extends WorkerContext>(
+  calls: readonly Pick<Route<Context>, "operation" | "traits" | "path" | "workload" | "handle">[],
+): readonly Route<Context>[] {
   const plain = {
     method: "POST",
     access: "token",
@@ -95,7 +106,7 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
     forms: ["bytes"],
   } as const;
   return ["", `${databasePathPrefix}{name}`].flatMap((base) =>
-    calls.map((call): Route => ({
+    calls.map((call): Route<Context> => ({
       ...plain,
       ...call,
       path: base + call.path || "/",
@@ -114,7 +125,7 @@ function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
   return response;
 }
 
-async function answerMetadata(exchange: Exchange): Promise<Response> {
+async function answerMetadata(exchange: MainExchange): Promise<Response> {
   const { context: { cluster, clock }, deadlineMs, path } = exchange;
   const kv = new KvDatabase(path);
   if (path.replace(/\/$/, "") !== kv.path) {

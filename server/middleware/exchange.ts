@@ -16,9 +16,9 @@ import {
 } from "../node/mod.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
-import type { Quotas } from "../access/quotas.ts";
+import type { QuotaLimits } from "../access/quotas.ts";
 import type { RequestView } from "../access/request_view.ts";
-import type { AppContext } from "../http/context.ts";
+import type { AppContext, WorkerContext } from "../http/context.ts";
 import type { MemoryAccount } from "../http2/memory.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import {
@@ -52,8 +52,11 @@ import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../telemetry/request_counts.ts";
 
 /** Parts of the application that its exchanges share. */
-export interface ExchangeHost extends ResourcePools {
-  readonly quotas: Quotas;
+export interface ExchangeHost<Context extends WorkerContext = WorkerContext> extends ResourcePools {
+  readonly context: Context;
+  /** True if the node leads all data, and has no other member. */
+  readonly isSole: boolean;
+  readonly quotas: QuotaLimits;
   readonly hotKeys: HotKeys;
   readonly counts: RequestCounts;
   readonly timeouts: Timeouts;
@@ -76,9 +79,12 @@ const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
 const weakTagAdvice =
   "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 
+/** A request that an HTTP worker never serves. Its context has the whole node. */
+export type MainExchange = Exchange<AppContext>;
+
 /** One request and its answer. */
-export class Exchange implements RequestView {
-  readonly context: AppContext;
+export class Exchange<Context extends WorkerContext = WorkerContext> implements RequestView {
+  readonly context: Context;
   readonly request: Request;
   readonly method: string;
   readonly headers: RequestHeaders;
@@ -138,7 +144,7 @@ export class Exchange implements RequestView {
   /** The session that the client has sent. */
   #session = 0;
 
-  constructor(host: ExchangeHost, request: Request, connection?: Connection) {
+  constructor(host: ExchangeHost<Context>, request: Request, connection?: Connection) {
     const { origin, path, query } = splitUrl(request.url);
     this.context = host.context;
     this.request = request;
@@ -228,8 +234,7 @@ export class Exchange implements RequestView {
     }
     if (kind === "linearizable") return undefined;
     this.stalenessMsMax = kind === "eventual" ? Infinity : stalenessMs ?? stalenessMsDefault;
-    const { cluster } = this.context;
-    if (cluster.isDataLeader && cluster.members().length <= 1) return undefined;
+    if (this.#host.isSole) return undefined;
     const { sessionVersion, explanation } = this.response;
     if (explanation !== undefined) explanation.consistency = kind;
     return kind === "eventual" ? { kind, sessionVersion } : {
@@ -324,7 +329,7 @@ export class Exchange implements RequestView {
   }
 
   /** The quotas of all requests. */
-  get quotas(): Quotas {
+  get quotas(): QuotaLimits {
     return this.#host.quotas;
   }
 

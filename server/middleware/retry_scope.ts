@@ -15,7 +15,7 @@ import { type Caller, stranger } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
 import { batchSizeBytesMax } from "../wire/limits.ts";
 import type { Exchange } from "./exchange.ts";
-import type { Route } from "./route.ts";
+import type { RouteDescription } from "./route.ts";
 
 const header = "ankylo-retry-scope";
 const preference = /(?:^|,)\s*retry-scope\s*(?:,|$)/i;
@@ -48,7 +48,7 @@ export function checkRetryScope(exchange: Exchange): void {
 }
 
 /** Tells whether a write only asks for the scope. A read-only cluster has none, and refuses the write as usual. */
-export function isScopeDiscovery(route: Route, exchange: Exchange): boolean {
+export function isScopeDiscovery(route: RouteDescription, exchange: Exchange): boolean {
   return route.method !== "GET" && asks(exchange) && exchange.header(header) === null &&
     exchange.header("idempotency-key") !== null &&
     route.headers?.includes("Idempotency-Key") === true &&

@@ -10,9 +10,10 @@ import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
 import type { BodyForm } from "../wire/forms.ts";
 import type { RouteTraits } from "./route_traits.ts";
 import type { ResponseHeader, Tag } from "./route_vocabulary.ts";
+import type { AppContext, WorkerContext } from "../http/context.ts";
 
-/** One route. */
-export interface Route<Query extends Fields = Fields> {
+/** A route without its handler. */
+export interface RouteDescription<Query extends Fields = Fields> {
   /** `HEAD` comes with `GET`. */
   readonly method: "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
   /** Exact, or with a name in braces that stands for the rest of the path, up to what follows it. */
@@ -66,10 +67,21 @@ export interface Route<Query extends Fields = Fields> {
   readonly problems?: readonly ProblemCode[];
   /** Returns what replaces the `Authorization` header: `Bearer SECRET`, or null for none. Must not throw. */
   authorizationOf?(request: Request): string | null;
-  handle(exchange: Exchange, query: ValuesOf<Query>): Response | Promise<Response>;
   /** Answers a problem in the form of another protocol. */
   answerProblem?(exchange: Exchange, problem: ProblemBody): Response;
 }
+
+/** A route whose handler needs `Context`. */
+export interface Route<Context extends WorkerContext = AppContext, Query extends Fields = Fields>
+  extends RouteDescription<Query> {
+  readonly handle: (
+    exchange: Exchange<Context>,
+    query: ValuesOf<Query>,
+  ) => Response | Promise<Response>;
+}
+
+/** A route that can also run in an HTTP worker. */
+export type WorkerRoute = Route<WorkerContext>;
 
 /** Forms of most answers. */
 export const jsonOrMsgpack: readonly BodyForm[] = ["json", "msgpack"];
@@ -104,13 +116,25 @@ export const keyWriteProblems: readonly ProblemCode[] = [
 ];
 
 /** Returns the route, with `jsonOrMsgpack` as its default forms. Lets the compiler derive the types of its query. */
-export function route<Query extends Fields>(
-  declared: Omit<Route<Query>, "forms"> & Partial<Pick<Route, "forms">>,
-): Route {
-  return { forms: jsonOrMsgpack, ...declared };
-}
+type Declare<Context extends WorkerContext> = <Query extends Fields>(
+  declared: Omit<Route<Context, Query>, "forms"> & Partial<Pick<Route, "forms">>,
+) => Route<Context>;
+
+/** Declares a route of the main thread. */
+export const route: Declare<AppContext> = declareIn();
+
+/** Declares a route that can also run in an HTTP worker, and so cannot use the rest of the node. */
+export const workerRoute: Declare<WorkerContext> = declareIn();
 
 /** Puts routes in one group of the OpenAPI document. */
-export function tagged(tag: Tag, routes: readonly Route[]): readonly Route[] {
+export function tagged<Routes extends readonly RouteDescription[]>(
+  tag: Tag,
+  routes: Routes,
+): readonly Routes[number][] {
   return routes.map((route) => ({ ...route, tag }));
+}
+
+function declareIn<Context extends WorkerContext>(): Declare<Context> {
+  // The pipeline parses the query with the route's own fields.
+  return (declared) => ({ forms: jsonOrMsgpack, ...declared }) as Route<Context>;
 }

@@ -7,10 +7,10 @@
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "./exchange.ts";
 import { checkRetryScope } from "./retry_scope.ts";
-import type { Route } from "./route.ts";
+import type { RouteDescription } from "./route.ts";
 
 /** Checks a request whose method is not `GET` or `HEAD`. @throws {RequestError} `invalid_request`. */
-export function checkWriteHeaders(route: Route, exchange: Exchange): void {
+export function checkWriteHeaders(route: RouteDescription, exchange: Exchange): void {
   checkRetryScope(exchange);
   const range = exchange.header("content-range");
   if (range !== null && !isWholeBody(range, exchange.header("content-length"))) {

@@ -10,10 +10,10 @@
  * @module
  */
 import type { Timer } from "../../storage/env/mod.ts";
-import { type AppContext, auditLevels } from "../http/context.ts";
+import { type AppConfig, type AppContext, auditLevels } from "../http/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import type { Route } from "../middleware/route.ts";
+import type { RouteDescription } from "../middleware/route.ts";
 import type { JobSample } from "../node/mod.ts";
 import { SealKeeper } from "../access/audit_keeper.ts";
 import { refusals } from "../access/audit_notes.ts";
@@ -27,7 +27,7 @@ const dayMs = 86_400_000;
 const addressCountMax = 8;
 
 /** Returns the lowest rank at which all requests of a route get a line. */
-export function rankOf({ traits }: Route): number {
+export function rankOf({ traits }: RouteDescription): number {
   return ranks[traits.auditLevel];
 }
 
@@ -43,7 +43,7 @@ interface Allowance {
 
 /** A request that has ended. */
 interface Ended {
-  readonly route: Route;
+  readonly route: RouteDescription;
   readonly exchange: Exchange;
   /** That of its route. */
   readonly rank: number;
@@ -51,10 +51,43 @@ interface Ended {
   readonly address?: string;
 }
 
-/** The audit of one node. */
-export class Audit {
+/** Selects the requests of a thread that may need an audit record. */
+export class AuditFilter {
   /** The place of the node's level in `auditLevels`. */
-  readonly rank: number = 0;
+  readonly rank: number;
+  readonly #record: (ended: Ended) => void;
+
+  constructor(level: AppConfig["auditLevel"], record: (ended: Ended) => void) {
+    this.rank = auditLevels.indexOf(level);
+    this.#record = record;
+  }
+
+  /** Looks at a new request. At its end the runtime takes much longer to tell its address. */
+  began(route: RouteDescription, exchange: Exchange): void {
+    const { auditRank } = exchange;
+    if (auditRank > ranks.admin && rankOf(route) <= auditRank) {
+      exchange.address = addressOf(exchange);
+    }
+  }
+
+  /** Looks at a request that may need a line, before its answer leaves. */
+  saw(ended: Ended): void {
+    const { exchange, rank, status } = ended;
+    const { auditRank, lateStatus } = exchange;
+    if (auditRank === 0) return;
+    if (lateStatus !== undefined) {
+      exchange.lateStatus = undefined;
+      const address = addressOf(exchange);
+      return void lateStatus.then((status) => this.saw({ ...ended, status, address }));
+    }
+    const isRefused = refusals.has(status);
+    if (rank > auditRank && !isRefused && !exchange.isPartlyRefused) return;
+    this.#record(ended);
+  }
+}
+
+/** The audit of one node. */
+export class Audit extends AuditFilter {
   readonly #context: AppContext;
   readonly #trail: AuditTrail | undefined;
   readonly #keeper: SealKeeper | undefined;
@@ -68,13 +101,15 @@ export class Audit {
   #tail = { status: 0, text: "" };
 
   constructor(context: AppContext) {
+    super(
+      context.trailPlace === undefined ? "off" : context.config.auditLevel,
+      (ended) => this.#write(ended),
+    );
     const { trailPlace: place, clock, logger, config } = context;
     const { auditLevel, auditSizeBytesMax: sizeBytesMax } = config;
     this.#context = context;
     this.#allowanceBytes = sizeBytesMax / 256;
-    if (context.passAudit !== undefined) this.rank = auditLevels.indexOf(auditLevel);
     if (place === undefined || auditLevel === "off") return;
-    this.rank = auditLevels.indexOf(auditLevel);
     const onSeal = (isFirstOfFile: boolean) => this.#keeper?.sealed(isFirstOfFile);
     this.#trail = new AuditTrail({ ...place, clock, logger, sizeBytesMax, onSeal });
     this.#keeper = new SealKeeper(context, { place, trail: this.#trail });
@@ -93,28 +128,11 @@ export class Audit {
     return this.#trail?.counts ?? { lineCount: 0, lostCount: 0 };
   }
 
-  /** Looks at a new request. At its end the runtime takes much longer to tell its address. */
-  began(route: Route, exchange: Exchange): void {
-    const { auditRank } = exchange;
-    if (auditRank > ranks.admin && rankOf(route) <= auditRank) {
-      exchange.address = addressOf(exchange);
-    }
-  }
-
-  /** Looks at a request that may need a line, before its answer leaves. */
-  saw(ended: Ended): void {
+  #write(ended: Ended): void {
     const { route, exchange, rank, status } = ended;
-    const { request, auditRank, lateStatus } = exchange;
-    if (auditRank === 0) return;
-    if (lateStatus !== undefined) {
-      exchange.lateStatus = undefined;
-      const address = addressOf(exchange);
-      return void lateStatus.then((status) => this.saw({ ...ended, status, address }));
-    }
+    const { request, auditRank } = exchange;
     const isRefused = refusals.has(status);
-    if (rank > auditRank && !isRefused && !exchange.isPartlyRefused) return;
     const isOrder = rank === ranks.admin;
-    if (this.#context.passAudit !== undefined) return this.#context.passAudit(plainOf(ended));
     // A flood must cost little.
     let allowance = isRefused || (isOrder && !exchange.caller.rights.isAll)
       ? this.#allowanceOf(exchange, status)
@@ -208,7 +226,9 @@ export class Audit {
 }
 
 /** Returns all that `saw` needs of a request, as plain data for the main thread. */
-function plainOf({ route, exchange, rank, status, address = addressOf(exchange) }: Ended): object {
+export function plainOf(
+  { route, exchange, rank, status, address = addressOf(exchange) }: Ended,
+): object {
   const { auditRank, isPartlyRefused, requestId, caller: { id, tenant, rights } } = exchange;
   const subject = subjectOf(route, exchange, { status, isOrder: rank === ranks.admin });
   const caller = { id, tenant, rights: { isAll: rights.isAll } };

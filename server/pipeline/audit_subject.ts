@@ -9,7 +9,7 @@ import { parseUserJson } from "../../storage/env/mod.ts";
 import { footprint, type KeyRange } from "../node/mod.ts";
 import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import type { Route } from "../middleware/route.ts";
+import type { RouteDescription } from "../middleware/route.ts";
 import { keyDetails, keyText } from "../wire/keys.ts";
 import { parseDeliveryId } from "../wire/queue_item.ts";
 import { percentDecode } from "../wire/url.ts";
@@ -47,7 +47,7 @@ export function escaped(text: string): string {
 
 /** Returns the subject of a request that has ended. */
 export function subjectOf(
-  route: Route,
+  route: RouteDescription,
   exchange: Exchange,
   { status, isOrder }: { readonly status: number; readonly isOrder: boolean },
 ): Subject {

@@ -13,7 +13,7 @@
  * @module
  */
 import type { Exchange } from "../middleware/exchange.ts";
-import type { Route } from "../middleware/route.ts";
+import type { RouteDescription } from "../middleware/route.ts";
 import { type ServingRole, ShardError } from "../node/mod.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { isSecondary, notPrimaryError, roleHeader, type SecondaryRole } from "../wire/roles.ts";
@@ -28,7 +28,7 @@ const dataDependentStatuses: readonly number[] = [404, 409, 410, 412];
 
 /** Prepares a request on a cluster that is not the primary. Returns a promise if it must wait. @throws {RequestError} */
 export function admitOnSecondary(
-  route: Route,
+  route: RouteDescription,
   exchange: Exchange,
   role: SecondaryRole,
 ): Promise<void> | undefined {
@@ -51,7 +51,7 @@ export function admitOnSecondary(
 
 /** Returns the error that must replace a response, if any. Never rejects for an operational failure. */
 export async function roleRefusalOf(
-  route: Route,
+  route: RouteDescription,
   exchange: Exchange,
   response: Response,
 ): Promise<Error | undefined> {
@@ -108,7 +108,7 @@ export function stateRole(exchange: Exchange, response: Response): void {
 }
 
 /** Admin routes describe the cluster that they are sent to, whatever its role. */
-function servesData({ traits, path }: Route): boolean {
+function servesData({ traits, path }: RouteDescription): boolean {
   return traits.servedBy !== "receiver" && !path.startsWith("/v1/admin/");
 }
 

@@ -45,8 +45,8 @@ import {
   type Watch,
   type WatchRequest,
 } from "../node/mod.ts";
-import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts";
-import type { AppDatabase } from "../http/context.ts";
+import { type Clock, invariant } from "../../storage/env/mod.ts";
+import type { WorkerDatabase } from "../http/context.ts";
 import { readData, writeData } from "../wire/data_codec.ts";
 import { FrontWatches } from "./front_watches.ts";
 import { asRead, errorOf, type PlainError, plainError, type Port } from "../wire/port.ts";
@@ -75,7 +75,7 @@ type Options<Method extends PlainMethod | "run"> = Required<Parameters<Database[
 type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
 
 /** A {@linkcode Database} over ports. */
-export class FrontDatabase implements AppDatabase {
+export class FrontDatabase implements WorkerDatabase {
   /** Resolves once the first thread has told its state, or has gone. Nothing may be asked before. */
   readonly ready: Promise<void>;
   readonly #ports: readonly Port[];
@@ -326,14 +326,6 @@ export class FrontDatabase implements AppDatabase {
 
   watch(request: WatchRequest): Promise<Watch> {
     return this.#watches.watch(request);
-  }
-
-  holders(): never {
-    throw new InvariantError("A front passes on the requests about holders");
-  }
-
-  releaseHolder(): never {
-    return this.holders();
   }
 
   /** Reads a page. If there is more, a cursor may hold its version. */

@@ -187,7 +187,7 @@ export class FrontHost implements FrontsView {
       isClosed,
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,
-      isSole: cluster.isDataLeader && cluster.members().length <= 1,
+      isSole: this.#config.server.isSole,
       resharding: cluster.resharding,
       isClosing: closing.aborted,
     };

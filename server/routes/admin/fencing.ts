@@ -5,7 +5,7 @@
  */
 import type { DivergedWrite } from "../../node/mod.ts";
 import type { NodeView } from "../../http/context.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
@@ -101,7 +101,7 @@ function lineOf(write: DivergedWrite): string {
   return `{"op":"${op}",${keyJson(key)},${rest},"time":"${timeText(version)}"}`;
 }
 
-async function answerFencing(exchange: Exchange): Promise<Response> {
+async function answerFencing(exchange: MainExchange): Promise<Response> {
   const options = { deadlineMs: exchange.deadlineMs };
   const { failover, rivals, isLocal } = await fencingOf(exchange).currentView(options);
   const timeOrNull = (version = 0): string | null => version === 0 ? null : timeText(version);
@@ -115,7 +115,7 @@ async function answerFencing(exchange: Exchange): Promise<Response> {
   });
 }
 
-function fencingOf({ context: { node } }: Exchange): NonNullable<NodeView["fencing"]> {
+function fencingOf({ context: { node } }: MainExchange): NonNullable<NodeView["fencing"]> {
   if (node.fencing !== undefined) return node.fencing;
   throw new RequestError("not_found", "This operation requires a data node");
 }

@@ -24,7 +24,7 @@ import {
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachineIndexes } from "../../http/machine.ts";
@@ -280,7 +280,7 @@ export function indexCheckObject({ faults, ...counts }: IndexCheckReport): objec
   };
 }
 
-function logged({ caller }: Exchange, { prefix, fields }: ReturnType<typeof readName>) {
+function logged({ caller }: MainExchange, { prefix, fields }: ReturnType<typeof readName>) {
   return { ...prefixDetails(prefix), fields: keyText(fields) ?? "", token: caller.id };
 }
 

@@ -18,7 +18,7 @@ import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import type { Proxy } from "../../forwarding/proxy.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachine } from "../../http/machine.ts";
@@ -130,7 +130,7 @@ export class Jobs {
   }
 
   /** Answers with the running job of the same work. Starts one if there is none. */
-  start(exchange: Exchange, work: Work): Response {
+  start(exchange: MainExchange, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
       ["backup", "index", "analyze", "linkCheck"].includes(kind)
         ? JSON.stringify(parameters)

@@ -15,7 +15,7 @@ import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.
 import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import { bodyExpansions } from "../../admission/request_memory.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -250,7 +250,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
   ]);
 }
 
-async function linkNamed({ context, deadlineMs }: Exchange, name: string): Promise<LinkView> {
+async function linkNamed({ context, deadlineMs }: MainExchange, name: string): Promise<LinkView> {
   const { links } = await context.node.links.list({ deadlineMs });
   const link = links.find((one) => one.name === name);
   if (link === undefined) throw new RequestError("not_found", `No link is named ${name}`);
@@ -259,7 +259,7 @@ async function linkNamed({ context, deadlineMs }: Exchange, name: string): Promi
 
 /** Returns the answer to a message. It may be held, but not beyond the peer's patience or the start of a stop. */
 async function answerPeer(
-  { context, request }: Exchange,
+  { context, request }: MainExchange,
   message: Uint8Array,
 ): Promise<Uint8Array> {
   const causes = [context.closing, request.signal];
@@ -339,13 +339,13 @@ function linkObject(link: LinkView): object {
   };
 }
 
-function orderDeadline(exchange: Exchange): { readonly deadlineMs: number } {
+function orderDeadline(exchange: MainExchange): { readonly deadlineMs: number } {
   const isGiven = exchange.header("ankylo-timeout") !== null;
   return { deadlineMs: isGiven ? exchange.deadlineMs : exchange.startedAtMs + orderMsDefault };
 }
 
 /** Returns the name in the path. @param ending The part of the path behind it. */
-function nameOf(exchange: Exchange, ending = ""): string {
+function nameOf(exchange: MainExchange, ending = ""): string {
   const given = exchange.path.slice(path.length + 1, exchange.path.length - ending.length);
   const name = clusterName.parse(given);
   if (name === undefined) throw ruleBroken({ field: "name" }, clusterName);

@@ -7,7 +7,7 @@ import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from ".
 import type { Quotas, QuotaUse } from "../../access/quotas.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integer, readFields, required, schemaOf, text, unreadable } from "../../wire/fields.ts";
@@ -102,7 +102,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
 
 /** Returns the quotas once this node has the last change, and figures for it. Without a leader: as it knows them. */
 async function newestUses(
-  { context: { cluster, clock } }: Exchange,
+  { context: { cluster, clock } }: MainExchange,
   quotas: Quotas,
 ): Promise<readonly QuotaUse[]> {
   try {
@@ -115,7 +115,7 @@ async function newestUses(
 }
 
 async function change(
-  { context: { cluster }, deadlineMs }: Exchange,
+  { context: { cluster }, deadlineMs }: MainExchange,
   prefix: string,
   sizeBytesMax: number | undefined,
 ): Promise<void> {

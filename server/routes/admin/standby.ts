@@ -15,7 +15,7 @@ import { pastName } from "../../archive/archive_tasks.ts";
 import type { NodeView } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import { orderSizeBytesMax } from "../../wire/limits.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -237,14 +237,14 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
   ]);
 }
 
-async function answerStandby(exchange: Exchange): Promise<Response> {
+async function answerStandby(exchange: MainExchange): Promise<Response> {
   const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
   if (view === undefined) throw new RequestError("not_found", "The cluster is not a standby");
   return exchange.answerObject(standbyObject(view));
 }
 
 /** Releases before 0.3.0 ignore the body, so one without options is valid in any media type, as from `curl -d {}`. */
-async function readPromotionBody(exchange: Exchange): Promise<unknown> {
+async function readPromotionBody(exchange: MainExchange): Promise<unknown> {
   const bytes = await exchange.resources.readBody({
     sizeBytesMax: orderSizeBytesMax,
     code: "request_too_large",
@@ -254,7 +254,7 @@ async function readPromotionBody(exchange: Exchange): Promise<unknown> {
 }
 
 async function startPromotion(
-  exchange: Exchange,
+  exchange: MainExchange,
   jobs: Jobs,
   options: PromotionOptions,
 ): Promise<Response> {
@@ -277,7 +277,7 @@ async function startPromotion(
   });
 }
 
-function standbyOf({ context: { node } }: Exchange): NonNullable<NodeView["standby"]> {
+function standbyOf({ context: { node } }: MainExchange): NonNullable<NodeView["standby"]> {
   // Nodes without data pass these requests on.
   if (node.standby !== undefined) return node.standby;
   throw new RequestError("not_found", "This operation requires a data node");

@@ -9,7 +9,7 @@ import {
   switchoverPhases,
   type SwitchoverStep,
 } from "../../node/mod.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
@@ -155,7 +155,7 @@ export function switchoverRoutes(): readonly Route[] {
   ]);
 }
 
-function peerOf({ context: { node } }: Exchange): SwitchoverPeer {
+function peerOf({ context: { node } }: MainExchange): SwitchoverPeer {
   // Nodes without data forward these requests.
   if (node.switchover !== undefined) return node.switchover;
   throw new RequestError("not_found", "This operation requires a data node");

@@ -24,7 +24,7 @@ import { type Authenticator, madePrefix } from "../../access/authenticator.ts";
 import { type Caller, tokenEnded } from "../../access/caller.ts";
 import { forbidden } from "../../access/rights.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -258,7 +258,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
   ]);
 }
 
-async function create(exchange: Exchange, body: unknown): Promise<Response> {
+async function create(exchange: MainExchange, body: unknown): Promise<Response> {
   const { caller, context: { cluster } } = exchange;
   const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
   warnOfMissingUnits(exchange, createFields, body);
@@ -319,7 +319,7 @@ function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken
 }
 
 /** Returns the living tokens, with all changes that were answered. */
-async function tokensOf(exchange: Exchange): Promise<readonly MadeToken[]> {
+async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
   const { deadlineMs, context: { cluster } } = exchange;
   if (cluster.access.isClosed || cluster.isAccessBehind) {
     await cluster.refreshAccess({ deadlineMs });
@@ -344,7 +344,7 @@ function tokenOfId(caller: Caller, tokens: readonly MadeToken[], id: string): Ma
   throw new RequestError("not_found", "No API-issued token has this ID");
 }
 
-async function run({ context, deadlineMs }: Exchange, change: AccessChange): Promise<void> {
+async function run({ context, deadlineMs }: MainExchange, change: AccessChange): Promise<void> {
   const outcome = await context.cluster.run({ kind: "access", change }, { deadlineMs });
   if (outcome.isDone) return;
   const { code: reason } = outcome;
@@ -371,12 +371,12 @@ function newSecret(id: string): { secret: string; digest: string } {
   return { secret, digest: hash("sha256", secret) };
 }
 
-function answerSecret(exchange: Exchange, made: MadeToken, token: string): Response {
+function answerSecret(exchange: MainExchange, made: MadeToken, token: string): Response {
   const expiresAt = timeOrNull(made.expiresAtMicros);
   return answerUnstored(exchange, { id: made.id, token, expiresAt });
 }
 
-function answerUnstored(exchange: Exchange, body: object): Response {
+function answerUnstored(exchange: MainExchange, body: object): Response {
   const response = exchange.answerObject(body);
   response.headers.set("cache-control", "no-store");
   return response;

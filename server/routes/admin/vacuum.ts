@@ -8,7 +8,7 @@ import type { Database, Holder, VacuumReport } from "../../node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { KeyRotation } from "../../access/key_rotation.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -165,7 +165,7 @@ export function readPrefix(
 }
 
 async function release(
-  exchange: Exchange,
+  exchange: MainExchange,
   { release: id, ...others }: Record<string, unknown>,
 ): Promise<Response> {
   const [other] = Object.keys(others);

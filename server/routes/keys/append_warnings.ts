@@ -8,7 +8,7 @@
  * @module
  */
 import { InvariantError } from "../../../storage/env/mod.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { documentForm, isInvalidJson, type NewValue, traitsOf } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
@@ -29,7 +29,7 @@ interface Allowance {
   parsedBytes: number;
 }
 
-const allowances = new WeakMap<AppContext, Allowance>();
+const allowances = new WeakMap<WorkerContext, Allowance>();
 
 /** Examines the keys that a committed transaction has appended to. Returns undefined at once if there are none. */
 export function warnOfBrokenJson(
@@ -60,7 +60,7 @@ function isAppend(write: Write): write is Write & { readonly value: NewValue } {
   return traitsOf(write)?.writes === "suffix";
 }
 
-function allowanceAt(nowMs: number, context: AppContext): Allowance {
+function allowanceAt(nowMs: number, context: WorkerContext): Allowance {
   const current = allowances.get(context);
   if (current !== undefined && nowMs < current.endMs) return current;
   const next = {

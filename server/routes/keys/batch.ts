@@ -32,7 +32,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type WorkerRoute, workerRoute, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryObject, type EntryShape, keyJson, storedJson } from "../../wire/entries.ts";
 import {
@@ -108,7 +108,7 @@ const result = {
 };
 
 /** Route of batches. */
-export const batchRoutes: readonly Route[] = [route({
+export const batchRoutes: readonly WorkerRoute[] = [workerRoute({
   method: "POST",
   path: "/v1/batch",
   operation: "runBatch",

@@ -4,7 +4,7 @@
  * @module
  */
 import { InvariantError } from "../../../storage/env/mod.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { Catalog } from "../../node/mod.ts";
 
@@ -29,7 +29,7 @@ const pauseAfterFailureMs = 30_000;
 export class CatalogCache<Value> {
   readonly #derive: (catalog: Catalog) => Value;
   readonly #rate: ReadRate;
-  readonly #states = new WeakMap<AppContext, State<Value>>();
+  readonly #states = new WeakMap<WorkerContext, State<Value>>();
 
   constructor(derive: (catalog: Catalog) => Value, rate: ReadRate) {
     this.#derive = derive;

@@ -23,7 +23,7 @@ import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape, keyJson } from "../../wire/entries.ts";
@@ -279,7 +279,7 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
 
 /** Returns the condition under which a lost write of a job's key may be taken. @throws {RequestError} `refused`. */
 async function guardJob(
-  exchange: Exchange,
+  exchange: MainExchange,
   { key, name }: ConflictName,
   condition: Condition | undefined,
 ): Promise<Condition | undefined> {
@@ -302,12 +302,12 @@ async function guardJob(
   }
 }
 
-async function linksNow({ context: { database }, deadlineMs }: Exchange) {
+async function linksNow({ context: { database }, deadlineMs }: MainExchange) {
   return linksOf(await database.catalog({ deadlineMs }), database.abandoned);
 }
 
 /** Declares the settings with another policy: again and again while others change them, up to the deadline. */
-async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Response> {
+async function changePolicy(exchange: MainExchange, wish: PolicyWish): Promise<Response> {
   const { context: { database, node }, deadlineMs } = exchange;
   for (;;) {
     const links = await linksNow(exchange) ?? unnamedLinks;

@@ -17,9 +17,9 @@ import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large
 import {
   keyWriteProblems,
   readProblems,
-  type Route,
-  route,
   tagged,
+  type WorkerRoute,
+  workerRoute,
 } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -95,8 +95,8 @@ export const historySchema = objectSchema("History", {
 });
 
 /** Routes of the versions of one key. */
-export const historyRoutes: readonly Route[] = tagged("Keys", [
-  route({
+export const historyRoutes: readonly WorkerRoute[] = tagged("Keys", [
+  workerRoute({
     method: "GET",
     path: "/v1/history/{key}",
     operation: "getHistory",
@@ -151,7 +151,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
       );
     },
   }),
-  route({
+  workerRoute({
     method: "POST",
     path: "/v1/history/{key}",
     operation: "revertKey",

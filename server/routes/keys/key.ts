@@ -20,9 +20,9 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import {
   keyWriteProblems,
   readProblems,
-  type Route,
-  route,
   tagged,
+  type WorkerRoute,
+  workerRoute,
 } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { modificationLimit } from "../../middleware/write_headers.ts";
@@ -46,8 +46,8 @@ import { lease, leaseProblems } from "../../wire/leases.ts";
 export const keyPathPrefix = "/v1/kv/";
 
 /** Routes of one key. */
-export const keyRoutes: readonly Route[] = tagged("Keys", [
-  route({
+export const keyRoutes: readonly WorkerRoute[] = tagged("Keys", [
+  workerRoute({
     method: "GET",
     path: "/v1/kv/{key}",
     operation: "getKey",
@@ -102,7 +102,7 @@ export const keyRoutes: readonly Route[] = tagged("Keys", [
         : answerValue(exchange, key, found);
     },
   }),
-  route({
+  workerRoute({
     method: "PUT",
     path: "/v1/kv/{key}",
     operation: "putKey",
@@ -142,7 +142,7 @@ export const keyRoutes: readonly Route[] = tagged("Keys", [
         : write(exchange, put, body);
     },
   }),
-  route({
+  workerRoute({
     method: "DELETE",
     path: "/v1/kv/{key}",
     operation: "deleteKey",

@@ -7,7 +7,7 @@
  * @module
  */
 import { InvariantError, withTimeLimit } from "../../../storage/env/mod.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import {
   findQueues,
   oldestAgeMs,
@@ -54,7 +54,7 @@ export class QueueGauges {
   }
 
   /** Returns the figures. They name only queues that the scraper may read. */
-  async statistics(exchange: Exchange): Promise<object> {
+  async statistics(exchange: MainExchange): Promise<object> {
     const { caller, context: { clock, cluster, config, onFatal } } = exchange;
     if (cluster.holdsData && clock.monotonicMs() >= this.#dueAtMs) {
       const measuring = this.#refresh(storeOf(exchange)).catch(onFatal);

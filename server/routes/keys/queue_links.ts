@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { Exchange, MainExchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { type Command, linksOf, policyOf, ShardError, traitsOf } from "../../node/mod.ts";
@@ -154,7 +154,7 @@ async function findRefusals(
 }
 
 async function checkAdoption(
-  { context: { database, node }, deadlineMs }: Exchange,
+  { context: { database, node }, deadlineMs }: MainExchange,
   { prefix, from, isForced }: {
     readonly prefix: string;
     readonly from: string;

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { Exchange, MainExchange } from "../../middleware/exchange.ts";
 import { ShardError, type ShardMap } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { itemsOf } from "../../queues/mod.ts";
@@ -27,7 +27,7 @@ export function explainOutage(exchange: Exchange, prefix: string): (error: unkno
 }
 
 /** Returns the error for a worker whose deadline passed in line. */
-export function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
+export function lateError({ context: { cluster } }: MainExchange, prefix: string): RequestError {
   const leaders = cluster.shardLeaders();
   const only = cluster.shardMap.onlyShardOf(itemsOf(prefix));
   const isLeaderless = (only === undefined ? leaders : [leaders[only]]).includes(undefined);

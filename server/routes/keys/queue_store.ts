@@ -7,7 +7,7 @@ import { ShardError } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { RequestView } from "../../access/request_view.ts";
 import { Rights } from "../../access/rights.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { LeaseGrace, type QueueStore } from "../../queues/mod.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
@@ -17,7 +17,7 @@ import { refusalOf } from "./commands.ts";
 /** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
 const enablingMsMax = 1_000;
 
-const graces = new WeakMap<AppContext, LeaseGrace>();
+const graces = new WeakMap<WorkerContext, LeaseGrace>();
 
 /** Returns the store of a request. */
 export function storeOf(exchange: Exchange): QueueStore {
@@ -64,7 +64,7 @@ export async function enableJobIds(
   return (prefix) => isEnabled && prefix.length <= trackedPrefixLengthMax;
 }
 
-function tryJobIds({ cluster: { features }, clock }: AppContext): boolean | Promise<boolean> {
+function tryJobIds({ cluster: { features }, clock }: WorkerContext): boolean | Promise<boolean> {
   if (!features.isAvailable("jobs")) return false;
   const enabling = features.enable("jobs", clock.monotonicMs() + enablingMsMax);
   return enabling === undefined || enabling.then(() => true, (error) => {

@@ -11,7 +11,7 @@ import {
   releaseLost,
   type Taker,
 } from "../../queues/mod.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
@@ -152,7 +152,7 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
 }
 
 async function takeInLine(
-  exchange: Exchange,
+  exchange: MainExchange,
   { line, store, prefix, holdMs, waitMs, countMax, tag }: Take,
 ): Promise<readonly Delivery[]> {
   const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();

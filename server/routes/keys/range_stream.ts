@@ -20,7 +20,7 @@ import {
 } from "../../node/mod.ts";
 import { readsOf } from "../../access/cut.ts";
 import { tokenEnded } from "../../access/caller.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
@@ -161,7 +161,7 @@ export class RangePieces implements Pieces {
 class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   readonly kind = "stream";
   endsAtMs: number;
-  readonly #context: AppContext;
+  readonly #context: WorkerContext;
   readonly #timeouts: Timeouts;
   readonly #onEnd: () => void;
   readonly #request: ListRequest;
@@ -172,7 +172,7 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   #isEnded = false;
 
   constructor(
-    context: AppContext,
+    context: WorkerContext,
     timeouts: Timeouts,
     { pieces, request, onEnd }: {
       readonly pieces: Pieces;

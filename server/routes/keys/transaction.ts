@@ -12,7 +12,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, type WorkerRoute, workerRoute } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryJson, entryObject, type EntryShape } from "../../wire/entries.ts";
 import {
@@ -91,7 +91,7 @@ const transactionFields = {
 const transactionShape = { fields: transactionFields };
 
 /** Route of transactions. */
-export const transactionRoutes: readonly Route[] = [route({
+export const transactionRoutes: readonly WorkerRoute[] = [workerRoute({
   method: "POST",
   path: "/v1/txn",
   operation: "runTransaction",

@@ -9,9 +9,9 @@
  */
 import { type KeyRange, prefixRange, ShardError } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route } from "../../middleware/route.ts";
+import { readProblems, type WorkerRoute, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { StreamPacer } from "../../middleware/stream_pacer.ts";
 import type { Timeouts } from "../../middleware/timeouts.ts";
@@ -43,10 +43,10 @@ const watchQuery = {
 };
 
 /** Route of watches. */
-export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly Route[] {
+export function watchRoutes(context: WorkerContext, timeouts: Timeouts): readonly WorkerRoute[] {
   const { database } = context;
   const pacer = new StreamPacer(context.clock, context.closing);
-  return [route({
+  return [workerRoute({
     method: "GET",
     path: "/v1/watch",
     operation: "watchKeys",
@@ -168,7 +168,7 @@ async function reachStart(
 }
 
 /** Returns the oldest version after which a watch of the range may begin. */
-function oldestVersionOf({ database }: AppContext, range: KeyRange): number {
+function oldestVersionOf({ database }: WorkerContext, range: KeyRange): number {
   const { oldestVersion, rules } = database.retention();
   const versions = rules.filter(({ prefix }) => overlap(range, prefixRange(prefix)))
     .map((rule) => rule.oldestVersion);

@@ -12,7 +12,7 @@
  */
 import type { Watch, WatchBatch, WatchEvent, WatchRequest } from "../../node/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { WorkerContext } from "../../http/context.ts";
 import { problemOf } from "../../wire/errors.ts";
 import { joinBytes } from "../../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
@@ -66,7 +66,7 @@ export class WatchStream
   implements PacedStream, TimeLimited, UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   readonly kind = "watch";
   endsAtMs = Infinity;
-  readonly #context: AppContext;
+  readonly #context: WorkerContext;
   readonly #parts: WatchStreamParts;
   /** Events of the watch that are being sent, from `#position` on. */
   #events = noEvents;
@@ -91,7 +91,7 @@ export class WatchStream
   #lastText: string | undefined;
   #controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
 
-  constructor(context: AppContext, parts: WatchStreamParts) {
+  constructor(context: WorkerContext, parts: WatchStreamParts) {
     this.#context = context;
     this.#parts = parts;
     this.#sentVersion = parts.watch.version;

@@ -9,7 +9,7 @@
 import { type DashboardFile, dashboardFiles } from "../../dashboard/files.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { type WorkerRoute, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { answerPage, homePage } from "../../openapi/page.ts";
@@ -24,8 +24,8 @@ const contentSecurityPolicy =
 const bodies = new Map<DashboardFile, SharedBody>();
 
 /** Routes of the dashboard. */
-export const dashboardRoutes: readonly Route[] = [
-  route({
+export const dashboardRoutes: readonly WorkerRoute[] = [
+  workerRoute({
     method: "GET",
     path: "/",
     operation: "getHome",
@@ -45,7 +45,7 @@ export const dashboardRoutes: readonly Route[] = [
         ? answerHome(exchange, 401)
         : exchange.answerProblem(problem),
   }),
-  route({
+  workerRoute({
     method: "GET",
     path: `${pathPrefix}{file}`,
     operation: "getDashboardFile",

@@ -6,7 +6,7 @@
  */
 import { type ClusterAdmin, isFilesReport, ShardError } from "../../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { machineState, machineVotes } from "../../http/machine.ts";
@@ -126,7 +126,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
 ]);
 
 /** The read of `/readyz` comes first, because it makes a lagging node notice a switchover. */
-async function answerPrimary(exchange: Exchange): Promise<Response> {
+async function answerPrimary(exchange: MainExchange): Promise<Response> {
   const { cluster, database } = exchange.context;
   let { role } = exchange;
   if (!isSecondary(role)) {
@@ -145,7 +145,7 @@ async function answerPrimary(exchange: Exchange): Promise<Response> {
 }
 
 /** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
-async function answerReplicasReady(exchange: Exchange): Promise<Response> {
+async function answerReplicasReady(exchange: MainExchange): Promise<Response> {
   const { closing, cluster } = exchange.context;
   if (closing.aborted || cluster.removal !== undefined) return await answerReady(exchange);
   const { whyJoining, loss } = await machineVotes(exchange.context);
@@ -158,7 +158,7 @@ async function answerReplicasReady(exchange: Exchange): Promise<Response> {
 }
 
 /** Answers whether a linearizable read succeeds and the server is not stopping. */
-async function answerReady(exchange: Exchange): Promise<Response> {
+async function answerReady(exchange: MainExchange): Promise<Response> {
   const { closing, cluster, database } = exchange.context;
   if (closing.aborted) return exchange.problem("stopping", "Not ready: the server is stopping");
   if (cluster.removal !== undefined) {
@@ -194,7 +194,7 @@ async function answerReady(exchange: Exchange): Promise<Response> {
 }
 
 /** Answers that the node is ready, and what an operator should know nevertheless. */
-async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
+async function answerYes(exchange: MainExchange, lack?: string): Promise<Response> {
   if (exchange.context.cluster.members().length === 0) {
     return exchange.problem(
       "no_leader",

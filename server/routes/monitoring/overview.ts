@@ -11,7 +11,7 @@ import { type ClusterAdmin, type ShardView, sumOf } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
+import type { MainExchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
@@ -270,7 +270,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
 
 /** Only an operator is told the time of an event, and the texts of errors: they may name prefixes. */
 function overviewOf(
-  { context, caller: { rights: { isAll: isOperator } } }: Exchange,
+  { context, caller: { rights: { isAll: isOperator } } }: MainExchange,
   { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
 ): object {
   const { cluster, config, node } = context;
@@ -425,7 +425,7 @@ function nodeObject(
 }
 
 /** Waits until the node knows its members: a new cluster can accept writes before it has recorded them. */
-async function waitForMembers({ context, deadlineMs }: Exchange): Promise<void> {
+async function waitForMembers({ context, deadlineMs }: MainExchange): Promise<void> {
   const { cluster, clock, closing } = context;
   const endMs = Math.min(deadlineMs - askMsMax, clock.monotonicMs() + membersWaitMsMax);
   while (cluster.members().length === 0 && !closing.aborted && clock.monotonicMs() < endMs) {

@@ -7,7 +7,7 @@
  * @module
  */
 import { buildApp } from "../../../server/app.ts";
-import { appConfig, type ReadPolicy } from "../../../server/http/context.ts";
+import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import type { Node } from "../../../server/node/mod.ts";
 import { RequestServer } from "../../../server/pipeline/serve.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
@@ -24,7 +24,7 @@ export interface DoorParts {
   readonly clock: Clock;
   readonly random?: Random;
   readonly logger: Logger;
-  readonly readPolicy: ReadPolicy;
+  readonly readPolicy: AppConfig["readPolicy"];
   readonly tokens?: readonly AccessToken[];
   /** Gets the function that replaces the tokens. */
   followTokens?(renew: (tokens: readonly AccessToken[]) => void): void;

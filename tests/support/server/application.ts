@@ -5,9 +5,9 @@
  */
 import type { Hono } from "npm:hono@4.13.19";
 import { buildApp } from "../../../server/app.ts";
-import type { AppContext } from "../../../server/http/context.ts";
+import type { AppContext, WorkerContext } from "../../../server/http/context.ts";
 import type { Handler } from "../../../server/middleware/page_access.ts";
-import { RequestServer } from "../../../server/pipeline/serve.ts";
+import { type RequestPipeline, RequestServer } from "../../../server/pipeline/serve.ts";
 import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
 
@@ -19,7 +19,7 @@ export interface Application {
   /** That of the main thread. */
   readonly server: RequestServer;
   /** Those of all threads. */
-  readonly servers: readonly RequestServer[];
+  readonly servers: readonly RequestPipeline<WorkerContext>[];
   readonly fronts: MemoryFronts | undefined;
   readonly app: Hono;
   readonly handle: Handler;
