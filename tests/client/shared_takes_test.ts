@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { type AnkyloError, type Queue } from "../../client/mod.ts";
+import type { AnkyloError, Queue } from "../../client/mod.ts";
 import { sleep } from "../../client/time.ts";
 import { numbersTo } from "../support/share.ts";
 import { inVirtualWorld, unreachable, until } from "./virtual_world.ts";

@@ -39,11 +39,11 @@ export class Operator {
     await this.#sites.until(async () => (await shards()).length > before.length);
   }
 
-  /** Sets a quota on all keys that they already exceed, and removes it after a while. */
-  async limitSpace(durationMs: number): Promise<void> {
-    await this.#send("PUT", "/v1/admin/quotas?prefix=", { bytes: "1KiB" });
-    await this.#sites.clock.sleep(durationMs);
-    await this.#send("DELETE", "/v1/admin/quotas?prefix=");
+  /** Limits a prefix to 1 KiB while something happens. */
+  async withQuota(prefix: string, event: () => Promise<unknown>): Promise<void> {
+    await this.#send("PUT", `/v1/admin/quotas?prefix=${prefix}`, { bytes: "1KiB" });
+    await event();
+    await this.#send("DELETE", `/v1/admin/quotas?prefix=${prefix}`);
   }
 
   /** Switches the standby off for a while, and gives it time to catch up. */

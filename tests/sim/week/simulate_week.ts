@@ -7,6 +7,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import type { Client } from "../../../client/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";
 import { Site, type SiteOptions, Sites } from "../switchover/sites.ts";
@@ -14,6 +15,7 @@ import { Operator } from "./operator.ts";
 import { loadPrograms } from "./programs.ts";
 import { Shop } from "./shop.ts";
 import { SortedStore } from "./sorted_store.ts";
+import { serveTenants } from "./tenants.ts";
 
 /** Options of {@linkcode simulateWeek}. */
 export interface WeekOptions {
@@ -29,6 +31,7 @@ interface Stage {
   readonly shop: Shop;
   readonly operator: Operator;
   readonly clock: Clock;
+  connect(): Client;
 }
 
 /** Outlasts the default retention period, and the minute by which its horizon may lag. */
@@ -42,6 +45,10 @@ const events = {
     underLoad(stage, () => stage.operator.restartNodes({ isClean: true }), 1_300),
   "split": (stage) => underLoad(stage, () => stage.operator.split()),
   "full quota": fillQuota,
+  "poison job and full tenant": async (stage) => {
+    await using db = stage.connect();
+    await underLoad(stage, () => serveTenants(db, stage), 15_000);
+  },
   "switchover": (stage) => underLoad(stage, () => stage.operator.switchOver()),
   "slow consumers and crashes": (stage) =>
     Promise.all([
@@ -57,7 +64,7 @@ const days: readonly (keyof typeof events)[] = [
   "ordinary load",
   "ordinary load",
   "full quota",
-  "ordinary load",
+  "poison job and full tenant",
   "slow consumers and crashes",
   "ordinary load",
   "rolling restart",
@@ -85,13 +92,11 @@ export async function simulateWeek(
       await sites.open("west", { ...siteOptions, delayMs: 0 });
       const successors = dayMs > 0 ? [new Site(sites, "south", {})] : [];
       const urls = urlsOf(...sites.all, ...successors);
-      const shop = new Shop(programs, {
-        clock,
-        connect: () => clients.connect(urls),
-      });
+      const connect = () => clients.connect(urls);
+      const shop = new Shop(programs, { clock, connect });
       // The manual's workers report their failures there.
       Object.assign(console, { error: shop.report, warn: shop.report });
-      const stage = { shop, clock, operator: new Operator(sites) };
+      const stage = { shop, clock, connect, operator: new Operator(sites) };
       await shop.open();
       shop.search.start();
       const finish = async (name: string, idleMs: number): Promise<void> => {
@@ -138,7 +143,7 @@ async function fillQuota(stage: Stage): Promise<void> {
   shop.stall = clock.sleep(20_000);
   await underLoad(stage, () => Promise.resolve());
   shop.isOverQuota = true;
-  await underLoad(stage, () => operator.limitSpace(130_000), 15_000);
+  await underLoad(stage, () => operator.withQuota("", () => clock.sleep(130_000)), 15_000);
   shop.isOverQuota = false;
   ok(shop.refusedCount > 0, "the quota refused nothing");
   await shop.serveCustomer();
