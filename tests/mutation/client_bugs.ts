@@ -169,4 +169,11 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "{ reason,",
     tests: ["tests/client/queue_worker_test.ts"],
   },
+  {
+    name: "a batch reports a write that may have been applied as unavailable",
+    file: "client/batch_results.ts",
+    find: 'if (!isFinal(error) && failure?.code !== "unknown") failure = error;',
+    replace: "if (!isFinal(error)) failure ??= error;",
+    tests: ["tests/client/batch_results_test.ts"],
+  },
 ];
