@@ -9,7 +9,7 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { hasRoomForThread, invariant, InvariantError } from "../env/mod.ts";
+import { brokenInvariant, hasRoomForThread, invariant } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import type { CompactionJob, CompactionOutcome } from "../merge/compaction.ts";
 import { CompactionQueue } from "../merge/executor.ts";
@@ -108,7 +108,7 @@ export class WorkerCompactionExecutor extends CompactionQueue {
     invariant(running !== undefined, "An answer of the compaction thread has its job");
     this.#running = undefined;
     if (reply.ok) running.resolve(reply.outcome);
-    else if (reply.code === undefined) running.reject(new InvariantError(reply.message));
+    else if (reply.code === undefined) running.reject(brokenInvariant(reply.message));
     else running.reject(new StorageError(reply.code, reply.message));
   }
 }

@@ -25,7 +25,14 @@ export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";
 export { errorText, ignoring } from "./errors.ts";
 export { readFile, removeQuietly, withFile } from "./files.ts";
-export { invariant, InvariantError, within } from "./invariant.ts";
+export {
+  brokenInvariant,
+  invariant,
+  InvariantError,
+  isolateInvariants,
+  onBrokenInvariant,
+  within,
+} from "./invariant.ts";
 export { type JobState, JobTracker } from "./job_state.ts";
 export * from "./json.ts";
 export { compactJson, jsonName, JsonScanner, jsonSpaceEnd, jsonStringEnd } from "./json_text.ts";

@@ -13,6 +13,7 @@ import { folder, HandArchive, write } from "../server/backup/hand_archive.ts";
 import { restoredState } from "../support/restored_state.ts";
 import { withShare } from "../support/share.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
+import "../support/invariants.ts";
 
 const clock: Clock = new SystemClock();
 const start = Date.UTC(2026, 10, 1) * 1_000;

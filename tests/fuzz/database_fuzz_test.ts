@@ -29,6 +29,7 @@ import { numbersTo, withShare } from "../support/share.ts";
 import { step, tableOptions } from "./database_steps.ts";
 import type { ScanStep, Step } from "./database_steps.ts";
 import * as fc from "../support/fast_check.ts";
+import "../support/invariants.ts";
 
 /** A batch that was answered. */
 interface SentBatch {

@@ -16,6 +16,7 @@ import { application } from "../support/server/application.ts";
 import { withNode } from "../support/server/real_node.ts";
 import { numbersTo, withShare } from "../support/share.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
+import "../support/invariants.ts";
 
 interface Wanted {
   readonly method: string;

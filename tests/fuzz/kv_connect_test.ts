@@ -12,6 +12,7 @@ import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";
 import { idleNode } from "../support/server/harness.ts";
 import { withNode } from "../support/server/real_node.ts";
 import { isLongRun, numbersTo, withShare } from "../support/share.ts";
+import "../support/invariants.ts";
 
 type Part = Deno.KvKeyPart;
 

@@ -43,6 +43,7 @@ const hostMembers: ReadonlySet<string> = new Set([
 
 /** Names of Node's modules whose results depend on their arguments only, and come in the same turn. */
 const pureNames: Readonly<Record<string, RegExp | undefined>> = {
+  "node:async_hooks": /^AsyncLocalStorage$/,
   "node:buffer": /./,
   "node:crypto": /^(createCipheriv|createDecipheriv|createHash|hkdfSync)$/,
   "node:zlib": /^(crc32|constants)$|Sync$/,

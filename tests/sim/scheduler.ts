@@ -5,10 +5,13 @@
  * put their completions here. So one seed gives one order of events, and an hour costs what its
  * events cost.
  *
+ * Once an invariant has broken, every wait fails with it, even if the simulated code has caught it.
+ *
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
+import { watchInvariants } from "../support/invariants.ts";
 
 /** Thrown by a disk whose machine has lost power. Nothing above it can do anything about it. */
 export class PowerLossError extends Error {
@@ -38,6 +41,7 @@ const waitMsDefault = 3_600_000;
 /** Lets virtual time pass. */
 export class Scheduler {
   readonly #heap: Event[] = [];
+  readonly #checkInvariants: () => void = watchInvariants();
   #nowMs = 0;
   #sequence = 0;
   #firedCount = 0;
@@ -99,6 +103,7 @@ export class Scheduler {
       const step = () => {
         if (!isGoing) return;
         try {
+          this.#checkInvariants();
           isGoing = !isOver() && this.#fireNext(endMs);
           if (!isGoing) resolve();
         } catch (error) {

@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { SeededRandom } from "../../storage/env/mod.ts";
+import { brokenInvariant, isolateInvariants, SeededRandom } from "../../storage/env/mod.ts";
 import { DeadlockError, PowerLossError, Scheduler } from "./scheduler.ts";
+import { expectedInvariant } from "../support/invariants.ts";
 
 Deno.test("Scheduler fires by time, then by order of asking", async () => {
   const scheduler = new Scheduler();
@@ -55,4 +56,15 @@ Deno.test("Scheduler tells of a loop in which time stands still", async () => {
   const again = () => void scheduler.after(1e-9, again);
   again();
   await rejects(scheduler.run(10), DeadlockError);
+});
+
+Deno.test("a swallowed invariant fails every later wait of its simulation, and no later simulation", async () => {
+  const swallow = () => Promise.reject(brokenInvariant("planted")).catch(() => {});
+  for (const work of [swallow, () => isolateInvariants(swallow)]) {
+    const scheduler = new Scheduler();
+    scheduler.after(1, work);
+    await rejects(scheduler.run(2), { message: "planted" });
+    await new Scheduler().run(2);
+    await rejects(scheduler.until(Promise.resolve()), expectedInvariant(/planted/));
+  }
 });

@@ -1,5 +1,5 @@
 import { deepEqual, equal, notDeepEqual, ok, rejects, throws } from "node:assert/strict";
-import { DiskError, InvariantError, SeededRandom } from "../../storage/env/mod.ts";
+import { DiskError, SeededRandom } from "../../storage/env/mod.ts";
 import { diskSuite } from "../suites/disk_suite.ts";
 import { crashed, damageName, damages, processKill } from "./disk_damage.ts";
 import type { BytesDamage, NamesDamage } from "./disk_damage.ts";
@@ -8,6 +8,7 @@ import { DiskImage } from "./disk_image.ts";
 import { PowerLossError, Scheduler } from "./scheduler.ts";
 import { SimClock } from "./sim_clock.ts";
 import { SimDisk } from "./sim_disk.ts";
+import { expectedInvariant } from "../support/invariants.ts";
 
 diskSuite("SimDisk", () => {
   const disk = new SimDisk();
@@ -306,7 +307,7 @@ Deno.test("SimDisk notices bytes that change while they are written", async () =
   const source = text("abc");
   const writing = file.write(source, 0);
   source[1] = 0;
-  await rejects(scheduler.until(writing), InvariantError);
+  await rejects(scheduler.until(writing), expectedInvariant());
 });
 
 Deno.test("a forked image forgets at a crash what its original would", async () => {
@@ -338,7 +339,7 @@ Deno.test("SimDisk.removeAsync() truncates a file with its last link, and catche
   deepEqual(contents(disk.image), { "/d/b": "abcd" });
   await disk.removeAsync?.("/d/b", { isGradual: true });
   deepEqual(contents(disk.image), {});
-  throws(() => file.readSync(new Uint8Array(1), 0), InvariantError);
+  throws(() => file.readSync(new Uint8Array(1), 0), expectedInvariant());
   const outcomes = damages.map(({ bytes, names }) => crash(disk, bytes, names)["/d/b"]);
   ok(
     outcomes.includes("") && outcomes.includes("abcd") && outcomes.some((one) => one === undefined),

@@ -5,7 +5,8 @@
  */
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import type { Disk } from "../../storage/env/mod.ts";
-import { DiskError, InvariantError, SeededRandom } from "../../storage/env/mod.ts";
+import { DiskError, SeededRandom } from "../../storage/env/mod.ts";
+import { expectedInvariant } from "../support/invariants.ts";
 
 /** A disk made for one test. */
 export interface DiskUnderTest {
@@ -23,10 +24,6 @@ const bytesOf = (...values: number[]) => Uint8Array.from(values);
 
 function failsWith(code: string): (error: unknown) => boolean {
   return (error) => error instanceof DiskError && error.code === code;
-}
-
-function isInvariant(error: unknown): boolean {
-  return error instanceof InvariantError;
 }
 
 /** Registers the tests for one implementation. `make` returns an empty disk. */
@@ -146,12 +143,12 @@ const fileTests: Record<string, DiskTest> = {
   "a closed file refuses all calls": async ({ disk, root }) => {
     const file = disk.open(`${root}/a`, "create");
     file.close();
-    throws(() => file.close(), isInvariant);
-    throws(() => file.readSync(new Uint8Array(1), 0), isInvariant);
-    throws(() => file.writeSync(new Uint8Array(1), 0), isInvariant);
-    throws(() => file.sizeBytes(), isInvariant);
-    await rejects(file.write(new Uint8Array(1), 0), isInvariant);
-    await rejects(file.sync(), isInvariant);
+    throws(() => file.close(), expectedInvariant());
+    throws(() => file.readSync(new Uint8Array(1), 0), expectedInvariant());
+    throws(() => file.writeSync(new Uint8Array(1), 0), expectedInvariant());
+    throws(() => file.sizeBytes(), expectedInvariant());
+    await rejects(file.write(new Uint8Array(1), 0), expectedInvariant());
+    await rejects(file.sync(), expectedInvariant());
   },
 };
 

@@ -7,6 +7,7 @@
  * @module
  */
 import { importTests } from "./attribution.ts";
+import "./invariants.ts";
 
 const root = new URL("../../", import.meta.url);
 

@@ -15,7 +15,6 @@
  */
 import {
   finishSteps,
-  invariant,
   isSteps,
   MalformedBytesError,
   type Steps,
@@ -159,7 +158,7 @@ export class Applier {
     }
     for (const name of this.#counted) this.#counts[name]++;
     this.#counts.retention += commit.declaredRuleCount;
-    invariant(results.length > 0, "An entry has a command");
+    if (results.length === 0) throw new MalformedBytesError("An entry has no command");
     this.#changes.flush();
     return {
       lastVersion: commit.version,

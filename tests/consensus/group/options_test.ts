@@ -1,5 +1,6 @@
 import { deepEqual, throws } from "node:assert/strict";
 import { raftGroupOptions, raftGroupOptionsDefault } from "../../../consensus/group/options.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("raftGroupOptions() replaces defaults by given options", () => {
   deepEqual(raftGroupOptions(), raftGroupOptionsDefault);
@@ -29,6 +30,9 @@ for (
   ]
 ) {
   Deno.test(`raftGroupOptions() refuses ${Object.entries(bad).join()}`, () => {
-    throws(() => raftGroupOptions(bad), new RegExp(`Cannot use ${Object.keys(bad)[0]}`));
+    throws(
+      () => raftGroupOptions(bad),
+      expectedInvariant(new RegExp(`Cannot use ${Object.keys(bad)[0]}`)),
+    );
   });
 }

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { ByteReader } from "../../../storage/env/mod.ts";
 import { ProposalBatch } from "../../../consensus/group/proposal_batch.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function add(batch: ProposalBatch<string>, text: string, deadlineMs = Infinity): Promise<string> {
   batch.encode((out) => out.latin1(text));
@@ -102,7 +103,7 @@ Deno.test("expireHanded() rejects late waiters and keeps the entry", async () =>
 Deno.test("resolve() refuses another number of results", () => {
   const batch = new ProposalBatch<string>(4);
   add(batch, "a");
-  throws(() => batch.resolve([]), /1 commands has 0 results/);
+  throws(() => batch.resolve([]), expectedInvariant(/1 commands has 0 results/));
 });
 
 Deno.test("an entry keeps its payload, however many follow it", () => {

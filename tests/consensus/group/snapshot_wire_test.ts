@@ -15,6 +15,7 @@ import {
 } from "../../../consensus/group/snapshot_wire.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const answer = {
   transferId: 7,
@@ -79,6 +80,6 @@ Deno.test("snapshotOptions() replaces defaults by given options", () => {
 
 for (const key of Object.keys(snapshotOptionsDefault)) {
   Deno.test(`snapshotOptions() refuses ${key}=0`, () => {
-    throws(() => snapshotOptions({ [key]: 0 }), /Cannot use/);
+    throws(() => snapshotOptions({ [key]: 0 }), expectedInvariant(/Cannot use/));
   });
 }

@@ -3,6 +3,7 @@ import type { EntryLocation } from "../../../consensus/log/entry_index.ts";
 import { EntryIndex } from "../../../consensus/log/entry_index.ts";
 import { placedEntry } from "../log_fixture.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const kinds = ["command", "membership", "noop"] as const;
 
@@ -74,8 +75,8 @@ Deno.test("EntryIndex accepts no gap and no falling term", () => {
   add(index, 5, locationOf(1, 3));
   deepEqual([6, 7, 5, 4].map((at) => index.accepts(at, 3)), [true, false, true, true]);
   equal(index.accepts(6, 2), false);
-  throws(() => add(index, 7, locationOf(2, 3)), /does not follow/);
-  throws(() => add(index, 6, locationOf(2, 2)), /does not follow/);
+  throws(() => add(index, 7, locationOf(2, 3)), expectedInvariant(/does not follow/));
+  throws(() => add(index, 6, locationOf(2, 2)), expectedInvariant(/does not follow/));
 });
 
 Deno.test("EntryIndex.add() of an index that is there forgets all behind it (Raft §5.3)", () => {

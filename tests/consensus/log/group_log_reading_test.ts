@@ -1,7 +1,8 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { InvariantError, latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode } from "../../../storage/env/mod.ts";
 import { encodeMembership } from "../../../consensus/raft/membership.ts";
 import { entryOf, FaultDisk, openLog, readAll } from "../log_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const membership = { voters: [1, 2], votersOutgoing: [], learners: [3], witnesses: [2] };
 
@@ -66,7 +67,7 @@ Deno.test("entries() gives at least one and about as much as it is asked for, as
   equal(latin1Decode(view.entries(4, { to: 4, sizeBytesMax: 1 })[0].payload, 0, 2), "4.");
   log.truncate(2, 5);
   for (const [from, to] of [[5, 6], [6, 21], [8, 7]]) {
-    throws(() => view.entries(from, { to, sizeBytesMax: 1 }), InvariantError);
+    throws(() => view.entries(from, { to, sizeBytesMax: 1 }), expectedInvariant());
   }
   await log.close();
 });

@@ -1,5 +1,6 @@
 import { deepEqual, throws } from "node:assert/strict";
 import { nodeLogOptions, nodeLogOptionsDefault } from "../../../consensus/log/options.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("nodeLogOptions() adds defaults to the given options", () => {
   deepEqual(nodeLogOptions(), nodeLogOptionsDefault);
@@ -17,6 +18,9 @@ for (
   ]
 ) {
   Deno.test(`nodeLogOptions() refuses ${Object.entries(bad).join()}`, () => {
-    throws(() => nodeLogOptions(bad), new RegExp(`Cannot use ${Object.keys(bad)[0]}`));
+    throws(
+      () => nodeLogOptions(bad),
+      expectedInvariant(new RegExp(`Cannot use ${Object.keys(bad)[0]}`)),
+    );
   });
 }

@@ -17,6 +17,7 @@ import {
   textsOf,
   writeAll,
 } from "../log_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const segment = (number: number) => `log/${segmentName(number)}`;
 const corruption = { name: "ConsensusError", code: "corruption" };
@@ -208,7 +209,7 @@ Deno.test("a log of format 1 is read, and continues in a new segment", async () 
 Deno.test("recoverLog() refuses an unknown format and a gap between entries", async () => {
   const { disk } = await written(2);
   const { log } = await openLog(disk);
-  await rejects(log.append([entryOf(4, "gap")]));
+  await rejects(log.append([entryOf(4, "gap")]), expectedInvariant());
   await log.close();
   const config = { disk, clock: clockAtZero(), directory: "log", segmentSizeBytes: 1_024 };
   await rejects(recoverLog(config), /entry 4 of group 2 follows entry 2/);

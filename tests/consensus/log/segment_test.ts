@@ -13,6 +13,7 @@ import { crashed, damages } from "../../sim/disk_damage.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { copyOf, FaultDisk, readAll, writeAll } from "../log_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const options = { directory: "log", number: 255, sizeBytes: 4_096 };
 const path = "log/00000000000000ff.log";
@@ -132,7 +133,7 @@ Deno.test("SegmentList wants a spare from half of a segment on, and goes on to i
   await list.advance();
   deepEqual([list.current.number, list.writer.position, list.isFresh], [2, 64, true]);
   equal(list.get(1).number, 1);
-  throws(() => list.get(3));
+  throws(() => list.get(3), expectedInvariant());
   await list.close();
   equal(disk.memory.openFileCount, 0);
 });

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import type { AppendRequest, SnapshotOffer } from "../../../consensus/raft/message.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { entryOf, RaftCluster } from "./raft_cluster.ts";
 import { membership } from "./raft_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const voters = membership([1, 2, 3]);
 
@@ -46,7 +46,7 @@ Deno.test("R10: a leader that would replace a committed entry stops this member"
   node.step(appendOf({ entries: [entryOf(1, 1), entryOf(2, 1)], commitIndex: 2 }), 0);
   cluster.pump(2);
   const wrong = appendOf({ term: 3, previousIndex: 2, previousTerm: 1, entries: [entryOf(4, 3)] });
-  throws(() => node.step(wrong, 0), InvariantError);
+  throws(() => node.step(wrong, 0), expectedInvariant());
 });
 
 Deno.test("R10: an old append that comes late removes nothing behind it", () => {
@@ -104,7 +104,7 @@ Deno.test("a snapshot replaces a longer divergent log, which must still be store
   node.snapshotInstalled(snapshot, 0);
   deepEqual([node.lastIndex, node.membership.voters], [2, [2, 7]]);
   cluster.member(3).log.restart({ index: 2, term: 2 }, snapshot.membership);
-  throws(() => cluster.member(3).node.snapshotInstalled(snapshot, 0), InvariantError);
+  throws(() => cluster.member(3).node.snapshotInstalled(snapshot, 0), expectedInvariant());
 });
 
 Deno.test("R11: a snapshot brings its membership and its term along", () => {

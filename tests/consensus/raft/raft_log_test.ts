@@ -2,9 +2,10 @@ import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { encodeMembership } from "../../../consensus/raft/membership.ts";
 import { entrySizeBytes, RaftLog } from "../../../consensus/raft/raft_log.ts";
 import type { Entry } from "../../../consensus/raft/types.ts";
-import { InvariantError, SeededRandom } from "../../../storage/env/mod.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
 import { entryOf } from "./raft_cluster.ts";
 import { membership, MemoryLog } from "./raft_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function open(stored = new MemoryLog(membership([1, 2, 3])), cacheSizeBytes = 1_000_000) {
   return { stored, log: new RaftLog(stored, { cacheSizeBytes, durableTerm: 0 }) };
@@ -18,8 +19,8 @@ function changeOf(index: number, term: number, voters: number[]): Entry {
 Deno.test("RaftLog.append() takes no gap and no falling term", () => {
   const { log } = open();
   log.append(entryOf(1, 2));
-  throws(() => log.append(entryOf(3, 2)), InvariantError);
-  throws(() => log.append(entryOf(2, 1)), InvariantError);
+  throws(() => log.append(entryOf(3, 2)), expectedInvariant());
+  throws(() => log.append(entryOf(2, 1)), expectedInvariant());
 });
 
 Deno.test("RaftLog.acknowledge() counts the entries of a write that have not been replaced since", () => {

@@ -1,9 +1,9 @@
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
 import { encodeMembership } from "../../../consensus/raft/membership.ts";
 import { check, LeaderState, RaftState } from "../../../consensus/raft/raft_state.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { entryOf } from "./raft_cluster.ts";
 import { membership, MemoryLog, raftConfig } from "./raft_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("RaftState starts with the highest commit index that is known", () => {
   const log = new MemoryLog(membership([1, 2, 3]));
@@ -108,7 +108,7 @@ for (const { name, spoil } of faults) {
   Deno.test(`check() stops a core that ${name}`, () => {
     const state = core();
     spoil(state);
-    throws(() => check(state), InvariantError);
+    throws(() => check(state), expectedInvariant());
   });
 }
 

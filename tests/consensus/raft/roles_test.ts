@@ -6,8 +6,8 @@ import {
   becomeLeader,
   becomePreCandidate,
 } from "../../../consensus/raft/roles.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { membership, MemoryLog, raftConfig } from "./raft_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function core(): RaftState {
   return new RaftState(raftConfig(new MemoryLog(membership([1, 2, 3])), { id: 1 }));
@@ -29,7 +29,7 @@ Deno.test("becomeCandidate() begins a term with the own vote", () => {
 
 Deno.test("becomeLeader() appends the entry that opens the term", () => {
   const state = core();
-  throws(() => becomeLeader(state), InvariantError, "only a candidate may");
+  throws(() => becomeLeader(state), expectedInvariant(), "only a candidate may");
   becomeCandidate(state, "election time-out");
   becomeLeader(state);
   equal(state.log.lastIndex, 1);
@@ -44,7 +44,7 @@ Deno.test("becomeFollower() forgets the vote with the term, and never goes back"
   equal(state.vote, 1, "the vote of a term is for the whole of it");
   becomeFollower(state, { term: 2, leaderId: undefined, why: "higher term" });
   equal(state.vote, 0);
-  throws(() => becomeFollower(state, { term: 1, leaderId: 2, why: "" }), InvariantError);
+  throws(() => becomeFollower(state, { term: 1, leaderId: 2, why: "" }), expectedInvariant());
 });
 
 Deno.test("becomeFollower() tells readers that their leader is gone", () => {

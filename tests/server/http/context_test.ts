@@ -3,6 +3,7 @@
  */
 import { equal, throws } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("appConfig() adds defaults and checks bounds", () => {
   equal(appConfig({ nodeName: "n2" }).nodeName, "n2");
@@ -15,5 +16,5 @@ Deno.test("appConfig() adds defaults and checks bounds", () => {
       { requestCountMax: 0 },
       { bodySizeBytesInFlightMax: 1 },
     ]
-  ) throws(() => appConfig(given), { name: "InvariantError" });
+  ) throws(() => appConfig(given), expectedInvariant());
 });

@@ -12,6 +12,7 @@ import { grant } from "../access/made_tokens.ts";
 import { withNode } from "../cli/harness.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { UnfinishedBodies } from "./unfinished_bodies.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];
 const alice = { authorization: "Bearer a" };
@@ -40,7 +41,7 @@ Deno.test("Shares: a client that is alone may take everything, and no more", () 
   equal(fill(shares, "alice"), 10);
   shares.give("alice");
   equal(shares.hasRoom("alice"), true);
-  throws(() => shares.give("alice", 10), /gives back 1 more/);
+  throws(() => shares.give("alice", 10), expectedInvariant(/gives back 1 more/));
 });
 
 Deno.test("Shares: one place is enough for one client", () => {

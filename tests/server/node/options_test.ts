@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { nodeOptions, nodeOptionsDefault } from "../../../server/node/options.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("nodeOptions() lays what is given over the defaults", () => {
   deepEqual(nodeOptions(), nodeOptionsDefault);
@@ -21,6 +21,6 @@ const refused = [
 ];
 for (const given of refused) {
   Deno.test(`nodeOptions() refuses ${JSON.stringify(given)}`, () => {
-    throws(() => nodeOptions(given), InvariantError);
+    throws(() => nodeOptions(given), expectedInvariant());
   });
 }

@@ -1,11 +1,11 @@
 import { equal, ok, strictEqual, throws } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
 import { KeyCache } from "../../../storage/cache/key_cache.ts";
 import { BlockBuilder } from "../../../storage/sstable/block_builder.ts";
 import { Block } from "../../../storage/sstable/block_reader.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function block(valueSizeBytes: number): Block {
   const builder = new BlockBuilder({ restartInterval: 16, capacityBytes: 64 });
@@ -101,7 +101,7 @@ Deno.test("BlockCache of capacity 0 keeps nothing", () => {
   const table = cache.register(1);
   cache.set(table, 0, block(0));
   equal(cache.get(table, 0), undefined);
-  throws(() => new BlockCache(-1), InvariantError);
+  throws(() => new BlockCache(-1), expectedInvariant());
 });
 
 Deno.test("BlockCache stays within its capacity and never returns a wrong block", () => {

@@ -9,6 +9,7 @@ import { ringOf } from "../../support/storage/key_fixture.ts";
 import { expectTree, fill } from "../../support/storage/snapshot_fixture.ts";
 import { readTable, writeTable } from "../sstable/table_fixture.ts";
 import { jobOf } from "./job_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const entries = Array.from({ length: 500 }, (_, index) => ({
   key: `k${String(index).padStart(6, "0")}`,
@@ -58,7 +59,7 @@ Deno.test("WorkerCompactionExecutor.run() rejects with the code of the thread's 
     const missing = job({}, [{ ...meta, number: 77 }]);
     await rejects(executor.run(missing), { name: "StorageError", code: "corruption" });
     const refused = job({ tableNumbers: { first: 100, count: 0 } });
-    await rejects(executor.run(refused), { name: "InvariantError" });
+    await rejects(executor.run(refused), expectedInvariant());
     equal((await executor.run(job())).outputs.length > 0, true);
   });
 });

@@ -2,7 +2,6 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import {
   ByteReader,
   ByteWriter,
-  InvariantError,
   latin1Bytes,
   latin1Decode,
   latin1Encode,
@@ -10,6 +9,7 @@ import {
   writePooled,
 } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const latin1 = fc.uint8Array({ maxLength: 300 }).map((bytes) => String.fromCharCode(...bytes));
 
@@ -113,7 +113,7 @@ Deno.test("ByteWriter overwrites, truncates and clears without a change of other
   equal(reader.u32(), 0xdeadbeef);
   equal(reader.u64(), 2 ** 40 + 5);
   deepEqual(reader.bytes(8), new Uint8Array(8).fill(7));
-  throws(() => out.truncate(21), InvariantError);
+  throws(() => out.truncate(21), expectedInvariant());
   out.clear();
   equal(out.length, 0);
 });
@@ -143,7 +143,7 @@ Deno.test("writePooled() returns bytes that stay as they are, whatever is writte
   const sizes = [0, 10, 9_000, 9_000, 3, 100_000, 7, 5_000, 5_000, 5_000, 5_000, 1];
   const wanted = sizes.map((size, at) => new Uint8Array(size).fill(at + 1));
   const written = wanted.map((bytes) => {
-    throws(() => writePooled((out) => [out.u8(255), out.truncate(Infinity)]), InvariantError);
+    throws(() => writePooled((out) => [out.u8(255), out.truncate(Infinity)]), expectedInvariant());
     return writePooled((out) => out.bytes(bytes));
   });
   deepEqual(written, wanted);

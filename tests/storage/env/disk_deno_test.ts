@@ -1,8 +1,9 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import * as fs from "node:fs";
 import { shrinkRemoved } from "../../../storage/env/shrink_deno.ts";
-import { DenoDisk, DiskError, InvariantError } from "../../../storage/env/mod.ts";
+import { DenoDisk, DiskError } from "../../../storage/env/mod.ts";
 import { diskSuite } from "../../suites/disk_suite.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 diskSuite("DenoDisk", () => {
   const root = Deno.makeTempDirSync();
@@ -16,7 +17,7 @@ Deno.test("DenoDisk counts open files, and refuses to close a file during a call
   const lock = disk.lock(`${root}/LOCK`);
   equal(disk.openFileCount, 2);
   const syncing = file.sync();
-  throws(() => file.close(), InvariantError);
+  throws(() => file.close(), expectedInvariant());
   await syncing;
   file.close();
   lock.release();

@@ -1,5 +1,6 @@
 import { deepEqual, equal, notDeepEqual, ok, throws } from "node:assert/strict";
-import { InvariantError, SeededRandom } from "../../../storage/env/mod.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const draw = (random: { below(bound: number): number }, count: number) =>
   Array.from({ length: count }, () => random.below(1_000));
@@ -14,7 +15,7 @@ Deno.test("SeededRandom draws different numbers from neighbouring, huge and nega
   const seeds = [0, 1, 2, -1, 2 ** 32, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER];
   const first = seeds.map((seed) => draw(new SeededRandom(seed), 4).join());
   equal(new Set(first).size, seeds.length);
-  throws(() => new SeededRandom(0.5), InvariantError);
+  throws(() => new SeededRandom(0.5), expectedInvariant());
 });
 
 Deno.test("SeededRandom.below() covers its range evenly and refuses a bound out of range", () => {
@@ -23,8 +24,8 @@ Deno.test("SeededRandom.below() covers its range evenly and refuses a bound out 
   for (let round = 0; round < 10_000; round++) counts[random.below(10)]++;
   for (const count of counts) ok(count > 850 && count < 1_150, `uneven: ${counts}`);
   equal(random.below(1), 0);
-  throws(() => random.below(0), InvariantError);
-  throws(() => random.below(2 ** 32 + 1), InvariantError);
+  throws(() => random.below(0), expectedInvariant());
+  throws(() => random.below(2 ** 32 + 1), expectedInvariant());
 });
 
 Deno.test("SeededRandom.fraction() stays in [0, 1), and bytes() uses all values", () => {

@@ -9,6 +9,7 @@ import {
   sealFrame,
 } from "../../../storage/log/log_format.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const fileSizeBytes = 2 ** 40;
 
@@ -78,9 +79,15 @@ Deno.test("sealFrame() refuses a mark behind the frame and an unaligned place", 
   const frame = framed(new Uint8Array(8));
   sealFrame(frame, { fileNumber: 2, position: 16 }, { fileNumber: 2, position: 16 });
   sealFrame(frame, { fileNumber: 2, position: 16 }, { fileNumber: 1, position: 99 });
-  throws(() => sealFrame(frame, { fileNumber: 1, position: 16 }, { fileNumber: 1, position: 17 }));
-  throws(() => sealFrame(frame, { fileNumber: 1, position: 16 }, { fileNumber: 2, position: 0 }));
-  throws(() => sealFrame(frame, { fileNumber: 1, position: 8 }, logMarkNone));
+  throws(
+    () => sealFrame(frame, { fileNumber: 1, position: 16 }, { fileNumber: 1, position: 17 }),
+    expectedInvariant(),
+  );
+  throws(
+    () => sealFrame(frame, { fileNumber: 1, position: 16 }, { fileNumber: 2, position: 0 }),
+    expectedInvariant(),
+  );
+  throws(() => sealFrame(frame, { fileNumber: 1, position: 8 }, logMarkNone), expectedInvariant());
 });
 
 Deno.test("frameSizeBytes() pads to 16", () => {

@@ -3,6 +3,7 @@ import { ByteWriter, DiskError } from "../../../storage/env/mod.ts";
 import { FrameReader, FrameWriter, logMarkNone, startFrame } from "../../../storage/log/mod.ts";
 import { FaultDisk, readAll } from "../../consensus/log_fixture.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("FrameWriter.append() writes frames in sequence, padded with zeros", () => {
   const disk = new MemoryDisk();
@@ -25,7 +26,10 @@ Deno.test("FrameWriter starts at a given position, a multiple of 16", () => {
   const writer = new FrameWriter(file, { fileNumber: 1, position: 48 });
   writer.append(new Uint8Array(1), logMarkNone);
   equal(new FrameReader(file, { fileNumber: 1 }).frameAt(48)?.end, 96);
-  throws(() => new FrameWriter(file, { fileNumber: 1, position: 50 }), /multiples of 16/);
+  throws(
+    () => new FrameWriter(file, { fileNumber: 1, position: 50 }),
+    expectedInvariant(/multiples of 16/),
+  );
   file.close();
 });
 

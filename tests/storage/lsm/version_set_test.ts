@@ -1,9 +1,9 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { findTable } from "../../../storage/reads/sstable_cursor.ts";
 import { VersionSet } from "../../../storage/lsm/version_set.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { writeTables } from "../reads/tables_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const noEdit = { removed: [], added: [] };
 
@@ -59,12 +59,12 @@ Deno.test("VersionSet refuses wrong edits, and one release too many", async () =
   const { tables, set } = await threeTables();
   const opened = new Map(tables.map((one) => [one.meta.number, one]));
   const overlapping = [tables[0], tables[2]].map(({ meta }) => ({ level: 1, meta }));
-  throws(() => set.apply({ removed: [], added: overlapping }, opened), InvariantError);
+  throws(() => set.apply({ removed: [], added: overlapping }, opened), expectedInvariant());
   const unknown = { removed: [{ level: 0, number: 9 }], added: [] };
-  throws(() => set.apply(unknown, new Map()), InvariantError);
+  throws(() => set.apply(unknown, new Map()), expectedInvariant());
   const set0 = set.current.hold();
   set.apply(noEdit, new Map());
   set0.release();
-  throws(() => set0.release(), InvariantError);
+  throws(() => set0.release(), expectedInvariant());
   for (const table of tables) table.close();
 });

@@ -1,7 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { MemoryShare } from "../../../storage/memtable/memory_budget.ts";
 import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 /** A tree that freezes all it has when asked, and notes that it was. */
 class TreeStandIn {
@@ -62,5 +62,5 @@ Deno.test("MemoryBudget forgets a tree that leaves", () => {
   tree.write(600);
   tree.share.leave();
   equal(budget.usedBytes, 0);
-  throws(() => tree.share.report(1, 0), InvariantError);
+  throws(() => tree.share.report(1, 0), expectedInvariant());
 });

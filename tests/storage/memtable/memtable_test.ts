@@ -1,9 +1,10 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import type { Cursor } from "../../../storage/model/cursor.ts";
 import { EntryKind, versionMax } from "../../../storage/model/cursor.ts";
-import { InvariantError, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { Memtable } from "../../../storage/memtable/memtable.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function put(memtable: Memtable, key: string, version: number, value?: string): void {
   const bytes = latin1Bytes(value ?? "");
@@ -134,7 +135,7 @@ Deno.test("Memtable.put() replaces an entry of the same version, and refuses an 
   const cursor = memtable.cursor();
   cursor.seekToFirst();
   equal(shown(cursor), "k@5=second");
-  throws(() => put(memtable, "k", 4, "late"), InvariantError);
+  throws(() => put(memtable, "k", 4, "late"), expectedInvariant());
 });
 
 Deno.test("Memtable.liveBytes excludes superseded, replaced and deleted values", () => {

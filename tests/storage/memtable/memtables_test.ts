@@ -2,10 +2,10 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { appliedNothing } from "../../../storage/mvcc/applied_state.ts";
 import type { AppliedState } from "../../../storage/mvcc/applied_state.ts";
 import { EntryKind } from "../../../storage/model/cursor.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
 import { Memtables } from "../../../storage/memtable/memtables.ts";
 import { countRule } from "../mvcc/rule_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 function memtablesOf(options: { sizeBytesMax?: number; budget?: MemoryBudget } = {}) {
   const budget = options.budget ?? new MemoryBudget(1_000_000);
@@ -73,11 +73,11 @@ Deno.test("Memtables knows the newest version before its entry ends", () => {
 Deno.test("Memtables refuses to freeze inside an entry, and versions that fall", () => {
   const { memtables } = memtablesOf();
   write(memtables, 5);
-  throws(() => memtables.freeze(), InvariantError);
-  throws(() => memtables.commit(state(1, 4)), InvariantError);
+  throws(() => memtables.freeze(), expectedInvariant());
+  throws(() => memtables.commit(state(1, 4)), expectedInvariant());
   memtables.commit(state(1, 5));
-  throws(() => write(memtables, 5), InvariantError);
-  throws(() => memtables.commit(state(1, 6)), InvariantError);
+  throws(() => write(memtables, 5), expectedInvariant());
+  throws(() => memtables.commit(state(1, 6)), expectedInvariant());
 });
 
 Deno.test("Memtables.commit() completes the rules that count, and knows the largest horizon", () => {
@@ -98,14 +98,14 @@ Deno.test("Memtables.replace() forgets everything and gives the memory back", ()
   write(memtables, 1, 2_000);
   memtables.commit(state(1));
   write(memtables, 2);
-  throws(() => memtables.replace(state(9, 90)), InvariantError);
+  throws(() => memtables.replace(state(9, 90)), expectedInvariant());
   memtables.commit(state(2));
   const { active } = memtables;
   memtables.replace(state(9, 90));
   deepEqual([memtables.frozen.length, memtables.active.entryCount, budget.usedBytes], [0, 0, 0]);
   deepEqual([memtables.applied.index, memtables.newestVersion], [9, 90]);
   equal(active.entryCount, 1, "a cursor goes on with what it has");
-  throws(() => write(memtables, 90), InvariantError);
+  throws(() => write(memtables, 90), expectedInvariant());
   write(memtables, 91);
   memtables.commit(state(10, 91));
   // Further back is well too: that is another history.

@@ -1,7 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { TreeOptions } from "../../../storage/model/options.ts";
 import { treeOptions, treeOptionsDefault } from "../../../storage/model/options.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 Deno.test("treeOptions() completes options with the defaults", () => {
   deepEqual(treeOptions(), treeOptionsDefault);
@@ -26,6 +26,6 @@ const wrong: Partial<TreeOptions>[] = [
 ];
 for (const given of wrong) {
   Deno.test(`treeOptions() refuses ${JSON.stringify(given)}`, () => {
-    throws(() => treeOptions(given), InvariantError);
+    throws(() => treeOptions(given), expectedInvariant());
   });
 }

@@ -6,14 +6,10 @@ import {
   encodeAppliedState,
   machineSizeBytesMax,
 } from "../../../storage/mvcc/applied_state.ts";
-import {
-  ByteReader,
-  ByteWriter,
-  InvariantError,
-  MalformedBytesError,
-} from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import type { Horizons } from "../../../storage/model/key_space.ts";
 import { countRule, retiredRule, timeRule } from "./rule_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const horizons: Horizons = {
   userVersion: 30,
@@ -50,7 +46,7 @@ Deno.test("encodeAppliedState() lets nothing be read below the horizon of a rule
 
 Deno.test("encodeAppliedState() and decodeAppliedState() refuse a machine that is too large", () => {
   const machine = new Uint8Array(machineSizeBytesMax + 1);
-  throws(() => encodeAppliedState(stateOf({ machine }), new ByteWriter()), InvariantError);
+  throws(() => encodeAppliedState(stateOf({ machine }), new ByteWriter()), expectedInvariant());
   const out = new ByteWriter();
   for (let field = 0; field < 7; field++) out.varint(1);
   out.varint(0);
@@ -109,7 +105,7 @@ function fallen(given: Partial<Horizons>): AppliedState {
 
 for (const { name, next } of wrong) {
   Deno.test(`checkFollows() refuses ${name}`, () => {
-    throws(() => checkFollows(next, last), InvariantError);
+    throws(() => checkFollows(next, last), expectedInvariant());
   });
 }
 

@@ -1,5 +1,4 @@
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { Horizons, RetentionRule } from "../../../storage/model/key_space.ts";
 import {
   checkHorizonsFollow,
@@ -17,6 +16,7 @@ import {
 } from "../../../storage/mvcc/retention.ts";
 import { countRule, retiredRule, timeRule } from "./rule_fixture.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const horizons: Horizons = {
   ...noHorizons,
@@ -170,7 +170,7 @@ const steps: { name: string; last: Horizons; next: Horizons; isAllowed: boolean 
 for (const { name, last, next, isAllowed } of steps) {
   Deno.test(`checkHorizonsFollow() ${isAllowed ? "allows" : "refuses"} ${name}`, () => {
     if (isAllowed) doesNotThrow(() => checkHorizonsFollow(next, last));
-    else throws(() => checkHorizonsFollow(next, last), InvariantError);
+    else throws(() => checkHorizonsFollow(next, last), expectedInvariant());
   });
 }
 
@@ -184,7 +184,7 @@ const wrongRules: { name: string; rules: RetentionRule[] }[] = [
 ];
 for (const { name, rules } of wrongRules) {
   Deno.test(`checkRules() refuses rules ${name}`, () => {
-    throws(() => checkRules(rules), InvariantError);
+    throws(() => checkRules(rules), expectedInvariant());
   });
 }
 

@@ -1,7 +1,8 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { VersionClock, windowMicros } from "../../../storage/mvcc/version_clock.ts";
-import { type Clock, InvariantError, SystemClock } from "../../../storage/env/mod.ts";
+import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 /** A clock with its wall time set by the test. */
 class HandClock extends SystemClock implements Clock {
@@ -74,10 +75,10 @@ Deno.test("VersionClock.startAbove() never lowers the next version", () => {
 
 Deno.test("VersionClock refuses empty runs and versions beyond a safe integer", () => {
   const versions = new VersionClock(new HandClock(1));
-  throws(() => versions.take(0), InvariantError);
-  throws(() => versions.take(1.5), InvariantError);
-  throws(() => versions.startAbove(-1), InvariantError);
-  throws(() => new VersionClock(new HandClock(2 ** 53 - 2)).take(1), InvariantError);
+  throws(() => versions.take(0), expectedInvariant());
+  throws(() => versions.take(1.5), expectedInvariant());
+  throws(() => versions.startAbove(-1), expectedInvariant());
+  throws(() => new VersionClock(new HandClock(2 ** 53 - 2)).take(1), expectedInvariant());
 });
 
 Deno.test("VersionClock.now() is the wall clock's time, or the last version where that is behind", () => {
@@ -110,7 +111,7 @@ Deno.test("VersionClock.close() never falls, and stays at or above the last vers
   equal(versions.close(2_000), 900);
   versions.take(5);
   equal(versions.close(0), 905);
-  throws(() => versions.close(NaN), InvariantError);
+  throws(() => versions.close(NaN), expectedInvariant());
 });
 
 Deno.test("VersionClock rises strictly and keeps its windows while the clock jumps", () => {

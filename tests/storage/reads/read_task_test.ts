@@ -5,6 +5,7 @@ import { roundCountMax } from "../../../storage/reads/point_reads.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { applyEntry, openEngine, tinyOptions } from "../../support/storage/engine_fixture.ts";
 import { TableReads } from "../../support/storage/table_reads.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const { BlockCache, ReadTask, runLoadSteps, tryGet, tryGets, tryRead } = storage;
 
@@ -148,6 +149,6 @@ Deno.test("A lookup fails if its task is cancelled or disposed while it waits", 
   const waiting = task.lookup(read);
   ok(waiting instanceof Promise);
   task[Symbol.dispose]();
-  await rejects(waiting, /disposed/);
+  await rejects(waiting, expectedInvariant(/disposed/));
   equal(tryRead(read, () => "cold"), "cold");
 });

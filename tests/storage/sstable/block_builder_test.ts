@@ -1,7 +1,8 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
-import { InvariantError, latin1Bytes } from "../../../storage/env/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { BlockBuilder, treeKeySizeBytesMax } from "../../../storage/sstable/block_builder.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -37,7 +38,7 @@ Deno.test("BlockBuilder.finish() starts the next block empty", () => {
   equal(block.entryCount, 0);
   block.add("kc", 1, EntryKind.value, noBytes, 0, 0);
   equal(block.finish().toHex(), first.replace("6b62", "6b63"));
-  throws(() => block.add("ka", 1, EntryKind.value, noBytes, 0, 0), InvariantError);
+  throws(() => block.add("ka", 1, EntryKind.value, noBytes, 0, 0), expectedInvariant());
 });
 
 Deno.test("BlockBuilder.add() shares all of a key between its versions", () => {
@@ -59,18 +60,18 @@ for (const { name, key, version } of unordered) {
     Deno.test(`BlockBuilder.add() refuses ${name} after an entry, interval ${interval}`, () => {
       const block = builder(interval);
       block.add("kb", 5, EntryKind.value, noBytes, 0, 0);
-      throws(() => block.add(key, version, EntryKind.value, noBytes, 0, 0), InvariantError);
+      throws(() => block.add(key, version, EntryKind.value, noBytes, 0, 0), expectedInvariant());
     });
   }
 }
 
 Deno.test("BlockBuilder.add() refuses a key or a version that readers would refuse", () => {
   const long = "k".repeat(treeKeySizeBytesMax + 1);
-  throws(() => builder(1).add(long, 1, EntryKind.value, noBytes, 0, 0), InvariantError);
-  throws(() => builder(1).add("k", 2 ** 53, EntryKind.value, noBytes, 0, 0), InvariantError);
-  throws(() => builder(1).add("k", -1, EntryKind.value, noBytes, 0, 0), InvariantError);
+  throws(() => builder(1).add(long, 1, EntryKind.value, noBytes, 0, 0), expectedInvariant());
+  throws(() => builder(1).add("k", 2 ** 53, EntryKind.value, noBytes, 0, 0), expectedInvariant());
+  throws(() => builder(1).add("k", -1, EntryKind.value, noBytes, 0, 0), expectedInvariant());
 });
 
 Deno.test("BlockBuilder.finish() refuses an empty block", () => {
-  throws(() => builder(1).finish(), InvariantError);
+  throws(() => builder(1).finish(), expectedInvariant());
 });

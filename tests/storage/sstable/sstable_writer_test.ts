@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import type { Disk, DiskFile } from "../../../storage/env/mod.ts";
-import { DiskError, InvariantError } from "../../../storage/env/mod.ts";
+import { DiskError } from "../../../storage/env/mod.ts";
 import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import {
@@ -13,6 +13,7 @@ import {
   writeTable,
 } from "./table_fixture.ts";
 import * as fc from "../../support/fast_check.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -96,9 +97,9 @@ Deno.test("SstableWriter.add() refuses entries that do not rise, within a block 
       writer.add("k5", 100 - index, EntryKind.value, noBytes, 0, 0);
     }
     const last = 101 - count;
-    throws(() => writer.add("k5", last, EntryKind.value, noBytes, 0, 0), InvariantError);
-    throws(() => writer.add("k5", last + 1, EntryKind.value, noBytes, 0, 0), InvariantError);
-    throws(() => writer.add("k4", 1, EntryKind.value, noBytes, 0, 0), InvariantError);
+    throws(() => writer.add("k5", last, EntryKind.value, noBytes, 0, 0), expectedInvariant());
+    throws(() => writer.add("k5", last + 1, EntryKind.value, noBytes, 0, 0), expectedInvariant());
+    throws(() => writer.add("k4", 1, EntryKind.value, noBytes, 0, 0), expectedInvariant());
     writer.abandon();
   }
 });
@@ -124,7 +125,7 @@ Deno.test("SstableWriter.abandon() after finish() leaves the file alone", async 
 
 Deno.test("SstableWriter.finish() refuses a table without an entry", async () => {
   const writer = writerOn(diskWith("d"));
-  await rejects(writer.finish(), InvariantError);
+  await rejects(writer.finish(), expectedInvariant());
   writer.abandon();
 });
 

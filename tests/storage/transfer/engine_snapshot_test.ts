@@ -1,7 +1,6 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { appliedNothing } from "../../../storage/mvcc/applied_state.ts";
 import { decodeHead, encodeHead } from "../../../storage/transfer/engine_snapshot.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import {
   applyEntry,
@@ -11,6 +10,7 @@ import {
 } from "../../support/storage/engine_fixture.ts";
 import { fill, namesEnding } from "../../support/storage/snapshot_fixture.ts";
 import { tableOf } from "../../support/storage/table_meta_fixture.ts";
+import { expectedInvariant } from "../../support/invariants.ts";
 
 const head = {
   applied: { ...appliedNothing, index: 7, term: 2, lastVersion: 70 },
@@ -72,7 +72,7 @@ Deno.test("a snapshot keeps its tables through merges until it is released", asy
   source.release();
   for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
   ok(namesEnding(disk, ".sst").length < held);
-  throws(() => source.read(0, 0, 1), InvariantError);
+  throws(() => source.read(0, 0, 1), expectedInvariant());
   ok(disk.exists(`${directory}/CURRENT`));
   await engine.close();
   equal(disk.openFileCount, 0);

@@ -25,6 +25,7 @@ import { type Application, application } from "./application.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { MemoryCluster } from "./memory_cluster.ts";
 import { MemoryDatabase } from "./memory_database.ts";
+import "../invariants.ts";
 
 export { ways } from "./application.ts";
 

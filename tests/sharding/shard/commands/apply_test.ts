@@ -6,7 +6,7 @@ import { ChangeKind, decodeChangeRecord } from "../../../../sharding/shard/model
 import type { UpkeepCommand } from "../../../../sharding/shard/commands/command.ts";
 import type { Command, CommandResult } from "../../../../sharding/shard/api/database.ts";
 import { EntryKind } from "../../../../storage/model/cursor.ts";
-import { InvariantError, MalformedBytesError } from "../../../../storage/env/mod.ts";
+import { MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
 import { survivesDamage } from "../codec_properties.ts";
@@ -158,7 +158,7 @@ Deno.test("Applier.apply() refuses an entry without commands, cut off, or with b
   const applier = new Applier(new ModelStore());
   throws(
     () => applier.apply(buildEntry({ base: 1 }, []), { base: 1, horizons: noHorizons }),
-    InvariantError,
+    MalformedBytesError,
   );
   const payload = buildEntry({ base: 1 }, [{ command: { kind: "delete", key: "a" } }]);
   for (const end of [payload.length - 1, payload.length - 6]) {
@@ -243,11 +243,7 @@ Deno.test("Applier.apply() comes to the same on every replica, and names each ch
 Deno.test("Applier.apply() survives damage", () => {
   const written = entries.map(([{ drafts }]) => buildEntry({ base: 1 }, drafts));
   survivesDamage(written, (bytes) => {
-    try {
-      new Applier(new ModelStore()).apply(bytes, { base: 1, horizons: noHorizons });
-    } catch (error) {
-      if (!(error instanceof InvariantError)) throw error;
-    }
+    new Applier(new ModelStore()).apply(bytes, { base: 1, horizons: noHorizons });
   });
 });
 

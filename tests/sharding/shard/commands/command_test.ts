@@ -16,7 +16,7 @@ import type { CommandContext } from "../../../../sharding/shard/commands/kind.ts
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { treeRange, userKeyOf, withoutStamp } from "../../../../sharding/shard/model/key_codec.ts";
 import { encodeValue, type NewValue, valueWriter } from "../../../../sharding/shard/model/value.ts";
-import { ByteWriter, InvariantError, MalformedBytesError } from "../../../../storage/env/mod.ts";
+import { ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { anyKey, command, requestIdentity, someKey, upkeepCommand } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
@@ -24,6 +24,7 @@ import { asLeader } from "./entry_arbitraries.ts";
 import { identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
 import * as fc from "../../../support/fast_check.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 const defaults = { valueSizeBytesMax: 1_000 };
 
@@ -454,7 +455,7 @@ const poison: { name: string; command: Command | UpkeepCommand }[] = [
 ];
 for (const { name, command } of poison) {
   Deno.test(`encodeCommand() refuses ${name}, which no replica could read back`, () => {
-    throws(() => encoded(command), InvariantError);
+    throws(() => encoded(command), expectedInvariant());
   });
 }
 

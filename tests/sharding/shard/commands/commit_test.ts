@@ -7,8 +7,9 @@ import {
 import { Commit } from "../../../../sharding/shard/commands/commit.ts";
 import { expiryTreeKey } from "../../../../sharding/shard/model/expiry_index.ts";
 import { encodeHead } from "../../../../sharding/shard/model/value.ts";
-import { ByteWriter, finishSteps, InvariantError } from "../../../../storage/env/mod.ts";
+import { ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
 import { ModelStore } from "../../../support/sharding/model_store.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 function envelope(expiry?: number): Uint8Array {
   const out = new ByteWriter(16);
@@ -46,7 +47,7 @@ Deno.test("Commit.set() refuses a value that does not outlive its commit", () =>
   const { commit } = made();
   commit.version = 5;
   commit.begin(1);
-  throws(() => commit.set("a", envelope(5)), InvariantError);
+  throws(() => commit.set("a", envelope(5)), expectedInvariant());
 });
 
 Deno.test("Commit.removeAll() names the writer in tombstones", () => {

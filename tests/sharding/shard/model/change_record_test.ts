@@ -6,10 +6,10 @@ import {
   changeTreeKey,
   decodeChangeRecord,
 } from "../../../../sharding/shard/model/change_record.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../support/fast_check.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 interface Record {
   readonly treeKey: string;
@@ -116,9 +116,9 @@ Deno.test("ChangeRecordBuilder refuses versions that do not rise and commits cut
   const builder = new ChangeRecordBuilder(() => {});
   builder.begin(5, { writer: "", changeCount: 2 });
   builder.add("a", ChangeKind.set);
-  throws(() => builder.flush(), InvariantError);
+  throws(() => builder.flush(), expectedInvariant());
   builder.add("b", ChangeKind.set);
-  throws(() => builder.begin(5, { writer: "", changeCount: 1 }), InvariantError);
+  throws(() => builder.begin(5, { writer: "", changeCount: 1 }), expectedInvariant());
 });
 
 Deno.test("changeTreeKey() orders records as their versions", () => {

@@ -1,15 +1,11 @@
 import { deepEqual, throws } from "node:assert/strict";
 import type { CommandResult } from "../../../../sharding/shard/api/database.ts";
 import { decodeResult, encodeResult } from "../../../../sharding/shard/model/command_result.ts";
-import {
-  ByteReader,
-  ByteWriter,
-  InvariantError,
-  MalformedBytesError,
-} from "../../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { rememberedResult } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../support/fast_check.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 function encoded(result: CommandResult): Uint8Array {
   const out = new ByteWriter();
@@ -51,7 +47,7 @@ Deno.test("decodeResult() gives back every result, reads included", () => {
 });
 
 Deno.test("encodeResult() refuses a mismatch, which is never remembered", () => {
-  throws(() => encoded({ outcome: "request_mismatch" }), InvariantError);
+  throws(() => encoded({ outcome: "request_mismatch" }), expectedInvariant());
 });
 
 Deno.test("decodeResult() refuses outcomes that are not known and bytes behind the end", () => {

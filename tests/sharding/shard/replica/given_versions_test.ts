@@ -6,6 +6,7 @@ import {
 import { ReplicaVersions } from "../../../../sharding/shard/replica/replica_versions.ts";
 import { appliedNothing } from "../../../../storage/mvcc/applied_state.ts";
 import { SetClock } from "../../../support/sharding/driven_replica.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 /** An oracle that a test answers for. */
 class SetOracle {
@@ -40,7 +41,7 @@ Deno.test("GivenVersions has the oracle's versions at once if that is here", () 
   deepEqual([header.ready, header.select()], [undefined, true]);
   settled.version = 7;
   deepEqual(source.take(3), { base: 10, windowEnd: 7 });
-  throws(() => source.take(1), /has asked for as many versions/);
+  throws(() => source.take(1), expectedInvariant(/has asked for as many versions/));
   source.startAbove(50);
   equal(source.prepare(1).ready, undefined);
   equal(oracle.known, 60);
@@ -54,7 +55,7 @@ Deno.test("GivenVersions never uses an answer that belongs to an earlier leaders
   oracle.asked[0].answer(250);
   await late.ready;
   equal(late.select(), false);
-  throws(() => source.take(1), /has asked for as many versions/);
+  throws(() => source.take(1), expectedInvariant(/has asked for as many versions/));
 });
 
 Deno.test("GivenVersions gives each entry its own response, unless that is below the previous entry", async () => {
@@ -97,7 +98,7 @@ Deno.test("ReplicaVersions closes what it has promised, and draws above it", () 
   versions.prepare(1)?.select();
   const { base } = versions.seal(1);
   equal(base > 70, true);
-  throws(() => versions.check(70), /comes after 70 was closed/);
+  throws(() => versions.check(70), expectedInvariant(/comes after 70 was closed/));
 });
 
 Deno.test("GivenVersions does not take versions for the time that run ahead by the oracle's window", () => {

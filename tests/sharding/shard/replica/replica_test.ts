@@ -10,7 +10,6 @@ import {
   requestMemoryMicros,
 } from "../../../../sharding/shard/model/request_memory.ts";
 import { decodeValue } from "../../../../sharding/shard/model/value.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
 import { windowMicros } from "../../../../storage/mvcc/version_clock.ts";
 import { putLiving } from "../../../support/sharding/applied_store.ts";
@@ -24,6 +23,7 @@ import {
   watermarkKeepsPromises,
 } from "./replica_properties.ts";
 import * as fc from "../../../support/fast_check.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 const put = putText("a", "1");
 const holder = { kind: "read", owner: "test" } as const;
@@ -93,9 +93,9 @@ Deno.test("Replica.apply() refuses entries out of order and versions that fall",
   const first = driven.seal(putText("a", "1"));
   driven.apply(first);
   const again = { index: 2, term: 1, payload: first };
-  throws(() => driven.replica.apply(again), InvariantError);
+  throws(() => driven.replica.apply(again), expectedInvariant());
   const gap = { index: 9, term: 1, payload: driven.seal(putText("a", "2")) };
-  throws(() => driven.replica.apply(gap), InvariantError);
+  throws(() => driven.replica.apply(gap), expectedInvariant());
 });
 
 Deno.test(
@@ -156,9 +156,9 @@ Deno.test("Replica.abandon() lets the closed version go on, within the window in
 
 Deno.test("Replica.abandon() is of what was sealed", () => {
   const driven = new DrivenReplica(new SetClock());
-  throws(() => driven.replica.abandon(), InvariantError);
+  throws(() => driven.replica.abandon(), expectedInvariant());
   driven.run(put);
-  throws(() => driven.replica.abandon(), InvariantError);
+  throws(() => driven.replica.abandon(), expectedInvariant());
 });
 
 Deno.test("Replica.closedVersion does not fall over a restart, though the clock does", () => {

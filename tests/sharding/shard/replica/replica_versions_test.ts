@@ -7,6 +7,7 @@ import { SetClock } from "../../../support/sharding/driven_replica.ts";
 import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
 import { ModelEngine } from "../../../support/sharding/model_engine.ts";
 import * as fc from "../../../support/fast_check.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 function fixture() {
   const clock = new SetClock();
@@ -81,7 +82,7 @@ Deno.test("ReplicaVersions takes a leader's mark once its entry is applied, and 
   equal(versions.closed, 2_000);
   versions.marked(1_800, 2);
   equal(versions.closed, 2_000);
-  throws(() => versions.check(2_000), { message: /was closed/ });
+  throws(() => versions.check(2_000), expectedInvariant(/was closed/));
 });
 
 Deno.test("ReplicaVersions takes at once a mark whose entry is applied, whatever else it waits for", () => {
@@ -118,7 +119,7 @@ Deno.test("ReplicaVersions takes nothing back while the locks of transactions ca
 Deno.test("ReplicaVersions refuses a mark beyond all windows: no leader can have given it", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);
-  throws(() => versions.marked(201_001, 1), { message: /within a window/ });
+  throws(() => versions.marked(201_001, 1), expectedInvariant(/within a window/));
 });
 
 Deno.test("ReplicaVersions begins to lead above every window, and closes up to it", () => {
@@ -132,12 +133,12 @@ Deno.test("ReplicaVersions begins to lead above every window, and closes up to i
 
 Deno.test("ReplicaVersions draws nothing where it does not lead", () => {
   const { versions } = fixture();
-  throws(() => versions.seal(1), { message: /drawn by a leader/ });
+  throws(() => versions.seal(1), expectedInvariant(/drawn by a leader/));
   versions.lead(true);
   versions.seal(1);
   versions.lead(false);
-  throws(() => versions.seal(1), { message: /drawn by a leader/ });
-  throws(() => versions.lead(false), { message: /begins to lead, or stops/ });
+  throws(() => versions.seal(1), expectedInvariant(/drawn by a leader/));
+  throws(() => versions.lead(false), expectedInvariant(/begins to lead, or stops/));
 });
 
 Deno.test("ReplicaVersions forgets what it had sealed when it leads no more", () => {

@@ -1,8 +1,8 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { ChangeKind } from "../../../../sharding/shard/model/change_record.ts";
 import { ChangeEvents } from "../../../../sharding/shard/watch/event.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
 import { WatchFixture } from "../../../support/sharding/watch_fixture.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 function filled(): WatchFixture {
   const fixture = new WatchFixture();
@@ -48,5 +48,5 @@ Deno.test("ChangeEvents.of() returns nothing for a key that was replaced before 
 
 Deno.test("ChangeEvents.of() does not take an older value for the one of the record", () => {
   const events = new ChangeEvents(set, { store: filled(), version: 1_000_025 });
-  throws(() => events.of({ withPrevious: false }), InvariantError);
+  throws(() => events.of({ withPrevious: false }), expectedInvariant());
 });

@@ -4,7 +4,7 @@ import type { Watch, WatchBatch, WatchEvent } from "../../../../sharding/shard/a
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { WatchHub } from "../../../../sharding/shard/watch/hub.ts";
 import { watchOptions, watchOptionsDefault } from "../../../../sharding/shard/watch/queue.ts";
-import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";
+import { DiskError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 import { ManualClock } from "../../../support/manual_clock.ts";
 import {
@@ -16,6 +16,7 @@ import {
 } from "../../../support/sharding/watch_fixture.ts";
 import { nodeCriteria } from "./watch_over_node.ts";
 import { everyWatchHearsItsHistory } from "./watch_property.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 const first = 1_000_010;
 
@@ -465,7 +466,7 @@ Deno.test("watchOptions() lays what is given over the defaults, and refuses what
   const options = watchOptions({ watchCountMax: 3 });
   equal(options.watchCountMax, 3);
   equal(options.queueSizeBytesMax, watchOptionsDefault.queueSizeBytesMax);
-  throws(() => watchOptions({ pieceEventCountMax: 0 }), InvariantError);
+  throws(() => watchOptions({ pieceEventCountMax: 0 }), expectedInvariant());
 });
 
 Deno.test("a watch that is ahead of other shards and lags holds what all have closed", async () => {

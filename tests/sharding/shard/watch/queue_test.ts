@@ -5,7 +5,7 @@ import {
   watchOptions,
   WatchQueue,
 } from "../../../../sharding/shard/watch/queue.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
+import { expectedInvariant } from "../../../support/invariants.ts";
 
 function event(version: number): SharedEvent {
   const text = { key: "a", value: undefined, previous: undefined };
@@ -72,7 +72,7 @@ Deno.test("WatchQueue.fallBehind() of an empty queue begins in front of what is 
 Deno.test("WatchQueue.next() is asked one thing at a time, and ends with the watch", async () => {
   const watch = queue(home());
   const waiting = watch.next();
-  throws(() => void watch.next(), InvariantError);
+  throws(() => void watch.next(), expectedInvariant());
   watch.fail(new Error("planted"));
   await rejects(waiting, /planted/);
   equal(await watch.next(), undefined);
