@@ -795,6 +795,7 @@ export class Engine {
   }
 
   async #repair(ask: ContentSource): Promise<TableRepairOutcome> {
+    this.#lifecycle.check();
     let isCleared = false;
     try {
       const outcome = await repairTables({

@@ -178,6 +178,12 @@ export class GroupLog implements StoredLog {
     from: number,
     options: { readonly to?: number; readonly chunkSizeBytes?: number } = {},
   ): Generator<Entry, void, undefined> {
+    if (from <= this.base.index) {
+      // The caller continues a tree that has lost entries, such as an older copy.
+      const message = `Cannot read entry ${from} of group ${this.groupId}: ` +
+        `the log begins after entry ${this.base.index}`;
+      throw new ConsensusError("corruption", message);
+    }
     const { index: places } = this.#branch;
     const last = Math.min(places.last, options.to ?? Infinity);
     const { chunkSizeBytes } = options;

@@ -349,6 +349,7 @@ const codeOfShardError: Record<ShardErrorCode, ProblemCode> = {
   contended: "contended",
   disk_full: "disk_full",
   request_too_large: "request_too_large",
+  invalid_request: "invalid_request",
   deadline_exceeded: "deadline_exceeded",
   outcome_unknown: "outcome_unknown",
   version_vacuumed: "version_vacuumed",

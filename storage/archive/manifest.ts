@@ -99,8 +99,9 @@ function formatOf({ changes }: Pick<Backup, "changes">): number {
 function hasParts(backup: unknown): backup is Backup {
   const { cluster, rules, tables, changes } = Object(backup);
   if (changes !== undefined && !isCatalogChanges(changes)) return false;
-  // A restore makes a tree for each shard, and no cluster has as many.
-  if (cluster?.shardCount > 1_024) return false;
+  // A restore makes a tree for each shard, and no cluster has more.
+  const { shardCount = 1 } = Object(cluster);
+  if (!Number.isInteger(shardCount) || shardCount < 1 || shardCount > 1_024) return false;
   return typeof cluster?.clusterId === "string" && Array.isArray(rules) &&
     Array.isArray(tables) &&
     tables.every((table) =>

@@ -36,6 +36,7 @@ import { SstableReader } from "../reads/sstable_reader.ts";
 import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import type { EditFold, LeveledTable, VersionEdit } from "./version_edit.ts";
 import { type TableSet, VersionSet } from "./version_set.ts";
+import { findOverlaps } from "./check.ts";
 
 /** Tables that are opened in parallel. Their indexes may all be decoded in one turn. */
 const openCountAtOnce = 8;
@@ -118,6 +119,10 @@ export class TreeFiles {
     const files = new TreeFiles(config, state.manifest, state.fold);
     try {
       const added = state.fold.tables();
+      const [overlap] = findOverlaps(added);
+      if (overlap !== undefined) {
+        throw new StorageError("corruption", `Cannot open ${config.directory}: ${overlap.message}`);
+      }
       files.#set.apply(
         { removed: [], added },
         await files.#openReaders(added, { mayBeDamaged: true }),

@@ -12,6 +12,7 @@
  *  - `contended`: transactions held one of its keys until its time ran out; waiting helps.
  *  - `disk_full`: writes need room; reads go on.
  *  - `request_too_large`: too large to be served at once; smaller parts may work.
+ *  - `invalid_request`: a key, a version or an operand is out of range.
  *  - `deadline_exceeded`: its time ran out before it took effect.
  *  - `outcome_unknown`: it may or may not have been applied, now or later.
  *  - `version_vacuumed`: this version is not kept any more; `oldestVersion` is the oldest that is.
@@ -33,6 +34,7 @@ export const shardErrorCodes = [
   "contended",
   "disk_full",
   "request_too_large",
+  "invalid_request",
   "deadline_exceeded",
   "outcome_unknown",
   "version_vacuumed",

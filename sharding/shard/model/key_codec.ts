@@ -18,18 +18,14 @@
  *
  * @module
  */
-import {
-  type ByteReader,
-  type ByteWriter,
-  invariant,
-  MalformedBytesError,
-} from "../../../storage/env/mod.ts";
+import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
   keySizeBytesMax,
   linkedKeyOf,
   linkSpace,
   userSpace,
 } from "../../../storage/definitions.ts";
+import { ShardError } from "./errors.ts";
 
 const userTag = userSpace.charCodeAt(0);
 
@@ -95,12 +91,12 @@ export function commonRange(left: KeyRange, right: KeyRange): KeyRange | undefin
   return end === undefined || start < end ? { start, end } : undefined;
 }
 
-/** Appends a user key. */
+/** Appends a user key. @throws {ShardError} `invalid_request` */
 export function encodeUserKey(out: ByteWriter, key: string): void {
-  invariant(
-    key.length >= 1 && key.length <= keySizeBytesMax,
-    () => `A key has 1 to ${keySizeBytesMax} bytes: ${key.length}`,
-  );
+  if (key.length < 1 || key.length > keySizeBytesMax) {
+    const message = `Cannot use a key of ${key.length} bytes: expected 1 to ${keySizeBytesMax}`;
+    throw new ShardError("invalid_request", message);
+  }
   out.varint(userSpace.length + key.length);
   out.u8(userTag);
   out.latin1(key);
@@ -115,12 +111,11 @@ export function decodeUserKey(reader: ByteReader): string {
   return reader.latin1(sizeBytes - userSpace.length);
 }
 
-/** Appends a version. `ByteReader.u64` reads it. */
+/** Appends a version. `ByteReader.u64` reads it. @throws {ShardError} `invalid_request` */
 export function encodeVersion(out: ByteWriter, version: number): void {
-  invariant(
-    Number.isSafeInteger(version) && version >= 0,
-    () => `A version is a safe integer from 0 up: ${version}`,
-  );
+  if (!Number.isSafeInteger(version) || version < 0) {
+    throw new ShardError("invalid_request", `Cannot use version ${version}: it is out of range`);
+  }
   out.u64(version);
 }
 

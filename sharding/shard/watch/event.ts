@@ -172,6 +172,8 @@ function hasNewConflict(key: string, { store, version }: EventSource): boolean {
 /** Returns a copy of the value that a change has written. */
 function storedValue(treeKey: string, { store, version }: EventSource): Uint8Array {
   const entry = store.entry(treeKey, version);
+  // A Raft snapshot replaces the tree before it ends the holds. Unlike `entry`, `get` then throws `version_vacuumed`.
+  if (entry?.version !== version) store.get(treeKey, version);
   invariant(
     entry !== undefined && entry.version === version && entry.kind === EntryKind.value,
     () => `A change record names a value at ${version} that is not there`,

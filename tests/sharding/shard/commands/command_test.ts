@@ -24,7 +24,6 @@ import { asLeader } from "./entry_arbitraries.ts";
 import { identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
 import * as fc from "../../../support/fast_check.ts";
-import { expectedInvariant } from "../../../support/invariants.ts";
 
 const defaults = { valueSizeBytesMax: 1_000 };
 
@@ -455,7 +454,7 @@ const poison: { name: string; command: Command | UpkeepCommand }[] = [
 ];
 for (const { name, command } of poison) {
   Deno.test(`encodeCommand() refuses ${name}, which no replica could read back`, () => {
-    throws(() => encoded(command), expectedInvariant());
+    throws(() => encoded(command), { code: "invalid_request" });
   });
 }
 

@@ -10,7 +10,6 @@ import {
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
 import * as fc from "../../../support/fast_check.ts";
-import { expectedInvariant } from "../../../support/invariants.ts";
 
 const keys = [
   { name: "one byte", key: "\0" },
@@ -28,7 +27,7 @@ for (const { name, key } of keys) {
 
 Deno.test("encodeUserKey() refuses what no replica could read back", () => {
   for (const key of ["", "x".repeat(2_049)]) {
-    throws(() => encodeUserKey(new ByteWriter(), key), expectedInvariant());
+    throws(() => encodeUserKey(new ByteWriter(), key), { code: "invalid_request" });
   }
 });
 
@@ -43,7 +42,7 @@ Deno.test("encodeVersion() takes safe integers only", () => {
   encodeVersion(out, Number.MAX_SAFE_INTEGER);
   equal(new ByteReader(out.copy()).u64(), Number.MAX_SAFE_INTEGER);
   for (const version of [NaN, -1, 0.5, 2 ** 53]) {
-    throws(() => encodeVersion(new ByteWriter(), version), expectedInvariant());
+    throws(() => encodeVersion(new ByteWriter(), version), { code: "invalid_request" });
   }
 });
 
