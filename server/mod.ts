@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { DescriptorReserve, type Timer } from "../storage/env/mod.ts";
+import { DescriptorReserve, onBrokenInvariant, type Timer } from "../storage/env/mod.ts";
 import { ApiListener } from "./http/api_listener.ts";
 import { assemble, type Assembly, type HostParts } from "./assemble.ts";
 import { withAbsolutePaths } from "./config/absolute_paths.ts";
@@ -59,6 +59,8 @@ export interface ServerOptions {
   /**
    * Called once when it is not safe to go on, for example after a failed sync. Nothing is acknowledged
    * any more. The process should end: the next start recovers everything that is durable.
+   *
+   * A broken invariant is reported to all running servers of the thread, and they stop.
    */
   onFatal?(error: unknown): void;
 }
@@ -126,6 +128,7 @@ class NodeServer implements Server {
   /** Set once the listeners are those that stay. */
   #handle: Assembly["handle"] | undefined;
   #isFatal = false;
+  #invariants: Disposable | undefined;
   #reloader: CredentialReloader | undefined;
   #starting: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
@@ -153,12 +156,20 @@ class NodeServer implements Server {
   }
 
   start(): Promise<void> {
-    this.#starting = this.#start();
+    this.#invariants ??= onBrokenInvariant((error) => {
+      // The handler of an embedding program may return. Its own call of `stop` receives any failure.
+      queueMicrotask(() => this.stop().catch(() => {}));
+      this.#fail(error);
+    });
+    this.#starting = this.#start().catch((error) => {
+      this.#invariants?.[Symbol.dispose]();
+      throw error;
+    });
     return this.#starting;
   }
 
   stop(): Promise<void> {
-    this.#stopping ??= this.#stop();
+    this.#stopping ??= this.#stop().finally(() => this.#invariants?.[Symbol.dispose]());
     return this.#stopping;
   }
 
@@ -399,7 +410,8 @@ class NodeServer implements Server {
     if (this.#isFatal) return;
     this.#isFatal = true;
     const message = error instanceof Error ? `${error.name}: ${error.message}` : String(error);
-    this.#assembly?.logger.log("error", "fatal", { error: message });
+    const stack = error instanceof Error ? error.stack : undefined;
+    this.#assembly?.logger.log("error", "fatal", { error: message, stack });
     this.#options.onFatal?.(error);
   }
 }

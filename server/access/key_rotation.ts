@@ -5,7 +5,6 @@
  * @module
  */
 import type { EncryptionView, VacuumRequest } from "../node/mod.ts";
-import { InvariantError } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { NodeQuestion } from "../http/node_question.ts";
 
@@ -65,7 +64,7 @@ export class KeyRotation {
   }
 
   #answer({ begun, ioBytesPerSecond }: Question): NodeKeys {
-    const { node, config, onFatal } = this.#context;
+    const { node, config } = this.#context;
     if (!this.#isWorking && !begun.includes(config.nodeName)) {
       this.#isWorking = true;
       this.#reason = null;
@@ -74,7 +73,6 @@ export class KeyRotation {
       }, (error) => {
         this.#isWorking = false;
         this.#reason = error instanceof Error ? error.message : String(error);
-        if (error instanceof InvariantError) onFatal(error);
       });
     }
     return { ...node.encryption(), isWorking: this.#isWorking, reason: this.#reason };

@@ -7,12 +7,20 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import { DiskError } from "../../storage/env/mod.ts";
+import { DiskError, isolateInvariants } from "../../storage/env/mod.ts";
 import { ArchiveError, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 
+/** Runs a job that never calls into the node. A bug fails only the job. @throws {ArchiveError} `invalid_archive` */
+export function runScratchJob<Result>(
+  job: () => Promise<Result>,
+  signal?: AbortSignal,
+): Promise<Result> {
+  return withArchiveErrors(() => isolateInvariants(job), signal);
+}
+
 /** Runs a job, and turns an internal error into an ordinary failure. @throws {ArchiveError} `invalid_archive` */
-export async function runScratchJob<Result>(
+export async function withArchiveErrors<Result>(
   job: () => Promise<Result>,
   signal?: AbortSignal,
 ): Promise<Result> {

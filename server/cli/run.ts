@@ -13,12 +13,16 @@ import type { CliIo } from "./cli_io.ts";
 import type { CommandLine } from "./support/command_line.ts";
 import { addSummaries, commandEntries, programOutline, takesKeys } from "./outline.ts";
 import { permissionAdvice } from "../config/permission_advice.ts";
+import { onBrokenInvariant } from "../../storage/env/invariant.ts";
 
 /** Runs a command line and returns the exit code. Never rejects. */
 export async function runCli(args: readonly string[], io: CliIo): Promise<number> {
   // Commander prints synchronously. Its text is written at the end.
   let printed = "";
   const { program, load } = commandLine(io, (text) => printed += text);
+  // A command may clean up after a broken invariant, but must not succeed.
+  let broken: Error | undefined;
+  using _invariants = onBrokenInvariant((error) => broken ??= error);
   try {
     try {
       // A `preSubcommand` hook would be too late: by then, commander has set the defaults of `--no-` options.
@@ -28,6 +32,7 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
     } finally {
       if (printed !== "") await io.write(printed);
     }
+    if (broken !== undefined) throw broken;
     return exitCodes.done;
   } catch (error) {
     const { code, message, exitCode } = failureOf(error);

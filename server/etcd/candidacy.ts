@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { InvariantError, runSteps } from "../../storage/env/mod.ts";
+import { runSteps } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { submit } from "../access/gate.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
@@ -90,7 +90,7 @@ export class Candidacy {
     leader: LeaderMonitor,
   ): Promise<{ createdAt: number; revision: number }> {
     const { exchange, messageSizeBytes } = this.#call;
-    const { resources, context: { clock, onFatal } } = exchange;
+    const { resources, context: { clock } } = exchange;
     // It watches its own key and the one ahead. `wait` counts one of the two.
     const count = 1 + Math.floor(messageSizeBytes / bytesPerWatch);
     resources.admitStream("watches", count + 1);
@@ -109,7 +109,7 @@ export class Candidacy {
       const timer = clock.setTimer(withdrawalWaitMs, resolve);
       joining.then((own) => this.#withdraw(own)).finally(release).finally(resolve)
         // Otherwise the key is gone, or nothing but its lease can remove it.
-        .catch((error) => error instanceof InvariantError && onFatal(error));
+        .catch(() => {});
       await promise;
       timer.cancel();
       throw error;

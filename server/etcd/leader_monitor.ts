@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { InvariantError, PeriodicTask } from "../../storage/env/mod.ts";
+import { PeriodicTask } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { ShardError } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -87,7 +87,6 @@ export class LeaderMonitor {
         else ready.body?.cancel().catch(() => {});
       }, (error) => {
         if (this.#observers.delete(observer)) reject(error);
-        else if (error instanceof InvariantError) this.#context.onFatal(error);
       });
     });
   }

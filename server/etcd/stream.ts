@@ -8,7 +8,6 @@
  */
 import { Buffer } from "node:buffer";
 import { STATUS_CODES } from "node:http";
-import { InvariantError } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import type { Holder } from "../http2/memory.ts";
 import type { TimeLimited, TimeoutReason } from "../middleware/timeouts.ts";
@@ -154,8 +153,7 @@ export class MessageStream {
 
   /** Ends the call with the status of an error, after the queued messages. It accepts no further ones. */
   finishWith(error: unknown): void {
-    const { logger, onFatal } = this.#call.exchange.context;
-    if (error instanceof InvariantError) onFatal(error);
+    const { logger } = this.#call.exchange.context;
     if (this.ended.aborted) return;
     const { problem, isOurs } = problemOf(error);
     const { code, detail, grpcStatus } = asRetryable(problem, true);

@@ -12,7 +12,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../storage/env/mod.ts";
 import { type ProblemBody, problemOf } from "../wire/errors.ts";
 import { forwardedHeader } from "../forwarding/passed_requests.ts";
 import { answerSizeBytesSmall } from "../middleware/answer_memory.ts";
@@ -66,7 +65,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   }
 
   async start(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
-    const { context: { logger, onFatal }, requestId } = this.#exchange;
+    const { context: { logger }, requestId } = this.#exchange;
     const giveBack = this.#exchange.resources.keepPlace();
     const { promise, resolve: tellStatus } = Promise.withResolvers<number>();
     this.#exchange.resources.isUnsheddable = true;
@@ -77,7 +76,6 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
       await this.#answer(controller);
       tellStatus(status);
     } catch (error) {
-      if (error instanceof InvariantError) onFatal(error);
       const { problem } = problemOf(error);
       this.#exchange.answered = problem;
       status = problem.status;
@@ -122,7 +120,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
         return;
       } catch (error) {
         const isOver = this.#isGone || closing.aborted || !isTrouble(problemOf(error).problem);
-        if (isOver || error instanceof InvariantError) throw error;
+        if (isOver) throw error;
         await clock.sleep(pauseMs);
         // Not as a refusal: this attempt may have been applied.
         if (exchange.caller.isEnded === true) throw error;

@@ -11,7 +11,6 @@
  * @module
  */
 import { type Freshness, ShardError, type Watch } from "../node/mod.ts";
-import { InvariantError } from "../../storage/env/mod.ts";
 import { problemOf } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { StreamPacer } from "../middleware/stream_pacer.ts";
@@ -158,7 +157,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   }
 
   async #lookAgain(): Promise<void> {
-    const { context: { clock, logger, onFatal } } = this.#exchange;
+    const { context: { clock, logger } } = this.#exchange;
     this.#isStale = false;
     // Without watches this node may have missed something.
     const kind = this.#watches.length === 0 ? "linearizable" : "eventual";
@@ -169,7 +168,6 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       this.#retryEndMs = undefined;
     } catch (error) {
       const { isOurs } = problemOf(error);
-      if (error instanceof InvariantError) onFatal(error);
       if (isOurs) logger.log("error", "watch_failed", { error: String(error) });
       if (!(error instanceof ShardError) || finalCodes.has(error.code)) return this.#finish();
       if (clock.monotonicMs() >= retryEndMs) return this.#finish();

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger, type Random } from "../../storage/env/mod.ts";
+import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
 import type {
   Reconciliation,
   ReconciliationChange,
@@ -106,7 +106,6 @@ export class Reconciler {
         }
         await pause(pollMs, { clock, signal });
       } catch (error) {
-        if (error instanceof InvariantError) throw error;
         logger.log("warn", "reconciliation_waits", { reason: String(error) });
         await pause(retryMs, { clock, signal });
       }

@@ -6,7 +6,12 @@
  * @module
  */
 import { tidyThread } from "../node/mod.ts";
-import { DenoDisk, DescriptorReserve, type Logger } from "../../storage/env/mod.ts";
+import {
+  DenoDisk,
+  DescriptorReserve,
+  type Logger,
+  onBrokenInvariant,
+} from "../../storage/env/mod.ts";
 import { assemble, type Assembly, consoleLogger } from "../assemble.ts";
 import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
@@ -19,6 +24,8 @@ const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">
 const closing = new AbortController();
 const reserveCount = 16;
 let assembly: Assembly | undefined;
+
+onBrokenInvariant(onFatal);
 
 scope.onmessage = ({ data }: MessageEvent<ThreadStart>) => {
   scope.onmessage = ({ data }: MessageEvent<PortEnd>) => assembly?.serve(new Port(data, onFatal));

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { garbageChecks, SystemClock } from "../../storage/env/mod.ts";
+import { garbageChecks, onBrokenInvariant, SystemClock } from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
@@ -35,6 +35,8 @@ function run({ setup, ends, address }: FrontStart): void {
   const [port] = ports;
   const front = new Front({ setup, ports, clock, meter: new ThreadMeter(clock), onFatal });
   const { bodies, context: { logger, config: { memoryLimitBytes } } } = front.server;
+  // A port may be in the middle of a message.
+  onBrokenInvariant((error) => queueMicrotask(() => onFatal(error)));
   for (const kind of ["error", "unhandledrejection"] as const) {
     globalThis.addEventListener(kind, (event) => {
       event.preventDefault();

@@ -22,7 +22,7 @@
  * @module
  */
 import { ArchiveError, LinkError, ShardError } from "../node/mod.ts";
-import { ByteReader, ByteWriter, invariant, InvariantError } from "../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, invariant } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { readData, writeData } from "./data_codec.ts";
 import { closePort, type Defer, type PortEnd, Ring } from "./ring.ts";
@@ -86,7 +86,7 @@ export class Port {
   #isClosed = false;
 
   /**
-   * @param onFatal Hears of a broken invariant in a handler, and of any failure in that of a note.
+   * @param onFatal Called when the handler of a note fails, since no caller receives that error.
    * @param defer With that of a simulation, two ends in one thread run in virtual time.
    */
   constructor(end: PortEnd, onFatal: (error: unknown) => void, defer: Defer = setImmediate) {
@@ -230,8 +230,8 @@ export class Port {
   }
 
   #fail(id: number, error: unknown): void {
-    if (id === 0 || error instanceof InvariantError) this.#onFatal(error);
-    if (id !== 0) this.#add(failureCode, id, writeData, plainError(error));
+    if (id === 0) this.#onFatal(error);
+    else this.#add(failureCode, id, writeData, plainError(error));
   }
 
   /** Adds an item to the message of this turn. A hot path: the content comes without a closure. */
@@ -340,7 +340,7 @@ function writeNamed(out: ByteWriter, name: string, data: unknown): void {
 /** An error as plain data. */
 export type PlainError = Pick<Error, "name" | "message" | "stack">;
 
-const errorClasses = [ShardError, RequestError, ArchiveError, LinkError, InvariantError];
+const errorClasses = [ShardError, RequestError, ArchiveError, LinkError];
 
 /** Returns an error as plain data, for one that stands within an answer. Its cause stays behind. */
 export function plainError(thrown: unknown): PlainError {

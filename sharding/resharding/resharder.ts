@@ -27,7 +27,7 @@
  * @module
  */
 import { ConsensusError, PeerCallError } from "../../consensus/mod.ts";
-import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
+import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import type { NodeIdentity } from "../cluster/directory/identity.ts";
 import type { MetaMachine } from "../cluster/directory/meta_machine.ts";
@@ -319,7 +319,6 @@ export class Resharder {
 
   /** Logs a failure of the world. @throws Anything else. */
   #tellFailure(error: unknown): void {
-    if (error instanceof InvariantError) throw error;
     if (this.#stopping.signal.aborted || error === this.#attempt?.aborter.signal.reason) return;
     const failure = toShardError(error);
     const isWorlds = failure instanceof ShardError || failure instanceof ConsensusError ||

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger, Slices } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, Slices } from "../../storage/env/mod.ts";
 import { dropsOf, ReadTask } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { watchRefusal } from "../shard/model/write_fence.ts";
@@ -235,9 +235,7 @@ export class PulledChanges implements PulledWatches {
       if (lane.name === "near") this.#head = Math.max(this.#head, through);
       hasMore = await this.#read(members, { through, deadlineMs });
     } catch (error) {
-      if (error instanceof InvariantError || !(toShardError(error) instanceof ShardError)) {
-        throw error;
-      }
+      if (!(toShardError(error) instanceof ShardError)) throw error;
       logger.log("debug", "watches_wait", { reason: String(error) });
       await pause(lookMs, { clock, signal: this.#stopping.signal });
     }

@@ -11,6 +11,7 @@ import {
   DenoDisk,
   garbageChecks,
   KeyRing,
+  onBrokenInvariant,
   secureRandom,
   SystemClock,
 } from "../env/mod.ts";
@@ -47,6 +48,10 @@ const garbageBytesMax = 12 * 1_048_576;
 const scope = globalThis as unknown as WorkerScope;
 const clock = new SystemClock();
 let pacer: IoPacer | undefined;
+let failJob: ((error: Error) => void) | undefined;
+
+// The executor reports the reply in the thread of the node.
+onBrokenInvariant((error) => failJob?.(error));
 
 scope.onmessage = ({ data }) => {
   if (data === "lift") return pacer?.lift();
@@ -59,7 +64,10 @@ scope.onmessage = ({ data }) => {
     undefined,
     data.keys && new KeyRing(data.keys, { random: secureRandom }),
   );
-  compact(data, { disk, pacer }).then(
+  const merging = Promise.withResolvers<CompactionOutcome>();
+  failJob = merging.reject;
+  compact(data, { disk, pacer }).then(merging.resolve, merging.reject);
+  merging.promise.then(
     (outcome) => scope.postMessage({ ok: true, outcome }),
     (error: unknown) => scope.postMessage(replyOf(error)),
   );

@@ -127,7 +127,7 @@ const modules: readonly Module[] = [
   {
     name: "env",
     files: /^storage\/env\//,
-    entryPoints: ["storage/env/mod.ts"],
+    entryPoints: ["storage/env/mod.ts", "storage/env/invariant.ts"],
     uses: [],
     isDeterministic: true,
   },

@@ -56,6 +56,14 @@ const rules: { name: string; find: () => string[] }[] = [
     name: "every setting is read",
     find: () => unreadSettings(tree, { apiSettings, startupSettings }),
   },
+  {
+    name: "no source file creates or catches an InvariantError by hand",
+    find: () =>
+      codePaths(tree).filter((path) =>
+        !path.startsWith("tests/") && path !== "storage/env/invariant.ts" &&
+        /(new|instanceof) InvariantError/.test(tree.get(path) ?? "")
+      ),
+  },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
   { name: "guarantees and their tests cite the same IDs", find: () => unmatchedGuarantees(tree) },
   { name: "files named in documents exist", find: () => missingFiles(tree) },

@@ -4,7 +4,6 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { InvariantError } from "../../storage/env/mod.ts";
 import { ShardError, type ShardErrorCode } from "../../server/node/mod.ts";
 import { harness, problem, put } from "../support/server/harness.ts";
 
@@ -207,13 +206,6 @@ Deno.test("an unexpected error is a 500 that is logged and reveals nothing", asy
   equal(h.lines[0].event, "request_failed");
   match(String(h.lines[0].fields.error), /planted secret/);
   deepEqual(h.fatal, []);
-});
-
-Deno.test("a broken invariant ends the process", async () => {
-  const h = harness();
-  h.database.failure = new InvariantError("planted");
-  await problem(await h.send("GET", "/v1/kv/a"), 500, "internal_error");
-  deepEqual(h.fatal, [h.database.failure]);
 });
 
 Deno.test("a request keeps its valid X-Request-Id, or gets a new one", async () => {

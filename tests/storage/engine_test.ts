@@ -23,6 +23,7 @@ import {
   tinyOptions,
 } from "../support/storage/engine_fixture.ts";
 import * as fc from "../support/fast_check.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 const keyArbitrary = fc.integer({ min: 0, max: 30 }).map((n) => `k${String(n).padStart(2, "0")}`);
 const writeArbitrary = fc.record({
@@ -462,4 +463,10 @@ Deno.test("Engine.writeLate() writes below the last version, goes with its entry
   await engine.flush();
   equal(textAt(engine, "ka", late), "late");
   await engine.close();
+});
+
+Deno.test("Engine.repair() fails with closed on a closed engine", async () => {
+  const engine = await openEngine({ disk: new MemoryDisk() });
+  await engine.close();
+  await rejects(engine.repair(() => Promise.resolve(new Uint8Array(0))), { code: "closed" });
 });

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { type JobState, JobTracker } from "../../../storage/env/mod.ts";
+import { isolateInvariants, type JobState, JobTracker } from "../../../storage/env/mod.ts";
 import {
   type Backup,
   backUpNewer,
@@ -32,7 +32,7 @@ import { archivedJournal } from "../archived_journal.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
 import { backUpFull, type BackupOutcome } from "./full_backup.ts";
 import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
-import { isOperationalError, runScratchJob } from "../scratch_job.ts";
+import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 
 const lookMs = 60_000;
 const failedLookMs = 5_000;
@@ -299,7 +299,7 @@ export class ArchiveJobs {
       signal.throwIfAborted();
       const job = () => this.#carryOut(kind, onProgress);
       // A full backup flushes the node's own trees and pins their tables.
-      const result = await (kind === "full" ? job() : runScratchJob(job, signal));
+      const result = await (kind === "full" ? job() : withArchiveErrors(job, signal));
       const lastTookMs = Math.round(clock.monotonicMs() - startedMs);
       this.#counts[kind] = {
         ...counts,
@@ -352,7 +352,9 @@ export class ArchiveJobs {
       case "expire": {
         const { keepMs, keepFullCount } = this.#schedule;
         const past = work.folder.slice(0, -1);
-        const expired = await expireTimelines({ ...work, past, keepMs, keepFullCount });
+        const expired = await isolateInvariants(() =>
+          expireTimelines({ ...work, past, keepMs, keepFullCount })
+        );
         this.#isExpireDue = false;
         return expired;
       }
@@ -360,7 +362,9 @@ export class ArchiveJobs {
         const { shippedBytes } = work;
         const atMs = this.#nowMs;
         const { position } = work.state();
-        const gathered = await this.#gatherer.run({ position, signal: work.signal });
+        const gathered = await isolateInvariants(() =>
+          this.#gatherer.run({ position, signal: work.signal })
+        );
         this.#gathered = { atMs, shippedBytes };
         for (const what of gathered.damaged) this.#noteDamage(what);
         return gathered;
@@ -414,13 +418,15 @@ export class ArchiveJobs {
     await work.archived(await work.present());
     const { position } = work.state();
     const job = work.random.below(2 ** 32).toString(16).padStart(8, "0");
-    const made = await backUpNewer({
-      ...work,
-      kind,
-      job,
-      position,
-      onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
-    });
+    const made = await isolateInvariants(() =>
+      backUpNewer({
+        ...work,
+        kind,
+        job,
+        position,
+        onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
+      })
+    );
     if (made === undefined) return { kind, from: position, to: position, sizeBytes: 0, tookMs: 0 };
     if (made.fullBecause !== undefined) {
       work.logger.log("info", "full_backup_instead", { kind, reason: made.fullBecause });
@@ -447,7 +453,7 @@ export class ArchiveJobs {
       onProgress({ doneBytes, totalBytes });
     };
     const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedJournal };
-    const { problems } = await verifyBackup({ ...access, piece });
+    const { problems } = await isolateInvariants(() => verifyBackup({ ...access, piece }));
     if (problems.length === 0) {
       this.#isExpireDue = true;
       this.#failures.delete("verify");

@@ -18,7 +18,7 @@ import {
   PeerCallError,
   peerSupports,
 } from "../../../consensus/mod.ts";
-import { InvariantError, type Random } from "../../../storage/env/mod.ts";
+import type { Random } from "../../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
 import {
   folderLayouts,
@@ -75,8 +75,6 @@ export interface ArchivingNode extends HostedFolder {
   readonly shards: ArchiveWork["shards"];
   readonly placed?: ArchiveWork["placed"];
   readonly offsets?: ArchiveWork["offsets"];
-  /** Called with errors after which the process must end. */
-  onFatal(error: unknown): void;
   /** Returns false while the cluster has no log of its own to ship: see `cluster_role.ts`. */
   ownsTimeline?(): boolean;
   /** Returns a store that refuses uploads once the timeline has a successor. */
@@ -291,7 +289,6 @@ export class Archiver {
           isNew = true;
         }
       } catch (error) {
-        if (error instanceof InvariantError) return node.onFatal(error);
         const isMoved = error instanceof PlaceLostError;
         const level = isMoved || signal.aborted ? "info" : "warn";
         logger.log(level, "archiver_ended", { target, reason: String(error) });

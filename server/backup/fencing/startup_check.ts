@@ -5,7 +5,7 @@
  * @module
  */
 import { peerSupports } from "../../../consensus/mod.ts";
-import { InvariantError, withTimeLimit } from "../../../storage/env/mod.ts";
+import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ArchivingNode } from "../archiving/archiver.ts";
@@ -72,7 +72,7 @@ export class StartupCheck {
           nodeId !== identity.nodeId && (role === "data" || role === "learner") &&
           channel.isConnected(nodeId) && peerSupports(channel, nodeId, "timelines")
         )
-        .map(({ nodeId }) => calls.atNode(nodeId, call, { deadlineMs }).catch(failed));
+        .map(({ nodeId }) => calls.atNode(nodeId, call, { deadlineMs }).catch(() => false));
       if (!(await untilStopped(Promise.all(asked), signal))?.includes(true)) break;
       await pause(fencePollMs, { clock, signal });
     }
@@ -83,11 +83,6 @@ export class StartupCheck {
     const { control, clock, signal } = this.#config;
     if (signal.aborted) return false;
     const refreshed = control.refreshAccess({ deadlineMs: clock.monotonicMs() + checkMsMax });
-    return await untilStopped(refreshed.then(() => true, failed), signal) === true;
+    return await untilStopped(refreshed.then(() => true, () => false), signal) === true;
   }
-}
-
-function failed(error: unknown): false {
-  if (error instanceof InvariantError) throw error;
-  return false;
 }

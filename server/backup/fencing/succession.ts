@@ -4,13 +4,7 @@
  *
  * @module
  */
-import {
-  type Clock,
-  errorText,
-  InvariantError,
-  type Logger,
-  withTimeLimit,
-} from "../../../storage/env/mod.ts";
+import { type Clock, errorText, type Logger, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   type ObjectStore,
@@ -107,7 +101,6 @@ export class Succession {
       );
     } catch (error) {
       // No failure to record it may hold up a failover.
-      if (error instanceof InvariantError) throw error;
       logger.log("warn", "promotion_unrecorded", { reason: errorText(error) });
       return [
         `the promotion is not recorded in the archive yet (see promotion_unrecorded in the log), so the old primary ` +

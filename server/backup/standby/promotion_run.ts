@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, errorText, InvariantError } from "../../../storage/env/mod.ts";
+import { type Clock, errorText } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, pendingBase, versionMax } from "../../../storage/mod.ts";
 import { defaultTarget } from "../../../sharding/cluster/state/standby_control.ts";
 import type {
@@ -93,9 +93,7 @@ export class PromotionRun {
       const isTransient = error instanceof ShardError && error.code !== "upgrading";
       const isTolerated = error instanceof ArchiveError ||
         (promotion !== undefined && !isTransient);
-      if (!isTolerated || error instanceof InvariantError || this.#config.signal.aborted) {
-        throw error;
-      }
+      if (!isTolerated || this.#config.signal.aborted) throw error;
       // The failure may pass, and the last writes are at stake.
       if (++this.#failureCount < failureCountMax) {
         await pause(retryMs, this.#config);

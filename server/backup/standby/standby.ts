@@ -10,7 +10,6 @@ import {
   type Clock,
   type Disk,
   errorText,
-  InvariantError,
   type Logger,
   type Random,
 } from "../../../storage/env/mod.ts";
@@ -583,7 +582,6 @@ export class Standby {
         await this.#attempt(signal);
         this.#stalls.set("replay", undefined);
       } catch (error) {
-        if (error instanceof InvariantError) throw error;
         if (signal.aborted) return;
         this.#importFailure = undefined;
         this.#stalls.set("replay", errorText(error));

@@ -9,7 +9,6 @@
 import {
   type Clock,
   errorText,
-  InvariantError,
   type Logger,
   PeriodicTask,
   type RunResult,
@@ -75,7 +74,6 @@ export class StartupDelay {
         if (!outcome.isDone) return this.#warn(outcome.reason);
         logger.log("info", "standby_delay_changed", { delayMs, previousMs: standby.delayMs });
       } catch (error) {
-        if (error instanceof InvariantError) throw error;
         return logger.log("debug", "standby_delay_not_shared", { reason: errorText(error) });
       }
     }

@@ -9,7 +9,6 @@
 import {
   type Clock,
   errorText,
-  InvariantError,
   type Logger,
   PeriodicTask,
   type RunResult,
@@ -104,7 +103,6 @@ export class Rejoin {
     try {
       await this.attempt();
     } catch (error) {
-      if (error instanceof InvariantError) throw error;
       const reason = errorText(error);
       if (++this.#attemptCount < quietAttemptCount || reason === this.#loggedReason) return;
       this.#loggedReason = reason;
@@ -124,7 +122,6 @@ export class Rejoin {
         if (found !== undefined) return found.next;
         findings.push(`it is not in ${url}`);
       } catch (error) {
-        if (error instanceof InvariantError) throw error;
         findings.push(`${url} cannot be read (${errorText(error)})`);
       }
     }

@@ -21,6 +21,7 @@ import { required, textField, word } from "../../wire/fields.ts";
 import { listSchema, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
+import { isolateInvariants } from "../../../storage/env/mod.ts";
 
 /** The parameter that chooses among several archives. */
 export const archiveTarget = textField(
@@ -112,7 +113,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
             kind: "backup",
             // A dry run is not the running job that deletes, nor one name that which keeps another.
             parameters: { ...parameters, ...given },
-            isIsolated: true,
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();
@@ -125,7 +125,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
                 onProgress,
                 scratch,
               };
-              const result = await runArchiveTask(task, tools, given);
+              // A task uses only the archive and scratch files.
+              const result = await isolateInvariants(() => runArchiveTask(task, tools, given));
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;

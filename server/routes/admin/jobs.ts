@@ -13,7 +13,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
@@ -49,8 +48,6 @@ export interface Work {
   readonly kind: JobKind;
   /** Shown with the job. */
   readonly parameters: object;
-  /** The work uses only an archive and scratch files, so a bug in it does not stop the node. */
-  readonly isIsolated?: boolean;
   /** Resolves with the result. */
   run(onProgress: (progress: Progress) => void): Promise<object>;
 }
@@ -143,8 +140,8 @@ export class Jobs {
     return response;
   }
 
-  #start({ kind, parameters, isIsolated, run }: Work): Job {
-    const { config, logger, onFatal } = this.#context;
+  #start({ kind, parameters, run }: Work): Job {
+    const { config, logger } = this.#context;
     const id = `${config.nodeName}-${this.#nextNumber++}`;
     const job: Job = {
       id,
@@ -165,7 +162,6 @@ export class Jobs {
           const reason = error instanceof Error ? error.message : String(error);
           logger.log("error", "job_failed", { job: id, kind, reason });
           this.#update(id, { state: "failed", reason, finishedAt: this.#now() });
-          if (error instanceof InvariantError && isIsolated !== true) onFatal(error);
         },
       );
     return job;

@@ -7,7 +7,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { documentForm, isInvalidJson, type NewValue, traitsOf } from "../../node/mod.ts";
@@ -98,8 +97,8 @@ async function examine(
       `append adds bytes, so the value of ${excerpt(keyText(key) ?? key)} is not valid JSON now; ` +
         'to extend an array, use a JSON Patch: [{"op":"add","path":"/-","value":...}]',
     );
-  } catch (error) {
-    if (error instanceof InvariantError) throw error;
+  } catch {
+    // A failed read only loses the warning.
   }
 }
 

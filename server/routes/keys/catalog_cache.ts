@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { Catalog } from "../../node/mod.ts";
@@ -59,8 +58,7 @@ export class CatalogCache<Value> {
         freshness: { kind: "eventual" },
       });
       state.value = this.#derive(catalog);
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
+    } catch {
       [state.readsLeft, state.refillAtMs] = [0, nowMs + pauseAfterFailureMs];
     } finally {
       state.isReading = false;

@@ -11,7 +11,7 @@ import {
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
-import { InvariantError, latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import {
@@ -228,11 +228,8 @@ export const historyRoutes: readonly WorkerRoute[] = tagged("Keys", [
 
 /** Warns if the revert at a version has replaced a value with a lease. A failed read only loses the warning. */
 async function warnOfLostLease(exchange: Exchange, key: string, version: number): Promise<void> {
-  const replaced = await valueAt(exchange, key, { at: version - 1, isRequired: false }).catch(
-    (error) => {
-      if (error instanceof InvariantError) throw error;
-    },
-  );
+  const replaced = await valueAt(exchange, key, { at: version - 1, isRequired: false })
+    .catch(() => undefined);
   if (replaced?.lease === undefined) return;
   exchange.warn("lease_detached", `the key is now detached from its lease, ${replaced.lease}`);
 }

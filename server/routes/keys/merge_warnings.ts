@@ -7,7 +7,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { Mark, newValueOf, type Patch, traitsOf } from "../../node/mod.ts";
 import { firstJsonByteOf } from "../../wire/json_validity.ts";
@@ -87,8 +86,8 @@ async function examineTargets(exchange: Exchange, merges: readonly Merged[]): Pr
         at: merged.version - 1,
       });
       warnOfTarget(exchange, merged, value?.bytes);
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
+    } catch {
+      // A failed read only loses the warning.
     }
   };
   for (let at = 0; at < merges.length && clock.monotonicMs() < deadlineMs; at += readCountAtOnce) {

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { InvariantError, withTimeLimit } from "../../../storage/env/mod.ts";
+import { withTimeLimit } from "../../../storage/env/mod.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import {
   findQueues,
@@ -92,9 +92,8 @@ export class QueueGauges {
     try {
       this.#samples = await this.#measure({ ...store, deadlineMs: startMs + measureMsMax });
       this.#dueAtMs = startMs + Math.min(reuseMsMax, reuseFactor * (clock.monotonicMs() - startMs));
-    } catch (error) {
+    } catch {
       // The other metrics report an outage or a failing disk.
-      if (error instanceof InvariantError) throw error;
       this.#samples = undefined;
       this.#dueAtMs = clock.monotonicMs() + retryMs;
     }

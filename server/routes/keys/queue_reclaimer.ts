@@ -7,7 +7,6 @@
  *
  * @module
  */
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import { prefixRange, type RetentionTerm } from "../../node/mod.ts";
@@ -162,7 +161,6 @@ export class QueueReclaimer {
     try {
       await step();
     } catch (error) {
-      if (error instanceof InvariantError) throw error;
       this.#context.logger.log("warn", "queue_reclaim_failed", { error: String(error) });
     }
   }

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { InvariantError, runSteps } from "../../../storage/env/mod.ts";
+import { runSteps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   canTestNumber,
@@ -124,8 +124,8 @@ async function explain(exchange: Exchange, { key, where }: ValueCheck): Promise<
     if (value === undefined) return;
     const document = await runSteps(checkedDocument(where, value), clock);
     if (document === undefined) warn(exchange, key, value);
-  } catch (error) {
-    if (error instanceof InvariantError) throw error;
+  } catch {
+    // A failed read only loses the warning.
   }
 }
 

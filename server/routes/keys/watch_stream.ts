@@ -11,7 +11,6 @@
  * @module
  */
 import type { Watch, WatchBatch, WatchEvent, WatchRequest } from "../../node/mod.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import { problemOf } from "../../wire/errors.ts";
 import { joinBytes } from "../../middleware/body.ts";
@@ -201,7 +200,6 @@ export class WatchStream
   readonly #fail = (error: unknown): void => {
     const { problem, isOurs } = problemOf(error);
     if (isOurs) this.#context.logger.log("error", "watch_failed", { error: String(error) });
-    if (error instanceof InvariantError) this.#context.onFatal(error);
     this.#finish(`: ${problem.code}\n\n`);
   };
 

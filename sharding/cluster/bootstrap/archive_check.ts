@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, errorText, InvariantError, type Logger } from "../../../storage/env/mod.ts";
+import { type Clock, errorText, type Logger } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   type ObjectStore,
@@ -92,7 +92,6 @@ export class ArchiveCheck {
       this.#state = "listed";
       this.#conclude((await pasts(this.#store, { since: name, isLenient: true })).at(0));
     } catch (error) {
-      if (error instanceof InvariantError) throw error;
       if (error instanceof ArchiveError && error.isBucketMissing) return this.#conclude(undefined);
       if (name !== undefined) this.#timeline ??= { name };
       this.#failure = errorText(error);

@@ -19,9 +19,9 @@
  * @module
  */
 import {
+  brokenInvariant,
   type ByteReader,
   ByteWriter,
-  InvariantError,
   latin1Bytes,
   type Steps,
   UnknownFormatError,
@@ -117,8 +117,8 @@ export function isPatchWithTtl(mutation: Mutation): boolean {
 }
 
 /** Returns the error for a mutation that a switch has no case for. The call compiles only if there is none. */
-export function unknownMutation(mutation: never): InvariantError {
-  return new InvariantError(`Every mutation has a case: ${(mutation as Mutation).op}`);
+export function unknownMutation(mutation: never): Error {
+  return brokenInvariant(`Every mutation has a case: ${(mutation as Mutation).op}`);
 }
 
 /** Appends an edit. */

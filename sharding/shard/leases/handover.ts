@@ -7,7 +7,7 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
-import { type Clock, InvariantError, type Timer } from "../../../storage/env/mod.ts";
+import type { Clock, Timer } from "../../../storage/env/mod.ts";
 import type { DataGroup } from "../replica/leadership.ts";
 import { type GroupCalls, jsonKind } from "../rpc/group_calls.ts";
 import type { Reaper } from "./reaper.ts";
@@ -73,8 +73,8 @@ export class Handover {
       const nowMs = clock.monotonicMs();
       if (nowMs > deadlineMs) return;
       for (const [id, leftMs] of leases) reaper.shorten(id, nowMs + Math.max(leftMs, graceMs));
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
+    } catch {
+      // Without the remaining times, the leases only last longer.
     }
   }
 

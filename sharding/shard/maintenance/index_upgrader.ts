@@ -13,13 +13,7 @@
  *
  * @module
  */
-import {
-  type Clock,
-  InvariantError,
-  JobTracker,
-  type Logger,
-  PeriodicTask,
-} from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { documentForm, documentOf } from "../documents/fields.ts";
@@ -82,7 +76,6 @@ export class IndexUpgrader {
     try {
       this.#isBusy = await this.job.track(this.#step(clock.monotonicMs() + stepMsMax));
     } catch (error) {
-      if (error instanceof InvariantError) throw error;
       if (!this.#task.isStopped) {
         logger.log("warn", "index_upgrade_failed", { error: String(error) });
       }

@@ -10,13 +10,7 @@
  *
  * @module
  */
-import {
-  type Clock,
-  InvariantError,
-  JobTracker,
-  type Logger,
-  PeriodicTask,
-} from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import type { Catalog, Partitioning } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { isTooOld } from "../model/declarations.ts";
@@ -69,7 +63,6 @@ export class PartitionKeeper {
       try {
         await this.#dropOld({ ...rule, prefix });
       } catch (error) {
-        if (error instanceof InvariantError) throw error;
         if (this.#task.isStopped) return;
         logger.log("warn", "partition_drop_failed", { prefix, error: String(error) });
         failure = error;

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, JobTracker, type Logger } from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger } from "../../../storage/env/mod.ts";
 import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { pause, untilStopped } from "../model/pause.ts";
@@ -55,7 +55,6 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
       }
       job.succeed();
     } catch (error) {
-      if (error instanceof InvariantError) throw error;
       job.fail(error);
       if (!signal.aborted) logger.log("warn", "claim_sweep_failed", { error: String(error) });
     }

@@ -29,7 +29,7 @@ import {
   type PeerChannel,
   peerSupports,
 } from "../../../consensus/mod.ts";
-import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, type Clock } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
 import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
@@ -257,7 +257,7 @@ export class ReadIndexBatcher {
       const isConfirmed = shard.group.holdsLease() || shard.group.isConfirmedBy?.(endorsement);
       if (typeof target === "string" && !isAlone && isConfirmed) continue;
       const asked = shard.leader.readIndex({ ...questionOf(target), endorsement }, options);
-      pending.push(asked.then((late) => marks[place] = late, rethrowBug));
+      pending.push(asked.then((late) => marks[place] = late, () => {}));
     }
     if (pending.length > 0) await this.#waitBriefly(pending, marks.length);
     return encodeMarks(new ByteWriter(16 * marks.length), marks);
@@ -285,7 +285,7 @@ export class ReadIndexBatcher {
         continue;
       }
       const asked = shard.leader.readIndex({ version }, options);
-      pending.push(asked.then((late) => marks[place] = late, rethrowBug));
+      pending.push(asked.then((late) => marks[place] = late, () => {}));
     }
     if (pending.length > 0) {
       // Prepared transactions may block every shard. The version must still arrive before the call times out.
@@ -318,10 +318,6 @@ function openBatches(): Record<"ofKeys" | "ofVersions", Map<NodeId, OpenBatch>> 
 
 function questionOf(target: ReadTarget): IndexQuestion {
   return typeof target === "string" ? { version: 0, keys: [target] } : { version: target };
-}
-
-function rethrowBug(error: unknown): void {
-  if (error instanceof InvariantError) throw error;
 }
 
 function encodeMarks(out: ByteWriter, marks: BatchResponse["marks"]): Uint8Array {

@@ -13,12 +13,7 @@
  *
  * @module
  */
-import {
-  type Clock,
-  InvariantError,
-  PeriodicTask,
-  type RunResult,
-} from "../../../storage/env/mod.ts";
+import { type Clock, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import type { WatchRequest } from "../api/database.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 
@@ -120,9 +115,8 @@ export class StalenessMonitor {
       // A stale shard has no watches. New ones get the whole countdown.
       state.confirmedTick = state.isStale ? this.#tick : Math.max(state.confirmedTick, startTick);
       state.isStale = false;
-    } catch (error) {
-      // Any other failure leaves the shard unconfirmed.
-      if (error instanceof InvariantError) throw error;
+    } catch {
+      // A failure leaves the shard unconfirmed.
     } finally {
       state.pendingCount--;
     }

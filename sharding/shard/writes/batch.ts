@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, Slices, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Clock, invariant, Slices, withTimeLimit } from "../../../storage/env/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -337,7 +337,7 @@ function requestOfOperation(request: RequestIdentity, index: number): RequestIde
 
 function complete(results: Results): readonly BatchOperationResult[] {
   return results.map((result) => {
-    if (result === undefined) throw new InvariantError("Every operation of a batch is decided");
+    invariant(result !== undefined, "Every operation of a batch is decided");
     return result;
   });
 }

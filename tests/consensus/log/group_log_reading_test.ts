@@ -90,3 +90,11 @@ Deno.test("a damaged entry fails the reads of its frame alone", async () => {
   await log.append([entryOf(6, "goes on")]);
   await log.close();
 });
+
+Deno.test("entriesOf() reports a tree that ends before the log begins as corruption", async () => {
+  const { log } = await logWith(8);
+  log.truncate(2, 5);
+  throws(() => [...log.entriesOf(2, 5)], { code: "corruption" });
+  equal([...log.entriesOf(2, 6)].length, 3);
+  await log.close();
+});

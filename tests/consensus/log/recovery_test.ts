@@ -209,7 +209,10 @@ Deno.test("a log of format 1 is read, and continues in a new segment", async () 
 Deno.test("recoverLog() refuses an unknown format and a gap between entries", async () => {
   const { disk } = await written(2);
   const { log } = await openLog(disk);
-  await rejects(log.append([entryOf(4, "gap")]), expectedInvariant());
+  await rejects(
+    log.append([entryOf(4, "gap")]),
+    ({ cause }: Error) => expectedInvariant(/gap/)(cause),
+  );
   await log.close();
   const config = { disk, clock: clockAtZero(), directory: "log", segmentSizeBytes: 1_024 };
   await rejects(recoverLog(config), /entry 4 of group 2 follows entry 2/);

@@ -183,7 +183,7 @@ Deno.test("SegmentList.advance() goes on to the segment that it has, once its nu
 Deno.test("SegmentList.removeOldest() makes one removal durable before the next", async () => {
   const disk = new FaultDisk();
   const list = await listOf(disk);
-  await rejects(list.removeOldest(), /stays/);
+  await rejects(list.removeOldest(), expectedInvariant(/stays/));
   await list.advance();
   await list.advance();
   const names: string[] = [];

@@ -409,6 +409,33 @@ Deno.test("a commit of Deno KV is checked by the keys that the cluster has for i
     h.closing.abort();
   }));
 
+Deno.test("a commit of Deno KV gets 400 if a key that the node derives from it is too long", async () => {
+  for (const shardCount of [1, 4]) {
+    await withNode(
+      async (real) => {
+        const user = textKey("user");
+        const rights = { [`db/shop/${user}`]: "write", "db/shop/": "read" } as const;
+        const { h, send } = await tenancy(rights, harnessOver(real));
+        // An expired stamped key is not written, but a longer key anchors the idempotency record.
+        const key = user + textKey("x".repeat(2_048 - `db/shop/${user}`.length - 2));
+        const expired = message([1, key], [2, message([1, "x"], [2, 3])], [3, 9], [4, 1]);
+        const headers = { "idempotency-key": "once" };
+        const answer = await send(
+          "POST",
+          "/db/shop/v2/atomic_write",
+          message([2, expired]),
+          headers,
+        );
+        equal(answer.status, 400);
+        ok((await answer.text()).includes("2051 bytes"));
+        h.closing.abort();
+      },
+      undefined,
+      shardCount,
+    );
+  }
+});
+
 Deno.test("GET /v1/hot is cut to the keys and prefixes that may be read", async () => {
   const { send, asRoot } = await tenancy({ "shop/": "read", "news/1": "read" });
   for (const key of ["shop/1", "news/1", "secret/1", "secret/1"]) {

@@ -2,7 +2,6 @@ import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { connect } from "../../../client/mod.ts";
 import { ShardError } from "../../../server/node/mod.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 import { grant } from "../access/made_tokens.ts";
 import { type Harness, harness, put } from "../../support/server/harness.ts";
 import { settled } from "../../support/server/queue_client.ts";
@@ -123,15 +122,6 @@ Deno.test("answerCall() counts a large answer until it is read, and makes none w
   equal((await read()).status, 503);
   await unread.body?.cancel();
   equal(h.server.answers.sizeBytesInFlight, 0);
-});
-
-Deno.test("answerCall() does not try again after a broken invariant", async () => {
-  const h = harness();
-  h.database.failure = new InvariantError("planted");
-  const response = await readEarly(h);
-  await settled();
-  deepEqual(h.fatal, [h.database.failure]);
-  await rejects(response.bytes());
 });
 
 Deno.test("answerCall() waits beyond the deadline for the body of a response that has begun", async () => {

@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from "node:util";
 import { RequestError } from "../../../server/wire/errors.ts";
 import { closePort, Port, portEnds } from "../../../server/wire/port.ts";
 import { LinkError, ShardError } from "../../../server/node/mod.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
 
 function pair() {
   const fatal: unknown[] = [];
@@ -39,16 +38,14 @@ Deno.test("Port keeps the order of notes and calls, and a turn is one message", 
   deepStrictEqual(heard, [1, 2, "later", "later"]);
 });
 
-Deno.test("Port.call() rejects with the handler's error, and a broken invariant is fatal", async () => {
+Deno.test("Port.call() rejects with the handler's error", async () => {
   using ports = pair();
-  const broken = new InvariantError("Broken");
   for (
     const error of [
       new ShardError("version_vacuumed", "Gone", { oldestVersion: 7 }),
       new RequestError("forbidden", "No", { key: "a" }),
       new LinkError("invalid", "No", "url"),
       new Error("Other"),
-      broken,
     ]
   ) {
     ports.far.handle("fail", () => Promise.reject(error));
@@ -57,7 +54,7 @@ Deno.test("Port.call() rejects with the handler's error, and a broken invariant 
     deepStrictEqual({ ...found, name: found.name }, { ...error, name: error.name });
     equal(found.message, error.message);
   }
-  deepStrictEqual(ports.fatal, [broken]);
+  deepStrictEqual(ports.fatal, []);
 });
 
 Deno.test("closePort() fails open calls as unknown and later ones as not sent", async () => {

@@ -54,6 +54,6 @@ Deno.test("decodeManifest() names a later format", () => {
 Deno.test("decodeManifest() refuses an impossible shard count under a valid checksum", () => {
   for (const shardCount of [0, -1, 1.5, 1_025]) {
     const bytes = encodeManifest("m", { ...backup, cluster: { ...backup.cluster, shardCount } });
-    throws(() => decodeManifest("m", bytes), { code: "invalid_archive" });
+    throws(() => decodeManifest("m", bytes), { code: "object_damaged" });
   }
 });

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import { type Disk, DiskError, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
-import { readManifest } from "../../../storage/lsm/manifest.ts";
+import { Manifest, readManifest } from "../../../storage/lsm/manifest.ts";
 import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
 import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { treeOptionsDefault } from "../../../storage/model/options.ts";
@@ -192,4 +192,21 @@ Deno.test("TreeFiles.reserveTableNumbers() can be told to go above a number", as
   equal(files.reserveTableNumbers(3, { above: 40 }), 41);
   equal(files.reserveTableNumbers(1), 44);
   files.close();
+});
+
+Deno.test("TreeFiles.open() reports a manifest with overlapping tables as corruption", async () => {
+  const { disk, clock, files } = await opened();
+  const metas = [await writeTable(disk, files), await writeTable(disk, files)];
+  files.close();
+  await new Manifest({ disk, directory, lastNumber: 9 }).rewrite({
+    isFull: true,
+    nextTableNumber: 9,
+    applied: files.applied,
+    pointers: [],
+    removed: [],
+    added: metas.map((meta) => ({ level: 1, meta: { ...meta, largestKey: "kz" } })),
+  });
+  const config = { disk, directory, clock, logger: silentLogger, blockCache: new BlockCache(0) };
+  await rejects(recoverTree(config), { code: "corruption", message: /share keys/ });
+  equal(disk.openFileCount, 0);
 });

@@ -4,12 +4,13 @@ import { ArchiveJobs } from "../../../../server/backup/archiving/archive_jobs.ts
 import type { BackupSchedule } from "../../../../server/backup/archiving/schedule.ts";
 import { surveyArchive } from "../../../../storage/archive/archive_survey.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
+import { brokenInvariant, onBrokenInvariant } from "../../../../storage/env/mod.ts";
 import { pieceName } from "../../../../storage/archive/piece.ts";
 import type { DrillReport } from "../../../../server/backup/archiving/drill.ts";
 import type { DiskImage } from "../../../sim/disk_image.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";
+import { allowInvariants } from "../../../support/invariants.ts";
 
 const hourMs = 3_600_000;
 const every = (periodMs: number) => (afterMs: number) =>
@@ -326,12 +327,15 @@ Deno.test("a node whose only full backup cannot be read back is not protected", 
 });
 
 Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", async () => {
+  using _allowed = allowInvariants(/planted/);
+  const fatal: Error[] = [];
+  using _handler = onBrokenInvariant((error) => fatal.push(error));
   await using driven = await DrivenArchive.open();
   driven.write("a");
   const { store } = driven;
   const get = store.get.bind(store);
   store.get = (name) =>
-    name.endsWith(".sst") ? Promise.reject(new InvariantError("planted")) : get(name);
+    name.endsWith(".sst") ? Promise.reject(brokenInvariant("planted")) : get(name);
   await using jobs = follow(driven, byHand);
   await until(driven, () => jobs.figures.jobs.verify.failureCount === 2);
   const { isPassed, reason = "" } = await jobs.run("drill") as DrillReport;
@@ -341,4 +345,5 @@ Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", as
   await rejects(jobs.run("incremental"), { code: "invalid_archive" });
   store.get = get;
   equal((await jobs.run("drill") as DrillReport).reason, undefined);
+  deepEqual(fatal, []);
 });

@@ -5,7 +5,6 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { NodeView } from "../../../../server/http/context.ts";
-import { InvariantError } from "../../../../storage/env/mod.ts";
 import { harness, idleNode, problem } from "../../../support/server/harness.ts";
 
 /** Of the first job: numbers begin with the clock's seconds. */
@@ -72,13 +71,6 @@ Deno.test("the last 100 jobs are remembered, and running ones always", async () 
   equal((await (await h.send("GET", `/v1/admin/jobs/${idOf(1)}`)).json()).state, "running");
   await problem(await h.send("GET", `/v1/admin/jobs/${idOf(3)}`), 404, "not_found");
   equal((await h.send("GET", `/v1/admin/jobs/${idOf(4)}`)).status, 200);
-});
-
-Deno.test("a job that meets a broken invariant ends the process", async () => {
-  const failure = new InvariantError("planted");
-  const h = harness({}, idleNode({ check: () => Promise.reject(failure) }));
-  await h.send("POST", "/v1/admin/check");
-  deepEqual(h.fatal, [failure]);
 });
 
 Deno.test("a job's id says which node knows it, and never names the job of another run", async () => {

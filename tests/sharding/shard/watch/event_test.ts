@@ -50,3 +50,10 @@ Deno.test("ChangeEvents.of() does not take an older value for the one of the rec
   const events = new ChangeEvents(set, { store: filled(), version: 1_000_025 });
   throws(() => events.of({ withPrevious: false }), expectedInvariant());
 });
+
+Deno.test("ChangeEvents.of() fails like a read if its version was vacuumed", () => {
+  const store = filled();
+  const events = new ChangeEvents(set, { store, version: 1_000_010 });
+  store.vacuum(1_000_020);
+  throws(() => events.of({ withPrevious: false }), /lies below/);
+});
