@@ -18,6 +18,7 @@ import { isLongRun } from "../support/share.ts";
 import { ShiftedClock } from "../support/sharding/test_node.ts";
 import { checkEtcdAndJobs, readEtcdAndJobs, readFormerPrimary } from "./etcd_and_jobs.ts";
 import { callerOf, checkFeatures } from "./features.ts";
+import { checkProtocol17, checkRetry, tokenIdOf } from "./protocol_17.ts";
 import type { KeptRelease } from "./write_release.ts";
 
 /** A release's files in a temporary folder. */
@@ -49,11 +50,18 @@ function withRelease(name: string, test: (release: Unpacked) => Promise<void>): 
 
 async function withServer(
   dataDir: string,
-  { encryptionKeyFile, clock }: Unpacked,
+  { encryptionKeyFile, clock, accessToken }: Unpacked & { readonly accessToken?: string },
   check: (server: Server) => Promise<void>,
 ): Promise<void> {
   const listen = "127.0.0.1:0";
-  const flags = { ...smallNode, dataDir, encryptionKeyFile, listen, etcdListen: listen };
+  const flags = {
+    ...smallNode,
+    dataDir,
+    encryptionKeyFile,
+    accessToken,
+    listen,
+    etcdListen: listen,
+  };
   const parts = { clock, logger: silentLogger };
   const server = createServer({ config: readConfig({ flags }), parts });
   await server.start();
@@ -67,8 +75,22 @@ async function withServer(
 function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
   return withServer(dataDir, release, async (server) => {
     for (const set of release.etcdAndJobs ?? []) await checkEtcdAndJobs(server, set);
+    for (const set of release.protocol17 ?? []) {
+      await checkProtocol17(server, set);
+      await checkRetry(server, set, { isRestored: dataDir.endsWith("/restored") });
+    }
     await checkFeatures(server.url, release, (ms) => release.clock.pass(ms * 1_000));
   });
+}
+
+async function checkUnnamedToken(release: Unpacked): Promise<void> {
+  if (release.unnamedToken === undefined) return;
+  const { secret, id } = release.unnamedToken;
+  await withServer(
+    `${release.folder}/data`,
+    { ...release, accessToken: secret },
+    async ({ url }) => equal(await tokenIdOf(url, secret), id),
+  );
 }
 
 /** Verifies and restores an archive. @returns The new data directory. */
@@ -102,7 +124,11 @@ for (const { name } of Deno.readDirSync(releases)) {
   // Guarantee: DUR-7
   Deno.test(`every feature works in the data directory of ${name}`, {
     ignore: !isLongRun,
-  }, () => withRelease(name, (release) => checkDirectory(`${release.folder}/data`, release)));
+  }, () =>
+    withRelease(name, async (release) => {
+      await checkDirectory(`${release.folder}/data`, release);
+      await checkUnnamedToken(release);
+    }));
 
   Deno.test(`every feature works after a restore of the archive of ${name}`, {
     ignore: !isLongRun,
@@ -128,8 +154,21 @@ for (const { name } of Deno.readDirSync(releases)) {
             equal(code, "read_only");
             ok(String(detail).includes(release.former.successorUrl), String(detail));
             const { stdout } = await cli(["status", "--url", server.url, "-o", "json"]);
-            match(stdout, /"switched_over"/);
             await readFormerPrimary(server, release.former.set);
+            // Since 0.4.0, it has become a standby of its successor.
+            if (release.protocol17) {
+              ok(JSON.parse(stdout).standby);
+              const promotion = await cli([
+                "promote-standby",
+                "--force",
+                "--rehearsal",
+                "--url",
+                server.url,
+              ]);
+              equal(promotion.exitCode, 0, promotion.stderr);
+              return await checkProtocol17(server, release.protocol17[0]);
+            }
+            match(stdout, /"switched_over"/);
             const abort = await cli([
               "switchover",
               "--abort",

@@ -67,7 +67,7 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226"]) {
+for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5"]) {
   Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
     // Later permissions include those of bf0fbaca.
     ignore: !isLongRun && !["ca9cb042", "bf0fbaca"].includes(release),
@@ -91,12 +91,14 @@ for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226"]) {
   });
 }
 
-Deno.test(
-  "a command printed by 9159f226 serves etcd's API",
-  { ignore: !isLongRun },
-  () =>
-    withSavedCommand("9159f226_etcd", async (_, etcdUrl) => {
-      const { kvs } = await new Gateway(etcdUrl).call("kv/range", { key: "greeting" });
-      equal(kvs[0].value, "hello");
-    }),
-);
+for (const release of ["9159f226", "d7ca4cf5"]) {
+  Deno.test(
+    `a command printed by ${release} serves etcd's API`,
+    { ignore: !isLongRun },
+    () =>
+      withSavedCommand(`${release}_etcd`, async (_, etcdUrl) => {
+        const { kvs } = await new Gateway(etcdUrl).call("kv/range", { key: "greeting" });
+        equal(kvs[0].value, "hello");
+      }),
+  );
+}

@@ -1,16 +1,16 @@
 /**
- * Writes the data directory and the archive of a real server with the features of `features.ts` and `etcd_and_jobs.ts`,
- * packed in one file:
+ * Writes the data directory and the archive of a real server with the features of `features.ts`, `etcd_and_jobs.ts`
+ * and `protocol_17.ts`, packed in one file:
  *
  * ```
- * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted] [switchover]
+ * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted] [switchover] [bulk]
  * ```
  *
  * The set `tables/` is in sstables and in the full backup. The set `log/` is only in the Raft log and in the archived
  * log, because the directory is copied while the node still runs.
  *
  * With `switchover`, the node begins as a standby, and inherits the set `former/`. The former primary's directory and
- * archive are saved too.
+ * archive are saved too. With `bulk`, the log has a bulk deletion, which makes the file much larger.
  *
  * @module
  */
@@ -23,6 +23,12 @@ import { type RunVerb, withNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { type EtcdAndJobs, writeEtcdAndJobs } from "./etcd_and_jobs.ts";
 import { type FeatureIds, writeFeatures, type WrittenFeatures } from "./features.ts";
+import {
+  type Protocol17Set,
+  tokenIdOf,
+  writeBulkDeletion,
+  writeProtocol17,
+} from "./protocol_17.ts";
 import { filesOf } from "./write_folder.ts";
 
 /** The files of a release, and what is in them. */
@@ -31,6 +37,10 @@ export interface KeptRelease extends WrittenFeatures {
   readonly files: Readonly<Record<string, KeptFile>>;
   /** Since 0.3.0. */
   readonly etcdAndJobs?: readonly EtcdAndJobs[];
+  /** Since 0.4.0. */
+  readonly protocol17?: readonly Protocol17Set[];
+  /** An unnamed root token with which the node first started, and its ID. Since 0.4.0. */
+  readonly unnamedToken?: { readonly secret: string; readonly id: string };
   /** After a switchover, `files` also has `former/data/…` and `former/archive/…`, which contain this set. */
   readonly former?: { readonly set: EtcdAndJobs; readonly successorUrl: string };
 }
@@ -45,11 +55,12 @@ interface ReleaseOptions {
   readonly shards: number;
   readonly isEncrypted: boolean;
   readonly hasSwitchover: boolean;
+  readonly hasBulkDeletion: boolean;
 }
 
 async function writeRelease(
   folder: string,
-  { shards, isEncrypted, hasSwitchover }: ReleaseOptions,
+  { shards, isEncrypted, hasSwitchover, hasBulkDeletion }: ReleaseOptions,
 ): Promise<KeptRelease> {
   const encryptionKeyFile = isEncrypted ? `${folder}/keys` : undefined;
   if (encryptionKeyFile) Deno.writeTextFileSync(encryptionKeyFile, `k1:${"1a".repeat(32)}\n`);
@@ -60,6 +71,8 @@ async function writeRelease(
       path.startsWith(`${folder}/data/groups/`) && path.endsWith(".sst")
     );
   const etcdAndJobs: EtcdAndJobs[] = [];
+  const protocol17: Protocol17Set[] = [];
+  let unnamedToken: KeptRelease["unnamedToken"];
   let former: KeptRelease["former"];
   const flagsOf = (root: string) => ({
     dataDir: `${root}/data`,
@@ -80,6 +93,7 @@ async function writeRelease(
     await untilHolds(() => command("restore-point", "create", "empty"));
     sets["tables/"] = await writeFeatures(url, "tables/", keepAlive);
     etcdAndJobs.push(await writeEtcdAndJobs(server, "tables/"));
+    protocol17.push(await writeProtocol17(server, "tables/"));
     await command("vacuum");
     await untilHolds(() => command("backup", "full"));
     files = filesOf(new DenoDisk(), folder);
@@ -87,6 +101,8 @@ async function writeRelease(
     equal(flushed.length >= shards, true, Object.keys(files).join("\n"));
     sets["log/"] = await writeFeatures(url, "log/", keepAlive);
     etcdAndJobs.push(await writeEtcdAndJobs(server, "log/"));
+    protocol17.push(await writeProtocol17(server, "log/"));
+    if (hasBulkDeletion) await writeBulkDeletion(server, "log/");
     await command("restore-point", "create", "end");
     files = filesOf(new DenoDisk(), folder);
     clearInterval(timer);
@@ -101,18 +117,27 @@ async function writeRelease(
       await withNode(async (run, standby) => {
         former = { set: await writeEtcdAndJobs(primary, "former/"), successorUrl: standby.url };
         etcdAndJobs.push(former.set);
+        protocol17.push(await writeProtocol17(primary, "former/"));
         await untilHolds(() => command("switchover", "--to", standby.url, "--dry-run"));
         await command("switchover", "--to", standby.url, "--yes");
         await write(run, standby);
       }, { ...flagsOf(folder), follow: primaryFlags.archive });
     }, primaryFlags);
-  } else await withNode(write, flagsOf(folder));
+  } else {
+    const secret = "an-unnamed-root-token";
+    await withNode(async (_, { url }) => {
+      unnamedToken = { secret, id: await tokenIdOf(url, secret) };
+    }, { ...flagsOf(folder), archive: undefined, accessToken: secret });
+    await withNode(write, flagsOf(folder));
+  }
   const kept = Object.entries(files).filter(([path]) => !/\/(RESERVE|audit\/.*)$/.test(path))
     .map(([path, text]) => [path.slice(folder.length + 1), trimmed(Uint8Array.fromBase64(text))]);
   return {
     files: Object.fromEntries(kept),
     sets,
     etcdAndJobs,
+    protocol17,
+    unnamedToken,
     former,
     writtenAtMicros: Date.now() * 1_000,
   };
@@ -137,6 +162,7 @@ if (import.meta.main) {
       shards: Number(shards),
       isEncrypted: words.includes("encrypted"),
       hasSwitchover: words.includes("switchover"),
+      hasBulkDeletion: words.includes("bulk"),
     };
     const packed = gzipSync(JSON.stringify(await writeRelease(folder, options)));
     await Deno.writeFile(new URL(`releases/${name}.json.gz`, import.meta.url), packed);
