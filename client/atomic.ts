@@ -107,6 +107,7 @@ export class CommitRequest {
     const rest = JSON.stringify({ checks, reads, label: options.label });
     const committed = await this.#connection.send<Committed>({
       path: "/v1/txn",
+      expects: "versionstamp",
       body: `{"mutations":[${parts.map((part) => formOf(part))}],${rest.slice(1)}`,
       // The leader of the first key coordinates the transaction.
       key: nameOf(this.#firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),

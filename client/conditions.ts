@@ -67,7 +67,8 @@ export function refuseNamedJob(
   known: readonly string[],
 ): void {
   const options: object = Object(rest[0]);
-  const isData = typeof payload === "string" && Object.keys(options).length > 0 &&
+  const hasContent = typeof rest[0] === "number" || Object.keys(options).length > 0;
+  const isData = typeof payload === "string" && hasContent &&
     (Symbol.iterator in options || !known.some((name) => name in options));
   if (isFromIteration(rest) || !(isData || hasSurplus(rest))) return;
   throw new AnkyloError(

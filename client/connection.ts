@@ -6,7 +6,7 @@
  * @module
  */
 import { settingsOf, timeoutMsOf, tokenOf } from "./connection_settings.ts";
-import { type AnkyloError, attemptError, errorOf, isClusterProblem } from "./errors.ts";
+import { type AnkyloError, attemptError, errorOf, isClusterProblem, withField } from "./errors.ts";
 import { classified, type Endpoints, type FailureKind, failureOf } from "./failures.ts";
 import { host } from "./host.ts";
 import { Liveness, SilenceError, type SilenceWatch } from "./liveness.ts";
@@ -59,6 +59,8 @@ export interface RouteRequest<Answer> {
    * earlier try that may have been applied.
    */
   readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
+  /** Without `read`, a field of the response. An attempt whose response lacks it has failed. */
+  readonly expects?: string;
   /** Returns whether an attempt has applied a part of the write, which a retry must not repeat. */
   readonly isPartlyApplied?: () => boolean;
   /** Hears of each try that has failed, and is worth another. It may throw to end them. */
@@ -277,7 +279,9 @@ export class Connection {
           this.warnings.report(...warningsOf(warnings));
         }
         if (answer.ok) {
-          return read ? await read(answer, doubt) : await this.json.read<Answer>(answer);
+          return read
+            ? await read(answer, doubt)
+            : withField(await this.json.read<Answer>(answer), request.expects);
         }
         const retryAfter = answer.status === 429 &&
           retryAfterSeconds(answer.headers.get("retry-after"));
@@ -306,7 +310,7 @@ export class Connection {
         // One address may refuse what another accepts, for example if it expects a proxy's headers.
         const isAddressRefused = remedy === "access" && !error.problem?.needs;
         if (remedy !== "retry" && !(isAddressRefused && isRouted && url !== this.#nextUrl)) {
-          if (isAddressRefused && url === this.#nextUrl) this.#failureCount++;
+          if (kind === "blocked" && url === this.#nextUrl) this.#failureCount++;
           // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
           throw remedy !== "none" && doubt || error;
         }

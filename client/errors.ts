@@ -68,6 +68,8 @@ const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
 /** Something that the caller held has ended, so a transaction must not run again. */
 const goneCodes = ["lease_not_found", "delivery_lost", "lock_lost"];
 
+const gatewayField = /message|msg|error|description/i;
+
 /** Returns the classified error that an error response, or a result within a batch, stands for. */
 export function errorOf(
   problem: ShownProblem,
@@ -94,7 +96,7 @@ export function errorOf(
     ? "unavailable"
     : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"
-    : isWrite && !retryable
+    : isWrite && !(retryable && isFromCluster)
     ? "unknown"
     : status === 500
     ? "failed"
@@ -113,9 +115,15 @@ export function isClusterProblem(
 ): boolean {
   const hasProblemType = /problem\+json/.test(headers.get("content-type") ?? "");
   if (body === undefined) return hasProblemType;
+  if (typeof body?.code !== "string" || !/^[a-z_]+$/.test(body.code)) return false;
   // API gateways send JSON with codes too, but do not call their explanation `detail`.
-  return typeof body?.code === "string" && /^[a-z_]+$/.test(body.code) &&
-    (hasProblemType || (body.message ?? body.error) === undefined);
+  return hasProblemType || !Object.keys(body).some((name) => gatewayField.test(name));
+}
+
+/** Returns a successful response's body. @throws if it lacks a field that a node always sends, as a gateway's page does. */
+export function withField<Body>(body: Body, field: string | undefined): Body {
+  if (field === undefined || field in Object(body)) return body;
+  throw new TypeError(`the response has no ${field}, so it is not from a node`);
 }
 
 /** Returns the classified error for whatever an attempt has thrown. @param isLate Its time had run out. */

@@ -37,7 +37,7 @@ export async function holdLease(
     throw new AnkyloError("invalid", 'Invalid lease: expected a TTL such as "10s", or { id }');
   }
   const renew = (id: string, options: Timed) =>
-    connection.send<Granted>({ path: pathOf(id), method: "PUT", options });
+    connection.send<Granted>({ path: pathOf(id), method: "PUT", expects: "ttlMs", options });
   let since = instant();
   const { id, ttlMs } = await (isNew ? grant(connection, given, call) : renew(given.id, call));
   // After a slow response, too little of the TTL may be certain.
@@ -95,7 +95,13 @@ export async function holdLease(
 async function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
   try {
     const body = JSON.stringify({ ttl });
-    return await connection.send<Granted>({ path: "/v1/leases", body, isWrite: true, options });
+    return await connection.send<Granted>({
+      path: "/v1/leases",
+      expects: "id",
+      body,
+      isWrite: true,
+      options,
+    });
   } catch (error) {
     if (error instanceof AnkyloError && error.code === "invalid" && error.problem?.status === 404) {
       error.message += " (leases need a server of release 0.2.0 or later)";

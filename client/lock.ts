@@ -122,7 +122,14 @@ class LockKey {
       label: renewalLabelOf(token),
     });
     try {
-      const request = { path: "/v1/txn", key, body, isWrite: true, options };
+      const request = {
+        path: "/v1/txn",
+        expects: "versionstamp",
+        key,
+        body,
+        isWrite: true,
+        options,
+      };
       this.version = (await this.#connection.send<Shown>(request)).versionstamp;
     } catch (error) {
       // The first release rejects labels.
@@ -191,7 +198,9 @@ async function acquire(
       try {
         return await take(db, lock, options);
       } catch (error) {
-        if (failureOf(error).remedy === "access" && !isConflict(error)) {
+        // A take in doubt may have left a key that nobody uses, which the waiter then outlasts.
+        const { remedy, isInDoubt } = failureOf(error);
+        if (remedy === "access" || isInDoubt) {
           await waitOut(error);
           continue;
         }

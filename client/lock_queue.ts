@@ -91,7 +91,11 @@ export class LockQueue {
       }, this.#ttlMs / 3);
     };
     await this.#db.set(key, this.#value, { ...call, ttl })
-      .then(renewLater, (error) => isAccessLost(error) ? renewLater() : this.#refuse(error));
+      .then(
+        renewLater,
+        (error) =>
+          isAccessLost(error) || failureOf(error).isInDoubt ? renewLater() : this.#refuse(error),
+      );
   }
 
   /** Gives up the place. If that fails, it expires. */

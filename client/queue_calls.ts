@@ -5,7 +5,7 @@
  */
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, timedOut } from "./errors.ts";
+import { AnkyloError, timedOut, withField } from "./errors.ts";
 import { failureOf } from "./failures.ts";
 import { checkedJobId } from "./identifiers.ts";
 import { RefusalFallback } from "./refused_runs.ts";
@@ -148,7 +148,10 @@ export class QueueCalls {
         options.failed?.(error);
       },
       options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
-      read: (answer) => answer.status === 204 ? {} : this.connection.json.read(answer),
+      read: async (answer) =>
+        answer.status === 204
+          ? {}
+          : withField(await this.connection.json.read<object>(answer), "items"),
     });
     return { items: items.map((item) => ({ ...itemOf(item), until: new Date(item.until) })), acks };
   }
@@ -185,6 +188,7 @@ export class QueueCalls {
       }),
       headers: { "idempotency-key": idempotencyKey },
       method: "PUT",
+      expects: "id",
       key: this.#key,
       isWrite: true,
       options,
@@ -294,7 +298,7 @@ export class QueueCalls {
     });
     const path = `/v1/queues/${this.#encoded}/release`;
     return await this.connection
-      .send<{ id: string }>({ path, body, key: this.#key, isWrite: true, options })
+      .send<{ id: string }>({ path, body, expects: "id", key: this.#key, isWrite: true, options })
       .then(({ id }) => id, undefinedIfLost);
   }
 
@@ -359,6 +363,7 @@ export class QueueCalls {
     try {
       const enqueued = await this.connection.send<Enqueued>({
         path: "/v1/txn",
+        expects: "versionstamp",
         body: `{"mutations":[${texts}]}`,
         key: this.#key,
         isWrite: true,

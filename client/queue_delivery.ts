@@ -71,17 +71,15 @@ export class Delivery {
         const detail = "Cannot commit: the worker has aborted the job";
         throw refusal(409, "delivery_lost", detail, { failedAcks });
       }
-      try {
-        const result = await send();
-        for (const one of all) {
-          one.isAcknowledged = true;
-          one.#observer?.onAcknowledged();
-        }
-        return result;
-      } catch (error) {
-        for (const [one, at] of acks) one.#noteFailedCommit(error, { at, options });
-        throw error;
+      const result = await send();
+      for (const one of all) {
+        one.isAcknowledged = true;
+        one.#observer?.onAcknowledged();
       }
+      return result;
+    }).catch((error) => {
+      for (const [one, at] of acks) one.#noteFailedCommit(error, { at, options });
+      throw error;
     }).finally(() => all.forEach((one) => one.#commitCount--));
   }
 
@@ -89,9 +87,14 @@ export class Delivery {
     return this.#item.id;
   }
 
+  /** True while a commit is in progress. Extensions wait for it. */
+  get isCommitting(): boolean {
+    return this.#commitCount > 0;
+  }
+
   /** True if a commit is unsent, is in progress, was refused, or has ended with an unknown outcome. */
   get hasUnresolvedCommit(): boolean {
-    return this.isCommitUnsent || this.#commitCount > 0 || this.#isCommitInDoubt ||
+    return this.isCommitUnsent || this.isCommitting || this.#isCommitInDoubt ||
       this.commitError !== undefined;
   }
 

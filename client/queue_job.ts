@@ -98,7 +98,13 @@ export class JobRun implements DeliveryObserver {
       }
       if (delivery.isInterrupted) return this.#endHandler();
       const renew = (options: Timed) => this.#extend(options);
-      this.#renewal = new Renewal(calls.connection, { ttlMs: leaseMs, since, graceMs: 0, renew });
+      this.#renewal = new Renewal(calls.connection, {
+        ttlMs: leaseMs,
+        since,
+        graceMs: 0,
+        renew,
+        isHeldUp: () => delivery.isCommitting,
+      });
       const { signal } = this.#renewal;
       const value = await parse(key, this.#item.value);
       signal.throwIfAborted();

@@ -211,12 +211,15 @@ function readPage(
   query: Record<string, unknown>,
   options: Call,
 ): Promise<RangeAnswer> {
-  return ask(connection, query, options).catch((expired) => {
-    if (expired?.problem?.code !== "cursor_expired") throw expired;
-    // Older servers cannot renew a cursor.
-    return ask(connection, { ...query, renew: true }, options)
-      .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
-  });
+  const expects = query.count_only ? "count" : "entries";
+  return connection.send<RangeAnswer>({ path: pathOf("/v1/kv", query), expects, options }).catch(
+    (expired) => {
+      if (expired?.problem?.code !== "cursor_expired") throw expired;
+      // Older servers cannot renew a cursor.
+      return ask(connection, { ...query, renew: true }, options)
+        .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
+    },
+  );
 }
 
 /** Reads one page. With a cursor it sends the query too, so that the server rejects the cursor of another. */

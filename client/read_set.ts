@@ -150,6 +150,7 @@ export class ReadSet {
       try {
         await this.#connection.send({
           path: "/v1/txn",
+          expects: "versionstamp",
           body: JSON.stringify({ checks }),
           options: this.#options,
           failed(error) {

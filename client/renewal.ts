@@ -35,6 +35,8 @@ export interface RenewalOptions {
   /** Keeps renewing after the deadline has aborted the signal: a server that was down has ended nothing. */
   readonly outlastsDeadline?: boolean;
   readonly slots?: RenewalSlots;
+  /** Tells whether renewals wait for another request of the holder, so that a missed deadline proves no outage. */
+  isHeldUp?(): boolean;
   renew(options: Timed): Promise<unknown>;
 }
 
@@ -144,7 +146,8 @@ export class Renewal implements Holding {
       { code: "not_renewed" },
       this.#lastFailure,
     );
-    const wasStalled = this.#stalledMs + this.#overdueMs > this.#options.ttlMs / 10;
+    const wasStalled = this.#stalledMs + this.#overdueMs > this.#options.ttlMs / 10 ||
+      this.#options.isHeldUp?.();
     classified(error, wasStalled ? "timeout" : "unreachable", { endpoints: this.#endpoints });
     if (!this.#options.outlastsDeadline) return this.lose(error);
     this.#wasLate = true;

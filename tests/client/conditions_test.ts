@@ -85,6 +85,7 @@ Deno.test("calls in the style of Redis and BullMQ are refused, and callbacks of 
     [db.atomic().set, "k", 2, "EX", 30, "NX"],
     [queue.add, "welcome", { to: "ada" }],
     [queue.add, "welcome", "ada"],
+    [queue.add, "welcome", 42],
     [queue.addJob, "welcome", { jobId: "a" }, { attempts: 3 }],
     [db.atomic().enqueue, queue, "welcome", { to: "ada" }],
   ] as const;
