@@ -12,6 +12,7 @@ interface Seen {
 async function hangUp(
   test: (url: string, writes: readonly Seen[]) => Promise<void>,
   secondAnswer?: string,
+  body: string = "{}",
 ) {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const writes: Seen[] = [];
@@ -26,7 +27,8 @@ async function hangUp(
       if (secondAnswer === undefined || writes.length < 2) return;
       status = secondAnswer;
     }
-    const head = `HTTP/1.1 ${status}\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}`;
+    const head =
+      `HTTP/1.1 ${status}\r\ncontent-length: ${body.length}\r\nconnection: close\r\n\r\n${body}`;
     await connection.write(new TextEncoder().encode(head));
   };
   const serve = async () => {
@@ -59,16 +61,20 @@ Deno.test("ServerCalls.send() repeats a write under one identity, its own or the
 
 Deno.test("ServerCalls.send() never says that a write was not done behind an attempt that may have been", async () => {
   using _ = shortPauses();
-  for (const answer of [undefined, "503 Unavailable", "504 Timeout", "429 Too Many"]) {
+  for (const answer of [undefined, "503 Unavailable", "504 Timeout", "429 Too Many", "412 Proxy"]) {
     await hangUp(async (url) => {
       const client = new ServerCalls({ url: `${url},${url}` });
       await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" }, answer);
     }, answer);
   }
-  await hangUp(async (url) => {
-    const client = new ServerCalls({ url: `${url},${url}` });
-    await rejects(() => client.send("/v1/kv/a", put), { code: "http_412" });
-  }, "412 Precondition Failed");
+  await hangUp(
+    async (url) => {
+      const client = new ServerCalls({ url: `${url},${url}` });
+      await rejects(() => client.send("/v1/kv/a", put), { code: "precondition_failed" });
+    },
+    "412 Precondition Failed",
+    '{"code":"precondition_failed"}',
+  );
 });
 
 Deno.test("ServerCalls.send() sends an order once", async () => {
