@@ -71,6 +71,8 @@ export class MemoryHub {
 /** The transport of one node. */
 export class MemoryTransport implements Transport {
   readonly address: string;
+  /** Holds frames back while the node is paused. */
+  whenRunning: (run: () => void) => void = (run) => run();
   readonly #hub: MemoryHub;
   readonly #protocolVersion: number;
   #handler: TransportHandler | undefined;
@@ -122,8 +124,7 @@ export class MemoryTransport implements Transport {
     const source = this.#identity.nodeId;
     this.#hub.later(() => {
       if (this.#hub.cuts.has(`${this.address}>${peer.address}`)) return;
-      if (!peer.#connected.has(source)) return;
-      peer.#deliver(source, copy, lane);
+      peer.whenRunning(() => peer.#deliver(source, copy, lane));
     });
     return true;
   }
@@ -165,7 +166,7 @@ export class MemoryTransport implements Transport {
   }
 
   #deliver(source: NodeId, frame: Uint8Array, lane: Lane): void {
-    this.#handler?.frame(source, frame, lane);
+    if (this.#connected.has(source)) this.#handler?.frame(source, frame, lane);
   }
 
   #peerOf(target: NodeId): MemoryTransport | undefined {

@@ -15,6 +15,7 @@ import { Node } from "../../../server/node/node.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
+import type { MemberClock } from "../../sim/cluster/member_clock.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { PowerLossError, Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
@@ -48,7 +49,7 @@ export class SimMember {
   readonly name: string;
   readonly node: Node;
   readonly disk: SimDisk;
-  readonly clock: SimClock;
+  readonly clock: SimClock | MemberClock;
   readonly scheduler: Scheduler;
   readonly fatal: unknown[];
   readonly #close: () => void;
@@ -98,6 +99,8 @@ export class SimMember {
       readonly protocolVersion?: number;
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
+      /** A clock that can pause the node. */
+      readonly clock?: MemberClock;
       readonly diskLatencyMs?: number;
       readonly logger?: NodeConfig["logger"];
       /** The archives that it can open, and the one to follow. */
@@ -116,6 +119,7 @@ export class SimMember {
       archives,
       protocolVersion,
       standby,
+      clock = new SimClock(scheduler),
       clockAheadMs,
       indexWork,
       options,
@@ -124,9 +128,9 @@ export class SimMember {
       ...others
     } = more;
     const { address = name, advertised = address, ...way } = others;
-    const clock = new SimClock(scheduler);
     if (clockAheadMs !== undefined) clock.jump(clockAheadMs);
     const transport = hub.transport(address, protocolVersion);
+    if (given.clock !== undefined) transport.whenRunning = given.clock.whenRunning;
     const disk: SimDisk = new SimDisk(image, {
       clock,
       latencyMs: () => diskLatencyMs,

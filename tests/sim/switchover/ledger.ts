@@ -5,8 +5,10 @@
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
-import { type AbandonedSpan, isAbandoned } from "../../../sharding/shard/model/abandoned_span.ts";
+import { deepEqual, equal, fail, ok } from "node:assert/strict";
+
+/** Tells whether a failover has discarded a version. */
+export type IsLost = (version: number) => boolean;
 
 /** An atomic write. Those of one key begin in the order of their numbers. */
 export interface Write {
@@ -15,6 +17,11 @@ export interface Write {
   outcome: "unknown" | "refused" | "acknowledged";
   /** Its version, or an upper bound of that. */
   version: number;
+}
+
+/** Returns the version of a versionstamp or a session. */
+export function versionOf(versionstamp: string): number {
+  return parseInt(versionstamp.slice(0, 16), 16);
 }
 
 /** Returns the numbers in a text or an array. */
@@ -46,8 +53,31 @@ export class Ledger {
     };
   }
 
-  /** Checks the final values. @param lost The versions that a failover has discarded. */
-  check(values: ReadonlyMap<string, string>, lost: AbandonedSpan | undefined): void {
+  /** Checks that a snapshot has all or none of each write. */
+  checkAtomic(values: ReadonlyMap<string, string>): void {
+    const applied = new Map([...values].map(([key, text]) => [key, new Set(numbersIn(text))]));
+    for (const write of this.#writes) {
+      const { length } = write.keys.filter((key) => applied.get(key)?.has(write.number));
+      if (length > 0 && length < write.keys.length) {
+        fail(`Partly applied: ${JSON.stringify(write)}`);
+      }
+    }
+  }
+
+  /** Checks that a fenced primary exports each acknowledged write that its successor lacks. */
+  checkExport(lines: readonly string[], isLost: IsLost): void {
+    const exported = new Map(lines.map((line) => line.split("=", 2) as [string, string]));
+    for (const { number, keys, outcome, version } of this.#writes) {
+      if (outcome !== "acknowledged" || !isLost(version)) continue;
+      for (const key of keys) {
+        ok(numbersIn(exported.get(key)).includes(number), `Not exported: ${number} of ${key}`);
+      }
+    }
+  }
+
+  /** Checks the final values. */
+  check(values: ReadonlyMap<string, string>, isLost: IsLost): void {
+    this.checkAtomic(values);
     const keys = new Set(this.#writes.flatMap(({ keys }) => keys));
     const applied = new Map([...keys].map((key) => [key, numbersIn(values.get(key))]));
     for (const [key, numbers] of applied) {
@@ -62,10 +92,9 @@ export class Ledger {
       keys.filter((key) => applied.get(key)?.includes(number)).length;
     for (const write of this.#writes) {
       const [count, text] = [countOf(write), JSON.stringify(write)];
-      ok(count === 0 || count === write.keys.length, `Partly applied: ${text}`);
       if (write.outcome === "refused") equal(count, 0, `Applied although refused: ${text}`);
       if (write.outcome !== "acknowledged") continue;
-      ok(count > 0 || isAbandoned(lost, write.version), `Lost: ${text}`);
+      ok(count === write.keys.length || isLost(write.version), `Lost: ${text}`);
     }
     for (const { write, read } of this.#misses) {
       equal(countOf(write), 0, `Stale read: ${read} missed ${JSON.stringify(write)}`);

@@ -3,18 +3,19 @@
  *
  * @module
  */
-import { ok } from "node:assert/strict";
+import { equal, ok } from "node:assert/strict";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import type { Site, Sites } from "./sites.ts";
 
-/** Probes both clusters during a change of roles. Returns true if the standby has accepted a write. */
+/** Probes both clusters until `changing` tells whether the standby has taken over, and once more afterwards. */
 export async function probeRoles(
-  { clock, random }: Sites,
-  { primary, standby, lease, until }: Readonly<
-    Record<"primary" | "standby", Site> & { lease: string; until: AbortSignal }
+  sites: Sites,
+  { primary, standby, lease, changing }: Readonly<
+    Record<"primary" | "standby", Site> & { lease: string; changing: Promise<boolean> }
   >,
-): Promise<boolean> {
+): Promise<void> {
+  const { clock, random } = sites;
   const accepts = async (site: Site): Promise<boolean> => {
     const command = putText(`probe/${random.below(8)}`, site.name);
     const result = await site.call(({ database }, options) => database.run(command, options))
@@ -22,18 +23,25 @@ export async function probeRoles(
     return result?.outcome === "committed";
   };
   let wasPromoted = false;
-  while (!until.aborted) {
+  const probe = async (): Promise<void> => {
     wasPromoted ||= await accepts(standby);
+    const mustRefuse = wasPromoted && !primary.mayAcceptWrites;
     const renewal = await primary
       .call(({ database }, options) => database.lease({ op: "renew", lease, token: "" }, options))
       .catch(unlessShardError);
-    if (wasPromoted) {
+    if (mustRefuse) {
       ok(renewal?.outcome !== "done", "The old primary has renewed a lease after the promotion");
       ok(!await accepts(primary), "The old primary has accepted a write after the promotion");
     }
-    await clock.sleep(1 + random.below(1_500));
+  };
+  let isSwitched: boolean | void = undefined;
+  while (isSwitched === undefined) {
+    await probe();
+    isSwitched = await Promise.race([changing, clock.sleep(1 + random.below(1_500))]);
   }
-  return wasPromoted;
+  if (isSwitched) await sites.until(async () => wasPromoted ||= await accepts(standby), 10_000);
+  await probe();
+  equal(wasPromoted, isSwitched, "Exactly a promoted standby accepts writes");
 }
 
 function unlessShardError(error: unknown): undefined {

@@ -32,6 +32,8 @@ export class SiteClients {
   readonly enter: EnterProcess;
   /** Decides whether the connection breaks after a node has handled a request. */
   losesResponse: (url: URL, init: RequestInit) => boolean = () => false;
+  /** Is told of each complete response with status 200. */
+  onSuccess?: (url: URL, init: RequestInit, body: Uint8Array) => void;
   /** Asked once per node process. Left out, the API is open. */
   credentialsOf?: (name: string) => SiteCredentials;
   readonly #sites: Sites;
@@ -57,10 +59,11 @@ export class SiteClients {
     signal?.throwIfAborted();
     const site = all.find(({ members }) => members.has(url.hostname));
     const member = site?.members.get(url.hostname);
-    if (site === undefined || member === undefined) throw new TypeError("Connection refused");
+    if (!site?.isReachable || member === undefined) throw new TypeError("Connection refused");
     // They serve forwarded requests.
     for (const other of site.members.values()) this.#applicationOf(other);
     const socket = new Socket(site, member, signal);
+    if (site.isPaused(member.name)) await socket.receive(site.running(member.name));
     const target = `http://localhost:${url.port || 80}${url.pathname}${url.search}`;
     const request = new Request(target, { method, headers, body, signal: socket.closedByClient });
     const response = await socket.receive(Promise.resolve(this.#applicationOf(member)(request)));
@@ -69,6 +72,7 @@ export class SiteClients {
     const bytes = await socket.receive(response.bytes());
     await socket.receive(clock.sleep(1));
     socket.release();
+    if (response.status === 200) this.onSuccess?.(url, init, bytes);
     if (this.losesResponse(url, init)) throw new TypeError("Connection reset");
     return new Response(bytes.length === 0 ? null : bytes, response);
   };

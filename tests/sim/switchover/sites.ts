@@ -4,6 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
 import type { Node } from "../../../server/node/node.ts";
 import type { NodeConfig } from "../../../server/node/node_config.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
@@ -20,6 +21,9 @@ import {
 } from "../../sharding/cluster/sim_members.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { MemberClock } from "../cluster/member_clock.ts";
+import { type CommonOptions, drawNodeOptions, drawOne } from "../configuration.ts";
+import { crashed, damages } from "../disk_damage.ts";
 import type { DiskImage } from "../disk_image.ts";
 import { PowerLossError } from "../scheduler.ts";
 import { SimClock } from "../sim_clock.ts";
@@ -39,6 +43,13 @@ export interface SiteOptions {
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
   readonly options?: NodeConfig["options"];
+  /**
+   * Makes each start of a node draw its options and its speed, and each crash the damage to its disk. Only such nodes
+   * can be paused.
+   */
+  readonly drawn?: CommonOptions;
+  /** The time between two log segments; a second by default. */
+  readonly archiveEveryMs?: number;
   /** Set for a standby. */
   readonly delayMs?: number;
   readonly isArchiving?: boolean;
@@ -55,6 +66,8 @@ export class Sites {
   readonly random: Random;
   readonly store: FaultyStore;
   readonly all: Site[] = [];
+  /** Takes the log of each node that starts from now on. */
+  trace: ((line: string) => void) | undefined;
   readonly #otherStores = new Map<string, ObjectStore>();
 
   constructor(seed: number, store: ObjectStore = new FolderStore(new MemoryDisk(), "/archive")) {
@@ -110,8 +123,12 @@ export class Site {
   readonly names: readonly string[];
   readonly members = new Map<string, SimMember>();
   readonly hub: MemoryHub;
-  /** Each is called with a node that has lost power. */
+  /** Each is called with a node that has lost power, or its connections to the clients. */
   readonly onKill = new Set<(member: SimMember) => void>();
+  /** False while clients cannot connect. `call` still reaches the nodes. */
+  isReachable = true;
+  /** True while a primary may not know of its successor yet. */
+  mayAcceptWrites = false;
   /** Cuts this cluster alone off from the archives. A hanging call never ends. */
   archiveFault: "failing" | "hanging" | "unmounted" | undefined;
   /** Delays or fails single calls of this cluster to the archives. */
@@ -136,11 +153,13 @@ export class Site {
 
   /** Starts a node, on its disk if it has one. */
   async start(name: string, changed: SiteOptions = {}): Promise<void> {
-    const { world } = this.#sites;
+    const { world, trace } = this.#sites;
     const {
       nodeCount: _,
       hasThreads: _hasThreads,
       peerDelayMs: _peerDelayMs,
+      drawn,
+      archiveEveryMs = 1_000,
       delayMs,
       isArchiving = true,
       archive: target = archiveUrl,
@@ -150,8 +169,8 @@ export class Site {
     const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
     const archive = {
       target,
-      store: this.#storeOf(target),
-      everyMs: 1_000,
+      store: this.#storeOf(target, name),
+      everyMs: archiveEveryMs,
       backlogBytesMax: 2 ** 30,
       schedule,
     };
@@ -161,24 +180,46 @@ export class Site {
     const founders = foundersOf(this.names.filter((one) => !one.includes(".")));
     const member = await SimMember.open(own, name, this.#images.get(name), {
       ...options,
+      ...drawn && this.#drawProcess(drawn),
+      logger: trace &&
+        { log: (_, event, fields) => trace(`  ${name} ${event} ${JSON.stringify(fields)}`) },
       ...machine === name ? { founders } : { machine, join: machine },
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive] : [],
       standby: {
-        openArchive: (url) => Promise.resolve({ store: this.#storeOf(url) }),
+        openArchive: (url) => {
+          const past = url.startsWith(`${archiveUrl}/`)
+            ? url.slice(archiveUrl.length + 1)
+            : undefined;
+          return Promise.resolve({ store: this.#storeOf(past ? archiveUrl : url, name), past });
+        },
         follow: delayMs === undefined ? undefined : { url: follow, delayMs },
       },
     });
     this.members.set(name, member);
   }
 
-  #storeOf(url: string): ObjectStore {
+  #drawProcess(common: CommonOptions): Parameters<typeof SimMember.open>[3] {
+    const { scheduler, world } = this.#sites;
+    const random = this.#sites.random.fork(`start ${world.startCount}`);
+    const yieldMsMax = drawOne(random, [0, 1, 10]);
+    const yieldMs = (): number => random.fraction() * yieldMsMax;
+    return {
+      options: drawNodeOptions(random, common),
+      diskLatencyMs: drawOne(random, [0.05, 0.2, 1]),
+      clock: new MemberClock(scheduler, { rate: 1, jumpMicros: 0, yieldMs }),
+    };
+  }
+
+  #storeOf(url: string, node: string): ObjectStore {
     const empty = new FolderStore(new MemoryDisk(), "/archive");
     const call = <Result>(use: (store: ObjectStore) => Promise<Result>): Promise<Result> => {
       const fault = this.archiveFault;
       if (fault === "hanging") return new Promise(() => {});
       if (fault === "failing") return Promise.reject(new ArchiveError("store_unavailable", "Cut"));
-      return use(fault === "unmounted" ? empty : this.#sites.storeOf(url));
+      const result = use(fault === "unmounted" ? empty : this.#sites.storeOf(url));
+      const clock = this.clockOf(node);
+      return clock ? result.finally(() => new Promise<void>(clock.whenRunning)) : result;
     };
     const hooked = (method: keyof ObjectStore, name: string): typeof call => (use) =>
       this.beforeArchiveCall?.(method, name).then(() => call(use)) ?? call(use);
@@ -197,9 +238,42 @@ export class Site {
     this.members.delete(name);
     // Closing its connections may make it write to the disk that has just lost power.
     const fatal = [...member.fatal];
-    this.#images.set(name, member.kill());
+    const [image, { random }] = [member.kill(), this.#sites];
+    const damage = this.#options.drawn && drawOne(random, damages);
+    this.#images.set(name, damage ? crashed(member.disk.image, { damage, random }) : image);
     for (const notify of this.onKill) notify(member);
     if (fatal.length > 0) throw fatal[0];
+  }
+
+  /** Kills all nodes and empties their disks. */
+  wipe(): void {
+    for (const name of this.names) this.kill(name);
+    this.#images.clear();
+  }
+
+  /** Returns the clock that pauses a node, if the node has one. */
+  clockOf(name: string): MemberClock | undefined {
+    const clock = this.members.get(name)?.clock;
+    return clock instanceof MemberClock ? clock : undefined;
+  }
+
+  isPaused(name: string): boolean {
+    return this.clockOf(name)?.isPaused === true;
+  }
+
+  /** Resolves when a paused node continues. */
+  running(name: string): Promise<void> {
+    return new Promise((resolve) => this.clockOf(name)?.whenRunning(resolve));
+  }
+
+  /** Resets and refuses the connections of clients, because the cluster may accept writes that it should not. */
+  disconnectClients(): void {
+    [this.isReachable, this.mayAcceptWrites] = [false, true];
+    for (const member of this.members.values()) for (const notify of this.onKill) notify(member);
+  }
+
+  reconnectClients(): void {
+    [this.isReachable, this.mayAcceptWrites] = [true, false];
   }
 
   /** Kills some nodes, by default all, and starts them again after a while. */
@@ -217,7 +291,9 @@ export class Site {
     const { clock, random } = this.#sites;
     await clock.sleep(1);
     const member = this.members.get(this.names[random.below(this.names.length)]);
-    if (member === undefined) throw new ShardError("no_leader", "The node is down");
+    if (member === undefined || this.isPaused(member.name)) {
+      throw new ShardError("no_leader", "The node is down");
+    }
     const response = request(member.node, { deadlineMs: member.clock.monotonicMs() + limitMs })
       // A response of the archive may resume the work of a dead node.
       .catch((error) =>
@@ -263,11 +339,27 @@ export class Site {
     );
   }
 
-  /** Returns the texts of all keys. */
-  async contents(): Promise<Map<string, string>> {
-    const { entries } = await this.insist(({ database }, options) =>
+  /** The state of the archive, if a node is the archiver. */
+  get archiveStatus(): ArchiveStatus | undefined {
+    return this.members.values().map(({ node }) => node.archives.status(archiveUrl)).find(Boolean);
+  }
+
+  /** Tells whether a standby has data. */
+  async hasReplayed(): Promise<boolean> {
+    const view = await this.insist(async ({ standby }, options) => await standby?.view(options));
+    return (view?.position ?? 0) > 0;
+  }
+
+  /** Reads all keys at one version. */
+  scan(): ReturnType<Node["database"]["scan"]> {
+    return this.insist(({ database }, options) =>
       database.scan({}, { ...options, limit: 100_000 })
     );
+  }
+
+  /** Returns the texts of all keys. */
+  async contents(): Promise<Map<string, string>> {
+    const { entries } = await this.scan();
     return new Map(entries.map(({ key, bytes }) => [key, new TextDecoder().decode(bytes)]));
   }
 }

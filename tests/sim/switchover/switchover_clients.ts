@@ -1,5 +1,5 @@
 /**
- * An application whose real clients list both clusters: batches, transactions, readers, a worker, a lock and a watch.
+ * An application whose real clients list both clusters: the workloads of a plan.
  *
  * Without faults, no call may fail. With them, a call may run out of time. Only a failover may end a session, the lock
  * or the watch.
@@ -8,21 +8,24 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { AnkyloError, type Client, type Job, type QueueWorker } from "../../../client/mod.ts";
-import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
-import { Ledger, numbersIn } from "./ledger.ts";
+import { type AbandonedSpan, isAbandoned } from "../../../sharding/shard/model/abandoned_span.ts";
+import { drawOne, drawSize, drawSome } from "../configuration.ts";
+import { Documents } from "./documents.ts";
+import { LateRetries } from "./late_retries.ts";
+import { type IsLost, Ledger, numbersIn, versionOf, type Write } from "./ledger.ts";
+import type { Plan, WorkloadName } from "./plan.ts";
 import { SiteClients, urlsOf } from "./site_clients.ts";
-import type { Site, Sites } from "./sites.ts";
+import { archiveUrl, type Site, type Sites } from "./sites.ts";
 
 const prefix = "log/";
-const batchKeys = [0, 1].map((writer) => [..."abc"].map((name) => `${prefix}${writer}${name}`));
 const [ordersKey, doneKey] = [`${prefix}orders`, `${prefix}done`];
 const countKey = "order-count";
-const idleMsMax = 6_000;
 const burstMs = 60;
+/** The pauses of the clients grow with the time since the last burst, because long waits need little load. */
+const idleMsMin = 3_000;
 
 /** The load on both clusters. */
 export class SwitchoverClients {
-  readonly counts: Map<string, number> = new Map();
   /** Set before the primary is lost. */
   hasFailedOver = false;
   /** Rejects as soon as a client sees a wrong result. */
@@ -30,6 +33,15 @@ export class SwitchoverClients {
   readonly #sites: Sites;
   readonly #process: SiteClients;
   readonly #hasFaults: boolean;
+  readonly #plan: Plan;
+  readonly #count: (what: string, by?: number) => void;
+  /** The keys of each writer of batches. */
+  readonly #batchKeys: readonly (readonly string[])[];
+  readonly #documents: Documents;
+  readonly #retries: LateRetries;
+  readonly #lostSpans: AbandonedSpan[] = [];
+  readonly #isLost: IsLost = (version) =>
+    this.#lostSpans.some((span) => isAbandoned(span, version));
   readonly #ledger = new Ledger();
   readonly #clients: Client[] = [];
   readonly #loops: Promise<void>[] = [];
@@ -41,42 +53,78 @@ export class SwitchoverClients {
   #burstUntilMs = 0;
   #isStopped = false;
 
-  constructor(sites: Sites, { hasFaults }: { readonly hasFaults: boolean }) {
+  constructor(
+    sites: Sites,
+    { plan, count }: { plan: Plan; count(what: string, by?: number): void },
+  ) {
+    const { load, workloads, conditions } = this.#plan = plan;
     this.#sites = sites;
-    this.#hasFaults = hasFaults;
+    this.#count = count;
+    this.#hasFaults = plan.hasFaults;
+    this.#batchKeys = (workloads.includes("more batches") ? ["a", "b"] : ["a"]).map((writer) =>
+      numberedKeys(writer, Math.min(load.keyCount, 2 * load.batchSizeMax))
+    );
+    this.#documents = new Documents(sites.random.fork("documents"), {
+      load,
+      record: (send) => this.#write([], send),
+    });
+    this.#retries = new LateRetries(sites);
     this.#process = new SiteClients(sites);
+    this.#process.onSuccess = (url, init, body) => this.#retries.record(url, init, body);
     // The retries of a burst cross from one cluster to the other.
     this.#process.losesResponse = () =>
-      hasFaults && sites.random.below(this.#isBursting ? 4 : 30) === 0;
+      conditions.includes("lost responses") && sites.random.below(this.#isBursting ? 4 : 30) === 0;
     ({ promise: this.failure, reject: this.#fail } = Promise.withResolvers<never>());
   }
 
   /** Resolves once the watch is open and the lock is held. */
-  start(): Promise<void> {
+  start(primary: Site): Promise<void> {
+    const loop = (step: (db: Client) => Promise<unknown>): void => {
+      const db = this.#connect();
+      this.#run(this.#repeat(() => step(db)));
+    };
+    const starters: Record<WorkloadName, () => unknown> = {
+      "more batches": () => loop((db) => this.#batch(db, this.#batchKeys[1])),
+      "transactions": () => loop((db) => this.#transact(db)),
+      "jobs": () => {
+        loop((db) => this.#order(db));
+        this.#startWorker(this.#connect());
+      },
+      "reads": () => loop((db) => this.#read(db)),
+      "sessions": () => loop(this.#sessionReader()),
+      "standby reads": () => loop(() => this.#readSnapshot()),
+      "lock": () => new Promise<void>((held) => this.#run(this.#lock(this.#connect(), held))),
+      "watch": () =>
+        new Promise<void>((ready) => this.#watch(this.#connect(), ready).catch(this.#fail)),
+    };
     return this.#process.enter(async () => {
       const db = this.#connect();
-      await Promise.all(batchKeys.flat().map((key) => db.set(key, [])));
+      await Promise.all(this.#batchKeys.flat().map((key) => db.set(key, [])));
       // No failover may lose these keys.
-      await this.#sites.clock.sleep(1_500);
-      await new Promise<void>((ready) => this.#watch(this.#connect(), ready).catch(this.#fail));
-      await new Promise<void>((held) => this.#run(this.#lock(this.#connect(), held)));
-      const steps = [
-        ...batchKeys.map((keys) => (db: Client) => this.#batch(db, keys)),
-        (db: Client) => this.#order(db),
-        (db: Client) => this.#read(db),
-        this.#sessionReader(),
-      ];
-      for (const step of steps) {
-        const db = this.#connect();
-        this.#run(this.#repeat(() => step(db)));
-      }
-      this.#worker = db.queue<number>("orders").work((job) => this.#work(db, job), {
-        concurrency: 4,
-        lease: "30s",
-        onError: (error) => this.#hasFaults || this.hasFailedOver || this.#fail(error),
-      });
-      this.#worker.done.catch(this.#fail);
+      const version = versionOf(db.session);
+      await primary.insist(({ archives }, options) =>
+        archives.archived(archiveUrl, { ...options, version })
+      );
+      for (const name of this.#plan.workloads) await starters[name]();
+      loop((db) => this.#batch(db, this.#batchKeys[0]));
+      loop((db) => this.#documents.step(db));
     });
+  }
+
+  /** Records the versions that a failover has discarded. */
+  noteLoss(span: AbandonedSpan): void {
+    this.#lostSpans.push(span);
+  }
+
+  /** See {@linkcode Ledger.checkExport}. */
+  checkExport(lines: readonly string[], span: AbandonedSpan): void {
+    this.#ledger.checkExport(lines, (version) => isAbandoned(span, version));
+    this.#count("exported writes", lines.length);
+  }
+
+  /** See {@linkcode LateRetries}. */
+  async repeatWrites(primary: Site): Promise<void> {
+    this.#count("late retries", await this.#retries.repeat(primary, this.#isLost));
   }
 
   /** Has all clients send requests back to back, so that some are in flight at the next step. */
@@ -87,25 +135,29 @@ export class SwitchoverClients {
   }
 
   /** Stops the load, lets the worker and the watch catch up, and checks the primary's data. */
-  finish(primary: Site, lost: AbandonedSpan | undefined): Promise<void> {
+  finish(primary: Site): Promise<void> {
     return this.#process.enter(async () => {
       this.#isStopped = true;
       this.burst();
       await Promise.all(this.#loops);
       const queue = this.#connect().queue("orders");
       await this.#sites.until(async () => {
+        if (this.#worker === undefined) return true;
         await this.#sites.clock.sleep(1_000);
         const { ready, delayed, leased } = await queue.stats({ fresh: true });
         return ready + delayed + leased === 0;
       });
       const values = await primary.contents();
-      this.#ledger.check(values, lost);
+      this.#ledger.check(values, this.#isLost);
+      await this.#documents.check(primary, this.#isLost);
       const [orders, done] = [ordersKey, doneKey].map((key) => numbersIn(values.get(key)).sort());
       deepEqual(done, orders, `Each job must take effect once: ${done} for ${orders}`);
       equal(Number(values.get(countKey) ?? 0), orders.length, "Transactions are serializable");
       const isWatched = ([key, text]: [string, string]): boolean =>
         !key.startsWith(prefix) || `${this.#watched.get(key)}` === `${numbersIn(text)}`;
-      await this.#sites.until(() => [...values].every(isWatched), 30_000);
+      if (this.#plan.workloads.includes("watch")) {
+        await this.#sites.until(() => [...values].every(isWatched), 30_000);
+      }
       await this.#worker?.stop();
       await Promise.all(this.#clients.map((db) => db.close()));
     });
@@ -126,8 +178,13 @@ export class SwitchoverClients {
     return db;
   }
 
-  #count(what: string): void {
-    this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
+  #startWorker(db: Client): void {
+    this.#worker = db.queue<number>("orders").work((job) => this.#work(db, job), {
+      concurrency: Math.max(2, this.#plan.load.batchSizeMax),
+      lease: "30s",
+      onError: (error) => this.#hasFaults || this.hasFailedOver || this.#fail(error),
+    });
+    this.#worker.done.catch(this.#fail);
   }
 
   #run(loop: Promise<void>): void {
@@ -138,7 +195,8 @@ export class SwitchoverClients {
     const { clock, random } = this.#sites;
     while (!this.#isStopped) {
       await step();
-      if (!this.#isBursting) {
+      if (!this.#isBursting && !this.#isStopped) {
+        const idleMsMax = idleMsMin + Math.floor(clock.monotonicMs() - this.#burstUntilMs);
         await Promise.race([clock.sleep(random.below(idleMsMax)), this.#burst.promise]);
       }
       await clock.sleep(random.below(15));
@@ -158,21 +216,23 @@ export class SwitchoverClients {
   }
 
   /** Records a write. `send` returns its versionstamp, or a later one. */
-  async #write(keys: readonly string[], send: (text: string) => Promise<string>): Promise<void> {
+  async #write(keys: readonly string[], send: (text: string) => Promise<string>): Promise<Write> {
     const write = this.#ledger.begin(keys);
     try {
-      write.version = parseInt((await send(`${write.number},`)).slice(0, 16), 16);
+      write.version = versionOf(await send(`${write.number},`));
       write.outcome = "acknowledged";
       this.#count("writes");
     } catch (error) {
       if (this.#excuse(error) !== "unknown") write.outcome = "refused";
     }
+    return write;
   }
 
   /** Sends one batch, in which a key may occur twice. Each key's next write follows as soon as it may. */
   async #batch(db: Client, keys: readonly string[]): Promise<void> {
     const { random } = this.#sites;
-    await Promise.all([...keys, ...keys.slice(0, random.below(2))].map(async (key) => {
+    const some = drawSome(random, keys, drawSize(random, 1, this.#plan.load.batchSizeMax));
+    await Promise.all([...some, ...some.slice(0, random.below(2))].map(async (key) => {
       for (let left = 1 + random.below(2); left > 0; left--) {
         // Unlike `append`, a patch is batched.
         await this.#write(
@@ -183,7 +243,18 @@ export class SwitchoverClients {
     }));
   }
 
-  #order(db: Client): Promise<void> {
+  #transact(db: Client): Promise<Write> {
+    const [{ random }, { keysPerTransactionMax }] = [this.#sites, this.#plan.load];
+    const count = drawSize(random, 1, keysPerTransactionMax);
+    const keys = drawSome(random, numberedKeys("t", 2 * keysPerTransactionMax), count);
+    return this.#write(keys, (text) => {
+      const atomic = db.atomic();
+      for (const key of keys) atomic.append(key, text);
+      return atomic.commit();
+    });
+  }
+
+  #order(db: Client): Promise<Write> {
     const keys = [ordersKey, `${prefix}invoices`];
     return this.#write(keys, async (text) => {
       const id = parseInt(text);
@@ -210,7 +281,7 @@ export class SwitchoverClients {
   async #read(running: Client): Promise<void> {
     const { clock, random } = this.#sites;
     const db = random.below(3) === 0 ? this.#connect() : running;
-    const key = batchKeys[random.below(batchKeys.length)][0];
+    const key = drawOne(random, this.#batchKeys.flat());
     const reads = Object.entries({
       get: () => db.get(key),
       list: async () => (await Array.fromAsync(db.list({ prefix: key }))).at(0)?.value,
@@ -224,10 +295,25 @@ export class SwitchoverClients {
     );
   }
 
+  /** Lists the keys on one node of either cluster, which must show only complete transactions. */
+  async #readSnapshot(): Promise<void> {
+    const { all, random } = this.#sites;
+    const url = drawOne(random, urlsOf(...all));
+    const db = this.#process.connect([url], { timeout: "2s", routing: false });
+    const entries = await Array.fromAsync(db.list({ prefix })).catch((error) => {
+      if (error.code !== "unavailable") this.#excuse(error);
+    });
+    if (entries === undefined) return;
+    this.#ledger.checkAtomic(
+      new Map(entries.map(({ key, value }) => [key, `${numbersIn(value)}`])),
+    );
+    this.#count("snapshots");
+  }
+
   /** Returns a step that carries a session to a random node of either cluster. */
   #sessionReader(): (db: Client) => Promise<void> {
     const { all, random } = this.#sites;
-    const [[key]] = batchKeys;
+    const [[key]] = this.#batchKeys;
     return async (db) => {
       const seen = numbersIn(await db.get(key).catch((error) => void this.#excuse(error)));
       const urls = urlsOf(...all);
@@ -302,4 +388,9 @@ export class SwitchoverClients {
       }
     }
   }
+}
+
+/** Returns keys of which none is a prefix of another. */
+function numberedKeys(writer: string, length: number): string[] {
+  return Array.from({ length }, (_, at) => `${prefix}${writer}${at}.`);
 }

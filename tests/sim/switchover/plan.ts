@@ -1,0 +1,99 @@
+/**
+ * What a seed of the switchover simulation draws before it starts.
+ *
+ * @module
+ */
+import type { Random } from "../../../storage/env/mod.ts";
+import { type Configuration, drawConfiguration, drawOne, drawSubset } from "../configuration.ts";
+import type { SiteOptions } from "./sites.ts";
+
+/** The programs of `switchover_clients.ts`. Every run also has one writer of batches and one of documents. */
+export const workloadNames = [
+  "more batches",
+  "transactions",
+  "jobs",
+  "reads",
+  "sessions",
+  "standby reads",
+  "lock",
+  "watch",
+] as const;
+
+/** The faults of `faults.ts`, which begin and end at random times. */
+export const strikeNames = [
+  "crash of a node",
+  "crash of a cluster",
+  "pause of a node",
+  "isolation",
+  "one-way cut",
+  "archive outage",
+  "archive cut",
+  "unreliable archive",
+  "split or merge",
+  "leadership transfer",
+  "vacuum",
+  "backup",
+] as const;
+
+/** The faults that last for the whole run. */
+const conditionNames = ["interrupted commands", "lost responses", "rare paths"] as const;
+
+export type WorkloadName = typeof workloadNames[number];
+export type StrikeName = typeof strikeNames[number];
+
+/** The plan of one run. */
+export interface Plan {
+  readonly east: SiteOptions;
+  readonly west: SiteOptions;
+  /** The sizes of the workloads, and the retention of both clusters. */
+  readonly load: Configuration;
+  readonly workloads: readonly WorkloadName[];
+  /** If false, `strikes` and `conditions` are empty, and no call may fail before a failover. */
+  readonly hasFaults: boolean;
+  readonly strikes: readonly StrikeName[];
+  readonly conditions: readonly typeof conditionNames[number][];
+  readonly changes: readonly ("switchover" | "failover")[];
+}
+
+/** Draws a plan. */
+export function drawPlan(random: Random): Plan {
+  const hasFaults = random.below(3) > 0;
+  const workloads = drawSubset(random.fork("workloads"), workloadNames, { countMin: 3 });
+  // A watch must find its history after the longest outage.
+  const retentionMsMin = !workloads.includes("watch") ? 500 : hasFaults ? 120_000 : 15_000;
+  const load = drawConfiguration(random.fork("load"), {
+    retentionMs: { min: retentionMsMin },
+    keyCount: { max: 90 },
+  });
+  const east = drawSite(random.fork("east"), load);
+  const changeCount = drawOne(random, [1, 2, 2, 3]);
+  return {
+    // With a fourth node, the shards are placed. A new standby cannot start that way.
+    east: { ...east, replicaCount: east.nodeCount === 4 ? 3 : undefined },
+    west: drawSite(random.fork("west"), load),
+    load,
+    workloads,
+    hasFaults,
+    strikes: hasFaults ? drawSubset(random.fork("strikes"), strikeNames, { countMin: 2 }) : [],
+    conditions: conditionNames.filter((name) => hasFaults && random.fork(name).below(3) > 0),
+    changes: Array.from(
+      { length: changeCount },
+      () => drawOne(random, ["switchover", "failover"] as const),
+    ),
+  };
+}
+
+function drawSite(random: Random, { retentionMs }: Configuration): SiteOptions {
+  const { nodeCount, shardCount, memoryLimitBytes, knobs } = drawConfiguration(random, {
+    nodeCount: { max: 4 },
+    shardCount: { max: 4 },
+  });
+  const isTiny = random.below(4) > 0;
+  return {
+    nodeCount,
+    shardCount,
+    drawn: { retentionMs, memoryLimitBytes, knobs, isTiny, isRoomy: true },
+    clockAheadMs: drawOne(random, [0, 0, -200, 200]),
+    archiveEveryMs: drawOne(random, [200, 1_000, 1_000, 5_000]),
+  };
+}
