@@ -13,7 +13,7 @@ import { pause } from "./world.ts";
 const keyCount = 2_000;
 const valueSizeBytes = 256;
 const hourMs = 3_600_000;
-const common = { isPlaced: false, aheadMs: 0, retentionMs: 500 };
+const common = { nodeCount: 3, isPlaced: false, aheadMs: 0, retentionMs: 500 };
 const link = { caller: "east", called: "west", direction: "both", prefixes } as const;
 const plan = {
   sites: [{ name: "east", shardCount: 1, ...common }, { name: "west", shardCount: 2, ...common }],

@@ -3,22 +3,23 @@
  *
  * | keys        | writes                                                       |
  * | ----------- | ------------------------------------------------------------ |
- * | `plain/N`   | puts, deletes, range deletes, and transactions on two keys   |
+ * | `plain/N`   | puts, deletes, range deletes, and transactions               |
  * | `brief/N`   | the same, and half of the values expire                      |
  * | `homed/N` | puts and deletes, which only the home takes |
  * | `merged/N` | each cluster counts up a field of its own |
  * | `sum/N`     | additions; one cluster sets it to 0, or deletes it           |
  * | `tally/N`, `merged/tally/N` | increments of one field, in all clusters at once |
  * | `max/N`     | maxima                                                       |
- * | `whole/ID/` | three keys that one transaction writes, and nobody else      |
+ * | `whole/ID/` | keys that one transaction writes, and nobody else            |
  *
  * A key takes a dozen writes, then the next one does: so no lost write has to make room.
  *
  * @module
  */
 import type { Command, Mutation, StoredValue } from "../../../server/node/mod.ts";
+import { drawOne, drawSize, drawSubset } from "../configuration.ts";
 import type { Written } from "./oracle.ts";
-import { homedPrefix, mergedPrefix, oneOf, prefixes, unlinkedPrefix } from "./plan.ts";
+import { homedPrefix, mergedPrefix, prefixes, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { pause } from "./world.ts";
@@ -27,7 +28,6 @@ import { pause } from "./world.ts";
 type Wish = Pick<Written, "key" | "op" | "saw" | "operand"> & { readonly ttlMicros?: number };
 
 const writeCountMax = 12;
-const partCount = 3;
 /** A write without an answer has its version within this time, if ever. */
 const lateMicros = 10_000_000;
 const encoder = new TextEncoder();
@@ -50,31 +50,38 @@ export class Clients {
   readonly #slots = new Map<string, { key: string; writeCount: number }>();
   /** The calm in which each transaction on keys of its own began, by their prefix. */
   readonly #wholes = new Map<string, object | undefined>();
+  /** The kinds of request in this run, each as often as its weight. */
+  readonly #requests: readonly ((site: Site) => Promise<void>)[];
   #keyCount = 0;
   #idCount = 0;
 
   constructor(stage: Stage) {
-    this.#stage = stage;
+    const { random, plan } = this.#stage = stage;
+    const optional: Record<string, (site: Site) => Promise<void>> = {
+      "expiry": (site) => this.#change(site, "brief"),
+      "blind puts": (site) => this.#blindPut(site),
+      "range deletes": (site) =>
+        random.below(3) === 0 ? this.#deleteRange(site) : this.#unlinked(site),
+      "additions": (site) => this.#add(site),
+      "resets": (site) => random.below(2) === 0 ? this.#add(site) : this.#reset(site),
+      "maxima": (site) => this.#max(site),
+      "homes": (site) => this.#underPolicy(() => this.#change(site, "homed")),
+      "merges": (site) => this.#underPolicy(() => this.#field(site)),
+      "transactions": (site) => this.#whole(site),
+    };
+    const names = drawSubset(random.fork("requests"), Object.keys(optional), { countMin: 4 });
+    stage.note("run", "requests", names);
+    this.#requests = [
+      ...Array(3).fill((site: Site) => this.#change(site, "plain")),
+      (site) => this.look(site),
+      ...names.map((name) => optional[name]),
+      ...plan.hasFieldAdds ? [() => this.#addToField()] : [],
+    ];
   }
 
   /** Makes some requests, one after the other. */
   async act(site: Site, count: number): Promise<void> {
-    const { random } = this.#stage;
-    const requests = [
-      ...Array<() => Promise<void>>(4).fill(() => this.#change(site, "plain")),
-      () => this.#change(site, "brief"),
-      () => this.#blindPut(site),
-      () => random.below(3) === 0 ? this.#deleteRange(site) : this.#unlinked(site),
-      () => this.#add(site),
-      () => random.below(2) === 0 ? this.#add(site) : this.#reset(site),
-      () => this.#max(site),
-      () => this.#underPolicy(() => this.#change(site, "homed")),
-      () => this.#underPolicy(() => this.#field(site)),
-      () => this.#whole(site),
-      () => this.look(site),
-      ...this.#stage.plan.hasFieldAdds ? [() => this.#addToField()] : [],
-    ];
-    for (; count > 0; count--) await oneOf(random, requests)();
+    for (; count > 0; count--) await drawOne(this.#stage.random, this.#requests)(site);
   }
 
   /** Makes requests until the stage is over. */
@@ -105,7 +112,7 @@ export class Clients {
     if (calm === undefined || calm !== stage.calm || stage.mayCopy) return;
     for (const [prefix, begun] of this.#wholes) {
       if (begun !== calm) continue;
-      const versions = partsOf(prefix).map((key) => values.get(key)?.version);
+      const versions = partsOf(prefix, stage).map((key) => values.get(key)?.version);
       stage.count("transactions seen whole");
       if (new Set(versions).size === 1) continue;
       stage.wrongs.push(`${site.name} has ${prefix} in pieces, at [${versions}]`);
@@ -120,10 +127,11 @@ export class Clients {
     });
   }
 
-  /** Reads one key or two, and replaces just that. */
+  /** Reads some keys, and replaces just what it has read. */
   async #change(site: Site, family: string): Promise<void> {
-    const { random } = this.#stage;
-    const keys = [...new Set(Array.from({ length: 1 + random.below(2) }, () => this.#key(family)))];
+    const { random, plan: { load } } = this.#stage;
+    const length = drawSize(random, 1, load.keysPerTransactionMax);
+    const keys = [...new Set(Array.from({ length }, () => this.#key(family)))];
     const read = await site.ask((node, options) => node.database.getMany(keys, options));
     if (read instanceof Failure) return;
     const wishes = keys.map((key, place): Wish => {
@@ -144,7 +152,9 @@ export class Clients {
     await this.#write(site, wishes, (ids) => {
       const mutations = wishes.map(({ key, op, ttlMicros }, place): Mutation => {
         // A record keeps large values apart.
-        const text = ids[place].padEnd(oneOf(random, [0, 0, 200]));
+        const text = ids[place].padEnd(
+          drawOne(random, [0, 0, 200, load.valueSizeBytesMax / length]),
+        );
         return op === "set"
           ? { op, key, value: { ...valueOf(text), ttlMicros } }
           : { op: "delete", key };
@@ -176,7 +186,7 @@ export class Clients {
   async #addToField(): Promise<void> {
     const { sites, random, isLinked } = this.#stage;
     if (!isLinked) return;
-    const key = `${oneOf(random, [prefixes[0], mergedPrefix])}tally/${this.#keyCount++}`;
+    const key = `${drawOne(random, [prefixes[0], mergedPrefix])}tally/${this.#keyCount++}`;
     const mutations = [{ op: "field_add", key, field: ["n"], digits: "1" }] as const;
     await Promise.all(sites.map(async (site) => {
       for (let count = 1 + random.below(2); count > 0; count--) {
@@ -200,7 +210,10 @@ export class Clients {
     // No key that is made later can fall into it.
     const known = [...this.#slots.values(), ...this.#stage.history.writes].map(({ key }) => key);
     const keys = [...new Set([start, ...known])]
-      .filter((key) => key.startsWith(folder) && key >= start).sort().slice(0, partCount);
+      .filter((key) => key.startsWith(folder) && key >= start).sort().slice(
+        0,
+        Math.min(8, this.#stage.plan.load.batchSizeMax),
+      );
     const range = { start, end: `${keys.at(-1)}\0` };
     await this.#write(site, keys.map((key) => ({ key, op: "delete" })), () => {
       return { kind: "delete_range", range, keyCountMax: 100 };
@@ -244,8 +257,8 @@ export class Clients {
 
   async #whole(site: Site): Promise<void> {
     const { random, calm } = this.#stage;
-    const prefix = `${oneOf(random, prefixes)}whole/${this.#keyCount++}/`;
-    const keys = partsOf(prefix);
+    const prefix = `${drawOne(random, prefixes)}whole/${this.#keyCount++}/`;
+    const keys = partsOf(prefix, this.#stage);
     this.#wholes.set(prefix, calm);
     await this.#write(site, keys.map((key) => ({ key, op: "set", saw: null })), (ids) => ({
       kind: "transaction",
@@ -260,7 +273,7 @@ export class Clients {
     const { plan, random } = this.#stage;
     if (plan.links.some(({ prefixes }) => prefixes.includes(""))) return;
     const key = `${unlinkedPrefix}${site.name}/${random.below(3)}`;
-    const mutation = oneOf<Mutation>(random, [
+    const mutation = drawOne<Mutation>(random, [
       { op: "set", key, value: { ...valueOf("1", "application/json"), ttlMicros: 1_000_000 } },
       { op: "add", key, operand: 1 },
       { op: "delete", key },
@@ -271,13 +284,13 @@ export class Clients {
 
   /** Draws a key of a family. Some are written often, and some seldom. */
   #key(family: string): string {
-    const { random } = this.#stage;
-    const place = random.below(1 + random.below(family === "plain" ? 10 : 2));
+    const { random, plan: { load } } = this.#stage;
+    const place = random.below(1 + random.below(family === "plain" ? load.keyCount : 2));
     let slot = this.#slots.get(family + place);
     if (slot === undefined || slot.writeCount === writeCountMax) {
       const number = String(this.#keyCount++).padStart(4, "0");
       const prefix = [mergedPrefix, homedPrefix].find((one) => one.includes(family)) ??
-        `${oneOf(random, prefixes)}${family}/`;
+        `${drawOne(random, prefixes)}${family}/`;
       slot = { key: prefix + number, writeCount: 0 };
       this.#slots.set(family + place, slot);
     }
@@ -337,6 +350,6 @@ export function idOf(writer: string, key: string): string {
   return `${writer}@${key}`;
 }
 
-function partsOf(prefix: string): string[] {
-  return Array.from({ length: partCount }, (_, place) => prefix + place);
+function partsOf(prefix: string, { plan: { load } }: Stage): string[] {
+  return Array.from({ length: 1 + load.keysPerTransactionMax }, (_, place) => prefix + place);
 }

@@ -6,9 +6,11 @@
 import { Traffic } from "../cluster/dense/traffic.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
+import { drawOne } from "../configuration.ts";
+import { damages } from "../disk_damage.ts";
 import { valueOf } from "./clients.ts";
 import { addLink, askPolicies, endsOf, order, settle } from "./operator.ts";
-import { homedPrefix, oneOf, prefixes, type Upset, wide } from "./plan.ts";
+import { homedPrefix, prefixes, type Upset, wide } from "./plan.ts";
 import type { Site } from "./site.ts";
 import { siteOf, type Stage } from "./stage.ts";
 import { pause } from "./world.ts";
@@ -24,13 +26,13 @@ const absenceMs = 66_000;
 /** Faults of the way between the clusters. */
 export const wayFaults: Record<string, Fault> = {
   "cut a link": async (stage) => {
-    const { caller, called } = oneOf(stage.random, stage.plan.links);
+    const { caller, called } = drawOne(stage.random, stage.plan.links);
     stage.way.cut(caller, called);
     stage.way.cut(called, caller);
     await healAfter(stage, 500, 4_000);
   },
   "cut a cluster off": async (stage) => {
-    cutOff(stage, oneOf(stage.random, stage.sites));
+    cutOff(stage, drawOne(stage.random, stage.sites));
     await healAfter(stage, 1_500, 4_000);
   },
   "cut one way at a step": async (stage) => {
@@ -39,12 +41,12 @@ export const wayFaults: Record<string, Fault> = {
     await healAfter(stage, 200, 2_000);
   },
   "bad weather": async (stage) => {
-    const spreadMs = oneOf(stage.random, [10, 400]);
+    const spreadMs = drawOne(stage.random, [10, 400]);
     Object.assign(stage.way.weather, { lossShare: 6, doubleShare: 3, spreadMs });
     await healAfter(stage, 1_000, 3_000);
   },
   "pause a link": async (stage) => {
-    const end = oneOf(stage.random, endsOf(stage, oneOf(stage.random, stage.plan.links)));
+    const end = drawOne(stage.random, endsOf(stage, drawOne(stage.random, stage.plan.links)));
     await order(stage, end, "pause");
     await pause(stage, 200, 2_500);
     await order(stage, end, "resume");
@@ -57,13 +59,13 @@ export const siteFaults: Record<string, Fault> = {
     const step = await nextStep(stage);
     if (step === undefined) return;
     // The commit of a page follows within some milliseconds.
-    await pause(stage, 0, oneOf(stage.random, [0, 3, 12]));
+    await pause(stage, 0, drawOne(stage.random, [0, 3, 12]));
     const site = siteOf(stage, step.site);
-    await killFor(stage, site, [oneOf(stage.random, [step.member, ...leadersOf(site)])]);
+    await killFor(stage, site, [drawOne(stage.random, [step.member, ...leadersOf(site)])]);
   },
   "kill at a commit": async (stage) => {
-    const site = oneOf(stage.random, stage.sites);
-    const names = oneOf(stage.random, [["link", "prepare"], ["settle"], ["append"]]);
+    const site = drawOne(stage.random, stage.sites);
+    const names = drawOne(stage.random, [["link", "prepare"], ["settle"], ["append"]]);
     const { promise, resolve } = Promise.withResolvers<number[]>();
     await nextStep(stage, site);
     const traffic = new Traffic();
@@ -74,7 +76,7 @@ export const siteFaults: Record<string, Fault> = {
     site.network.tap = traffic.tap;
     const ids = await Promise.race([promise, pause(stage, stepWaitMsMax)]);
     site.network.tap = undefined;
-    const nodeId = ids && oneOf(stage.random, ids);
+    const nodeId = ids && drawOne(stage.random, ids);
     await pause(stage, 0, 2);
     await killFor(stage, site, site.members.filter(({ identity }) => identity.nodeId === nodeId));
   },
@@ -88,7 +90,7 @@ export const siteFaults: Record<string, Fault> = {
   },
   "cut a leader off": async (stage) => {
     const site = siteOf(stage, (await nextStep(stage))?.site ?? stage.sites[0].name);
-    const { address } = oneOf(stage.random, [site.members[0], ...leadersOf(site)]);
+    const { address } = drawOne(stage.random, [site.members[0], ...leadersOf(site)]);
     if (site.isTaken) return;
     for (const other of site.members) {
       site.network.cuts.add(`${address}>${other.address}`).add(`${other.address}>${address}`);
@@ -96,12 +98,18 @@ export const siteFaults: Record<string, Fault> = {
     await pause(stage, 500, 2_000);
     site.network.heal();
   },
+  "pause a node": async (stage) => {
+    const member = drawOne(stage.random, drawOne(stage.random, stage.sites).members);
+    member.pause();
+    await pause(stage, 100, 1_500);
+    member.resume();
+  },
   "hand the leaderships over": async (stage) => {
-    const site = oneOf(stage.random, stage.sites);
+    const site = drawOne(stage.random, stage.sites);
     await site.ask((node, options) => node.cluster.run({ kind: "transfer" }, options));
   },
   "split or merge": async ({ random, sites }) => {
-    const site = oneOf(random, sites);
+    const site = drawOne(random, sites);
     if (site.isTaken) return;
     await site.ask(({ cluster }, options) =>
       cluster.run(drawJob(cluster.shardMap, random), options)
@@ -112,7 +120,7 @@ export const siteFaults: Record<string, Fault> = {
     const change = {
       prefix: homedPrefix,
       policy: "home",
-      home: oneOf(stage.random, stage.sites).name,
+      home: drawOne(stage.random, stage.sites).name,
     };
     // All but the home refuse.
     const answers = await Promise.all(stage.sites.map((site) => askPolicies(site, change)));
@@ -128,10 +136,12 @@ export const siteFaults: Record<string, Fault> = {
       } as const
     ));
     const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
-    await oneOf(random, sites).ask((node, options) => node.database.run(command, options));
+    await drawOne(random, sites).ask((node, options) => node.database.run(command, options));
   },
   "vacuum": async (stage) => {
-    for (const { node } of oneOf(stage.random, stage.sites).members) node?.vacuum().catch(() => {});
+    for (const { node } of drawOne(stage.random, stage.sites).members) {
+      node?.vacuum().catch(() => {});
+    }
     await pause(stage, 100);
   },
 };
@@ -151,7 +161,7 @@ export const upsets: Record<Upset, Fault> = {
     await settle(stage);
   },
   "set back": async (stage) => {
-    const site = oneOf(stage.random, stage.sites);
+    const site = drawOne(stage.random, stage.sites);
     const images = site.images();
     await undo(stage, site, { fromMs: stage.scheduler.nowMs, isRestore: false });
     for (const [place, member] of site.members.entries()) member.replaceDisk(images[place]);
@@ -163,13 +173,13 @@ export const upsets: Record<Upset, Fault> = {
     site.isSetBack = false;
   },
   "remove and add": async (stage) => {
-    const link = oneOf(stage.random, stage.plan.links);
+    const link = drawOne(stage.random, stage.plan.links);
     stage.isLinked = false;
     stage.calm = undefined;
     // Additions that are under way end first.
     await pause(stage, 2_000);
     const ends = endsOf(stage, link);
-    for (const end of oneOf(stage.random, [ends, ends.toReversed()])) {
+    for (const end of drawOne(stage.random, [ends, ends.toReversed()])) {
       await order(stage, end, "remove");
     }
     await pause(stage, 200, 2_500);
@@ -178,7 +188,7 @@ export const upsets: Record<Upset, Fault> = {
   },
   "long absence": async (stage) => {
     const { plan, history, way, random, sites } = stage;
-    const site = oneOf(random, sites);
+    const site = drawOne(random, sites);
     way.absent = site.name;
     await pause(stage, 2_500);
     if (plan.awayMs < wide.awayMs) {
@@ -242,7 +252,7 @@ function leadersOf({ members }: Site): SimMember[] {
 async function killFor(stage: Stage, site: Site, members: readonly SimMember[]): Promise<void> {
   if (site.isTaken) return;
   stage.count("kills", members.length);
-  for (const member of members) member.kill();
+  for (const member of members) member.kill(drawOne(stage.random, damages));
   await pause(stage, 50, 800);
   if (site.isTaken) return;
   for (const member of members) if (site.members.includes(member)) member.start();

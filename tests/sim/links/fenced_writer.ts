@@ -3,21 +3,39 @@
  *
  * @module
  */
-import { oneOf, prefixes } from "./plan.ts";
-import type { QueueWorkers } from "./queue_workers.ts";
+import { drawOne } from "../configuration.ts";
+import { Application } from "./application.ts";
+import { prefixes } from "./plan.ts";
 import type { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { pause } from "./world.ts";
 
+/** A failed check, and the results of an outage. */
+const expectedStatuses: readonly number[] = [409, 408, 410, 429, 503, 504];
+
 /** Returns a step that takes a cluster's lock from its last holder. Only the new token may commit, and only there. */
 export function fencedWriter(
   stage: Stage,
-  requests: Pick<QueueWorkers, "call">,
 ): (site: Site) => Promise<void> {
   const formerTokens = new Map<Site, string>();
-  const commit = async (site: Site, body: object): Promise<string | undefined> =>
-    (await requests.call<{ versionstamp: string }>(site, "POST /v1/txn", { body, others: [409] }))
-      ?.versionstamp;
+  const application = new Application(stage, "lock holders");
+  // The client would not send a token that it knows to be stale, or that of another cluster.
+  const commit = async (site: Site, body: object): Promise<string | undefined> => {
+    const headers = { "ankylo-timeout": "2s", "content-type": "application/json" };
+    const init = { method: "POST", headers, body: JSON.stringify(body) };
+    const response = await application.fetchOf(site)("http://node/v1/txn", init).catch(() =>
+      undefined
+    );
+    const text = await response?.text() ?? "";
+    if (response?.status === 200) return JSON.parse(text).versionstamp;
+    if (
+      response && !expectedStatuses.includes(response.status) && !text.includes('"storage_failed"')
+    ) {
+      stage.wrongs.push(`A transaction in ${site.name} fails with ${text}`);
+    }
+    await pause(stage, 50);
+    return undefined;
+  };
   return async (site) => {
     const key = `${prefixes[0]}lock/${site.name}`;
     const holding = [{ op: "set", key, value: "held" }];
@@ -29,7 +47,7 @@ export function fencedWriter(
     }
     await pause(stage, 100, 1_000);
     for (const used of [token, formerTokens.get(site) ?? token]) {
-      const target = oneOf(stage.random, [site, ...stage.sites]);
+      const target = drawOne(stage.random, [site, ...stage.sites]);
       const mutations = [{ op: "set", key: `${prefixes[0]}fenced/${site.name}`, value: used }];
       const version = await commit(target, { checks: [{ key, token: used }], mutations });
       if (version === undefined) continue;

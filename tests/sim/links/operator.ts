@@ -5,7 +5,8 @@
  */
 import { ok } from "node:assert/strict";
 import type { LinkView } from "../../../server/node/mod.ts";
-import { homedPrefix, type LinkPlan, mergedPrefix, oneOf, prefixes, sourcesOf } from "./plan.ts";
+import { drawOne } from "../configuration.ts";
+import { homedPrefix, type LinkPlan, mergedPrefix, prefixes, sourcesOf } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import { siteOf, type Stage } from "./stage.ts";
 import { eventually } from "./world.ts";
@@ -91,7 +92,7 @@ export async function askPolicies(
 export async function setPolicies(stage: Stage): Promise<void> {
   const { sites, random, plan } = stage;
   if (plan.links.some(({ direction }) => direction !== "both")) return;
-  const [site, { name: home }] = [oneOf(random, sites), oneOf(random, sites)];
+  const [site, { name: home }] = [drawOne(random, sites), drawOne(random, sites)];
   const changes = [{ prefix: mergedPrefix, policy: "merge" }, {
     prefix: homedPrefix,
     policy: "home",

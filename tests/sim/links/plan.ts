@@ -4,16 +4,22 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
+import {
+  type CommonOptions,
+  type Configuration,
+  drawConfiguration,
+  drawOne,
+} from "../configuration.ts";
 
 /** A cluster. */
-export interface SitePlan {
+export interface SitePlan extends CommonOptions {
   readonly name: string;
+  readonly nodeCount: number;
   readonly shardCount: number;
-  /** Set if each shard is on two of the three nodes. */
+  /** Set if each shard is on two of the nodes. */
   readonly isPlaced: boolean;
   /** All its clocks are wrong by so much. */
   readonly aheadMs: number;
-  readonly retentionMs: number;
 }
 
 /** A link, as the cluster that has the address of the other sees it. */
@@ -37,7 +43,11 @@ export interface Plan {
   /** Time for which faults begin, at least. */
   readonly durationMs: number;
   /** Set if clients also increment fields, often in several clusters at once. */
-  readonly hasFieldAdds?: boolean;
+  readonly hasFieldAdds: boolean;
+  /** Set if every cluster works on one queue. Every write must then reach every cluster, and none may be undone. */
+  readonly hasQueue: boolean;
+  /** The sizes of the clients' requests. */
+  readonly load: Configuration;
 }
 
 /** Clients write under these. Some links have only the first. */
@@ -55,28 +65,29 @@ export const wide = { logSizeBytesMax: 2 ** 30, awayMs: 7 * 86_400_000 } as cons
 
 const hourMs = 3_600_000;
 
-/** Draws one of some things. */
-export function oneOf<Thing>(random: Random, things: readonly Thing[]): Thing {
-  return things[random.below(things.length)];
-}
-
 /** Draws a plan. */
 export function drawPlan(random: Random): Plan {
-  const one = <Thing>(...things: Thing[]) => oneOf(random, things);
+  const one = <Thing>(...things: Thing[]) => drawOne(random, things);
   const shape = one("pair", "pair", "mesh", "mesh", "chain");
   const skewMs = one(0, 10_000, hourMs);
   const sites = ["east", "west", "north"].slice(0, shape === "pair" ? 2 : 3).map((name) => {
-    const shardCount = one(1, 1, 2, 3);
-    const isPlaced = shardCount > 1 && random.below(4) === 0;
-    const retentionMs = one(500, 500, 15_000);
-    return { name, shardCount, isPlaced, aheadMs: one(-skewMs, 0, skewMs), retentionMs };
+    const { nodeCount, shardCount, retentionMs, memoryLimitBytes, knobs } = drawConfiguration(
+      random.fork(name),
+      { nodeCount: { max: 4 }, shardCount: { max: 4 }, retentionMs: { min: 500, max: 15_000 } },
+    );
+    const isPlaced = nodeCount > 2 && shardCount > 1 && random.below(3) === 0;
+    const options = { retentionMs, memoryLimitBytes, knobs, isTiny: random.below(4) === 0 };
+    return { name, nodeCount, shardCount, isPlaced, aheadMs: one(-skewMs, 0, skewMs), ...options };
   });
+  const hasQueue = random.below(4) === 0;
   const hasAllKeys = random.below(6) === 0;
   const pairs = [["east", "west"], ["west", "north"], ["north", "east"]];
   const links = pairs.slice(0, shape === "pair" ? 1 : shape === "chain" ? 2 : 3).map((pair) => {
     const [caller, called] = one(pair, pair.toReversed());
     // Links of one way must not form a ring.
-    const direction = shape === "mesh" ? "both" : one("both", "both", "both", "both", "in", "out");
+    const direction = shape === "mesh" || hasQueue
+      ? "both"
+      : one("both", "both", "both", "both", "in", "out");
     const some = one<readonly string[]>(prefixes, prefixes, prefixes.slice(0, 1));
     return { caller, called, direction, prefixes: hasAllKeys ? [""] : some } as LinkPlan;
   });
@@ -88,7 +99,7 @@ export function drawPlan(random: Random): Plan {
     ["remove and add"],
     ["long absence"],
     [one("restore", "set back", "remove and add"), one("set back", "remove and add")],
-  );
+  ).filter((upset) => !hasQueue || upset === "remove and add");
   const isAway = upsets.includes("long absence") && random.below(2) === 0;
   return {
     sites,
@@ -96,7 +107,13 @@ export function drawPlan(random: Random): Plan {
     upsets,
     logSizeBytesMax: random.below(4) === 0 ? 1_000 : wide.logSizeBytesMax,
     awayMs: isAway ? 20_000 : wide.awayMs,
-    durationMs: 8_000,
+    durationMs: one(4_000, 8_000),
+    hasFieldAdds: upsets.length === 0 && random.below(2) === 0,
+    hasQueue,
+    load: drawConfiguration(random.fork("load"), {
+      keyCount: { min: 2, max: 40 },
+      keysPerTransactionMax: { max: 6 },
+    }),
   };
 }
 

@@ -6,9 +6,10 @@
  *
  * @module
  */
-import { HttpConnections } from "../cluster/http_door.ts";
+import { drawOne, drawSize } from "../configuration.ts";
+import { Application } from "./application.ts";
 import { readSite } from "./judge.ts";
-import { oneOf, prefixes } from "./plan.ts";
+import { prefixes } from "./plan.ts";
 import type { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { pause } from "./world.ts";
@@ -35,31 +36,26 @@ interface Delivery {
   readonly tries: number;
 }
 
-interface Call {
-  readonly body?: unknown;
-  /** The statuses besides 200 that are no error. */
-  readonly others?: readonly number[];
-}
-
 /** The name of the queue. Every link has its prefix. */
-export const queue = `${prefixes[0]}mail`;
+const queue = `${prefixes[0]}mail`;
 
 const effectPrefix = `${prefixes[0]}effects/`;
 /** More attempts than a run has time for, so that no fault exhausts them. */
 const attemptCount = 90;
 const poisonAttemptCount = 3;
-const transientStatuses: readonly number[] = [408, 410, 429, 503, 504];
+/** The codes for a delivery that has ended, or belongs to another cluster. */
+const refusals = ["gone", "conflict"] as const;
 
 /** See the module. */
 export class QueueWorkers {
   readonly #stage: Stage;
-  readonly #connections: HttpConnections;
+  readonly #application: Application;
   readonly #jobs = new Map<string, Job>();
-  #requestCount = 0;
+  #effectCount = 0;
 
   constructor(stage: Stage) {
     this.#stage = stage;
-    this.#connections = new HttpConnections(stage.scheduler, stage.random.fork("connections"), 12);
+    this.#application = new Application(stage, "workers");
   }
 
   /** Enqueues one job. */
@@ -69,37 +65,51 @@ export class QueueWorkers {
     const job: Job = { ...body, owner: site.name, isAcknowledged: false, tries: new Set() };
     this.#jobs.set(job.name, job);
     // A delay lets the job reach the other clusters before it is due.
-    const query = `attempts=${attemptsOf(job)}&backoff=200ms&delay=${oneOf(random, [0, 300])}ms`;
-    const id = random.below(2) === 0 ? `&job_id=${job.name}` : "";
-    const reply = await this.call(site, `POST /v1/queue/${queue}?${query}${id}`, { body });
-    job.isAcknowledged = reply !== undefined;
+    const delay = drawOne(random, ["0ms", "300ms"] as const);
+    const jobId = random.below(2) === 0 ? job.name : undefined;
+    const options = { attempts: attemptsOf(job), backoff: "200ms", delay, jobId } as const;
+    const id = await this.#application.call(site, (db) => db.queue(queue).add(body, options));
+    job.isAcknowledged = id !== undefined;
   }
 
-  /** Takes a job, if one comes, and then completes, fails or abandons it. */
+  /** Takes some jobs, if any come, and then completes, fails or abandons each. */
   async work(site: Site): Promise<void> {
-    const stage = this.#stage;
-    const take = `POST /v1/queue/${queue}/take?for=600ms&wait=500ms`;
-    const delivery = await this.call<Delivery>(site, take, { others: [204] });
-    if (delivery === undefined) return;
+    const limit = drawSize(this.#stage.random, 1, this.#stage.plan.load.batchSizeMax);
+    const options = { limit, lease: "600ms", wait: "500ms" } as const;
+    const taken = await this.#application.call(
+      site,
+      (db) => db.queue<Payload>(queue).take(options),
+    );
+    await Promise.all(taken?.map((delivery) => this.#handle(site, delivery)) ?? []);
+  }
+
+  async #handle(site: Site, delivery: Delivery): Promise<void> {
+    const [stage, application] = [this.#stage, this.#application];
     const { id, value: { name, isPoison } } = delivery;
     this.#checkDelivery(site, delivery);
     // Some workers outlast their lease.
-    await pause(stage, 0, oneOf(stage.random, [20, 20, 20, 1_500]));
+    await pause(stage, 0, drawOne(stage.random, [20, 20, 20, 1_500]));
     // Some reach another cluster, as through a global load balancer.
-    const target = stage.random.below(8) === 0 ? oneOf(stage.random, stage.sites) : site;
+    const target = stage.random.below(8) === 0 ? drawOne(stage.random, stage.sites) : site;
     if (isPoison || stage.random.below(6) === 0) {
-      const release = `POST /v1/queues/${queue}/release`;
-      await this.call(target, release, { body: { id }, others: [404, 409] });
+      await application.call(target, (db) => db.queue(queue).release(id), refusals);
       return;
     }
-    const key = `${effectPrefix}${name}/${target.name}/${this.#requestCount}`;
-    const mutations = [{ op: "ack", queue, id }, { op: "set", key, value: 1 }];
-    await this.call(target, "POST /v1/txn", { body: { mutations }, others: [409] });
+    const key = `${effectPrefix}${name}/${target.name}/${this.#effectCount++}`;
+    await application.call(
+      target,
+      (db) => db.atomic().ack(db.queue(queue), id).set(key, 1).commit(),
+      refusals,
+    );
   }
 
-  /** Records that one cluster may now run the jobs of another. */
-  transfer(from: Site, to: Site): void {
+  /** Lets one cluster take over the jobs of another. Returns false if that must be repeated. */
+  async adopt(from: Site, to: Site): Promise<boolean> {
     for (const job of this.#jobs.values()) if (job.owner === from.name) job.owner = to.name;
+    const result = await this.#application.call(to, (db) => db.queue(queue).adopt(from.name), [
+      "conflict",
+    ]);
+    return result !== undefined;
   }
 
   /** Returns why a cluster does not show exactly one outcome of every acknowledged job; undefined if it does. */
@@ -114,36 +124,6 @@ export class QueueWorkers {
         (outcomes.length === 1 || (outcomes.length === 0 && !isAcknowledged));
       if (!isDone) return `${site.name} has the items [${own}] and effects [${effects}] of ${name}`;
     }
-    return undefined;
-  }
-
-  /** Sends a request to any node. Returns the body of a response with status 200. */
-  async call<Body = object>(
-    site: Site,
-    line: string,
-    { body, others = [] }: Call = {},
-  ): Promise<Body | undefined> {
-    const stage = this.#stage;
-    const [method, target] = line.split(" ");
-    const headers = {
-      "ankylo-timeout": "2s",
-      "content-type": "application/json",
-      // An enqueue derives its serial from this key, which keeps the run deterministic.
-      ...!/\/(?:take|adopt)\b/.test(target) && { "idempotency-key": `q.${++this.#requestCount}` },
-    };
-    const request = { method, target, headers, body: JSON.stringify(body) };
-    const doors = site.members.flatMap(({ door }) => door ?? []);
-    const answer = doors.length === 0
-      ? "unsent"
-      : await this.#connections.send(oneOf(stage.random, doors), request);
-    if (typeof answer === "object") {
-      const { status, text } = answer;
-      if (status === 200) return JSON.parse(text);
-      const isExpected = others.includes(status) || transientStatuses.includes(status) ||
-        text.includes('"storage_failed"');
-      if (!isExpected) stage.wrongs.push(`${line} in ${site.name} is ${status}: ${text}`);
-    }
-    await pause(stage, 50);
     return undefined;
   }
 

@@ -1,5 +1,5 @@
 /**
- * One seed of linked clusters: two or three of them, each of three whole nodes, all writing the same keys.
+ * One seed of linked clusters: two or three of them, all writing the same keys.
  *
  * 1. Each cluster writes alone. Then the links are made, while clients go on.
  * 2. Without faults, a write is sent at most three times.
@@ -7,19 +7,23 @@
  * 4. Within 10 s of the healing all agree with each other and with the oracle (`judge.ts`), and stay so.
  * 5. Some conflicts are decided in one cluster, and end in all.
  *
+ * Some seeds also run a queue in all clusters, and end with the loss of one (`linked_queue.ts`).
+ *
  * @module
  */
 import { equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../server/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { type TellLine, Trace } from "../cluster/trace.ts";
+import { drawOne, drawSubset } from "../configuration.ts";
 import { PowerLossError, Scheduler } from "../scheduler.ts";
 import { Clients, textOf } from "./clients.ts";
 import { type Fault, siteFaults, upsets, wayFaults } from "./faults.ts";
 import { judgeTrees, readSite, whyNotAgreed } from "./judge.ts";
+import { LinkedQueue } from "./linked_queue.ts";
 import { addLink, linksOf, setPolicies, settle, tendLinks } from "./operator.ts";
 import { whyNotGone } from "./oracle.ts";
-import { drawPlan, oneOf, type Plan, sourcesOf, wide } from "./plan.ts";
+import { drawPlan, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { eventually, pause, type World } from "./world.ts";
@@ -60,6 +64,8 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     const { sites, plan, history } = stage;
     const clients = new Clients(stage);
     await Promise.all(sites.map((site) => clients.act(site, 15)));
+    const queue = plan.hasQueue ? new LinkedQueue(stage) : undefined;
+    await Promise.all(sites.map((site) => queue?.enqueueSome(site)));
     let isOver = false;
     const running = [...sites, ...sites].map((site) => clients.run(site, () => isOver));
     for (const link of plan.links) await addLink(stage, link);
@@ -69,13 +75,15 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     if (plan.hasFieldAdds) await Promise.all(sites.map(enableUpdates));
     await judgeEchoes(stage, clients);
     stage.isBusy = true;
+    const stopQueue = queue?.start();
     await strike(stage);
     isOver = true;
-    await Promise.all([...running, ...sites.map((site) => site.ready())]);
+    await Promise.all([...running, stopQueue?.(), ...sites.map((site) => site.ready())]);
     stage.note("nemesis", "has healed all");
     await eventually(stage, agreedMsMax, async () => {
       return await tendLinks(stage) ?? await whyNotAgreed(stage);
     });
+    await queue?.drain(sites);
     await provokeConflict(stage, clients);
     await pause(stage, 1_000);
     await eventually(stage, 0, () => whyNotAgreed(stage));
@@ -83,6 +91,7 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     equal(whyNotGone(history), undefined);
     await decide(stage);
     await Promise.all(sites.map((site) => judgeTrees(stage, site)));
+    await queue?.loseCluster();
   });
 }
 
@@ -171,7 +180,7 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
     const watch = ({ bytes }: Step) => void messages.add(bytes);
     stage.way.watchers.add(watch);
     for (let count = 0; count < echoedCount; count++) {
-      await clients.putNew(count % 2 === 0 ? giver : oneOf(random, sites));
+      await clients.putNew(count % 2 === 0 ? giver : drawOne(random, sites));
       await pause(stage, 0, 100);
     }
     await pause(stage, 1_000);
@@ -192,8 +201,8 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
   });
 }
 
-/** Makes faults in three lanes. Resolves once the last is mended. */
-export async function strike(stage: Stage): Promise<void> {
+/** Makes a subset of the faults, in three lanes. Resolves once the last is mended. */
+async function strike(stage: Stage): Promise<void> {
   const { scheduler, random, plan } = stage;
   const endMs = scheduler.nowMs + plan.durationMs;
   const make = async (name: string, fault: Fault) => {
@@ -203,9 +212,13 @@ export async function strike(stage: Stage): Promise<void> {
   };
   let isUpset = true;
   const lane = async (faults: Record<string, Fault>, quietMsMax: number) => {
+    const all = Object.keys(faults);
+    for (const name of all) stage.count(`fault: ${name}`, 0);
+    const names = drawSubset(random.fork(all[0]), all, { countMin: 2 });
     // Links that were upset need some peace to come to an end.
     while (scheduler.nowMs < endMs + (isUpset ? plan.durationMs : 0)) {
-      await make(...oneOf(random, Object.entries(faults)));
+      const name = drawOne(random, names);
+      await make(name, faults[name]);
       await pause(stage, 1, quietMsMax);
     }
   };
@@ -240,10 +253,10 @@ async function decide(stage: Stage): Promise<void> {
   stage.count("keys with conflicts", most.conflicts.size);
   const plain = [...most.conflicts].filter(([key]) => key.includes("plain/")).slice(0, 4);
   const decisions = await Promise.all(plain.map(async ([key, conflicts]) => {
-    const conflict = oneOf(random, conflicts);
+    const conflict = drawOne(random, conflicts);
     const command = {
       ...{ kind: "resolve", key, name: conflict.name } as const,
-      take: oneOf(random, ["lost", "shown"] as const),
+      take: drawOne(random, ["lost", "shown"] as const),
     };
     stage.note(site.name, "decides", command);
     await site.insist((node, options) => node.database.run(command, options));

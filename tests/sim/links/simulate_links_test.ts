@@ -1,12 +1,19 @@
-import { equal } from "node:assert/strict";
+import { equal, ok } from "node:assert/strict";
 import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { simulateLinks } from "./simulate_links.ts";
 
 const sites = ["east", "west"].map((name, place) => (
-  { name, shardCount: 1 + place, isPlaced: false, aheadMs: 10_000 * place, retentionMs: 500 }
+  {
+    name,
+    nodeCount: 3,
+    shardCount: 1 + place,
+    isPlaced: false,
+    aheadMs: 10_000 * place,
+    retentionMs: 500,
+  }
 ));
 const links = [{ caller: "east", called: "west", direction: "both", prefixes: ["p/"] }] as const;
-const plan = { sites, links, upsets: [], durationMs: 4_000 };
+const plan = { sites, links, upsets: [], durationMs: 4_000, hasQueue: false, hasFieldAdds: false };
 
 Deno.test("two linked clusters weather some seconds of faults", async () => {
   const { fingerprint } = await simulateLinks(1, { plan });
@@ -39,4 +46,15 @@ Deno.test(
       await simulateLinks(seed, { plan: { upsets: [], durationMs: 4_000, hasFieldAdds: true } });
     }
   }),
+);
+
+// Guarantee: REP-4
+Deno.test(
+  "a job of a linked queue has one effect, also if a cluster whose clock is an hour behind adopts it",
+  { ignore: !isLongRun },
+  async () => {
+    const skewed = sites.map((site, place) => ({ ...site, aheadMs: -3_600_000 * place }));
+    const { counts } = await simulateLinks(1, { plan: { ...plan, sites: skewed, hasQueue: true } });
+    ok((counts.get("deliveries") ?? 0) > 8);
+  },
 );

@@ -1,5 +1,5 @@
 /**
- * One of several simulated clusters: three nodes on a network of their own, over all their pasts.
+ * One of several simulated clusters: its nodes on a network of their own, over all their pasts.
  *
  * @module
  */
@@ -13,10 +13,11 @@ import { MemberClock } from "../cluster/member_clock.ts";
 import { isResharded } from "../cluster/resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../cluster/sim_member.ts";
 import { SimNetwork } from "../cluster/sim_network.ts";
+import { drawOne } from "../configuration.ts";
 import { DiskImage } from "../disk_image.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
-import { oneOf, type SitePlan } from "./plan.ts";
+import { type SitePlan } from "./plan.ts";
 import { eventually, type World } from "./world.ts";
 import type { Way } from "./way.ts";
 
@@ -65,7 +66,7 @@ export class Site {
     this.plan = plan;
     this.network = new SimNetwork(scheduler, random.fork("network"));
     const archive = this.#archive = hasArchive ? newArchive() : undefined;
-    const founders = [1, 2, 3].map((number) => plan.name + number)
+    const founders = Array.from({ length: plan.nodeCount }, (_, at) => plan.name + (at + 1))
       .map((name) => ({ name, address: `${name}:4513` }));
     this.#common = {
       over,
@@ -74,7 +75,7 @@ export class Site {
       network: this.network,
       founders,
       addressOf: () => undefined,
-      common: { retentionMs: plan.retentionMs, isNarrow: false, isRoomy: true },
+      common: { ...plan, isRoomy: true },
       latencyMs: 0.2,
       shardCount: plan.shardCount,
       isUpgraded: true,
@@ -114,7 +115,7 @@ export class Site {
   async ask<Answer>(request: Request<Answer>, withinMs = requestMs): Promise<Answer | Failure> {
     const { scheduler, random } = this.#world;
     const open = this.members.filter(({ node }) => node !== undefined);
-    const member = open.length === 0 ? undefined : oneOf(random, open);
+    const member = open.length === 0 ? undefined : drawOne(random, open);
     if (member?.node === undefined) return new Failure(new ShardError("stopped", "All are down"));
     const { node } = member;
     const lost = Promise.withResolvers<Failure>();
@@ -188,13 +189,13 @@ export class Site {
       store: this.#archive.store,
       layout: { shardCount: 1 + random.below(3) },
       logger: silentLogger,
-      nodeName: `${this.name}4`,
+      nodeName: `${this.name}5`,
     });
-    const founders = [{ name: `${this.name}4`, address: `${this.name}4:4513` }];
+    const founders = [{ name: `${this.name}5`, address: `${this.name}5:4513` }];
     const common = { ...this.#common, founders, shardCount, archive: undefined };
     const first = this.#member(common, founders[0].name);
     first.replaceDisk(disk.image);
-    const others = [5, 6].map((number) => this.#member(common, this.name + number, first));
+    const others = [6, 7].map((number) => this.#member(common, this.name + number, first));
     this.members = [first, ...others];
     this.start();
     await eventually(this.#world, mendedMsMax, async () => {

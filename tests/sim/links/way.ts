@@ -10,7 +10,8 @@ import { Buffer } from "node:buffer";
 import { type LinkCaller, LinkError, ShardError } from "../../../server/node/mod.ts";
 import type { MemberClock } from "../cluster/member_clock.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
-import { oneOf, unlinkedPrefix } from "./plan.ts";
+import { drawOne } from "../configuration.ts";
+import { unlinkedPrefix } from "./plan.ts";
 import type { World } from "./world.ts";
 
 /** A message or an answer, as it leaves or arrives. */
@@ -126,7 +127,7 @@ export class Way {
     const [caller, site] = call.sites;
     const open = this.#membersOf(site).filter(({ node }) => node !== undefined);
     if (open.length === 0) return this.#lose(call, 20);
-    const member = oneOf(this.#world.random, open);
+    const member = drawOne(this.#world.random, open);
     const { node } = member;
     call.members.push(member);
     this.#tell({ bytes, site, member });

@@ -65,12 +65,12 @@ export function drawPlan(random: Random): Plan {
     retentionMs: { min: retentionMsMin },
     keyCount: { max: 90 },
   });
-  const east = drawSite(random.fork("east"), load);
+  const [east, west] = drawSites(random.fork("sites"), load);
   const changeCount = drawOne(random, [1, 2, 2, 3]);
   return {
     // With a fourth node, the shards are placed. A new standby cannot start that way.
     east: { ...east, replicaCount: east.nodeCount === 4 ? 3 : undefined },
-    west: drawSite(random.fork("west"), load),
+    west,
     load,
     workloads,
     hasFaults,
@@ -81,6 +81,16 @@ export function drawPlan(random: Random): Plan {
       () => drawOne(random, ["switchover", "failover"] as const),
     ),
   };
+}
+
+/** The cost of a run grows with its replicas, so most runs have few in at least one cluster. */
+function drawSites(random: Random, load: Configuration): SiteOptions[] {
+  const replicaCountMax = drawOne(random, [8, 10, 12, 12, 16, 24]);
+  const replicasOf = ({ nodeCount = 1, shardCount = 1 }: SiteOptions): number => nodeCount * (shardCount + 1);
+  for (let attempt = 0;; attempt++) {
+    const pair = ["east", "west"].map((name) => drawSite(random.fork(name + attempt), load));
+    if (replicasOf(pair[0]) + replicasOf(pair[1]) <= replicaCountMax) return pair;
+  }
 }
 
 function drawSite(random: Random, { retentionMs }: Configuration): SiteOptions {

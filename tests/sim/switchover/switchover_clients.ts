@@ -62,7 +62,7 @@ export class SwitchoverClients {
     this.#count = count;
     this.#hasFaults = plan.hasFaults;
     this.#batchKeys = (workloads.includes("more batches") ? ["a", "b"] : ["a"]).map((writer) =>
-      numberedKeys(writer, Math.min(load.keyCount, 2 * load.batchSizeMax))
+      numberedKeys(writer, Math.min(load.keyCount, load.batchSizeMax))
     );
     this.#documents = new Documents(sites.random.fork("documents"), {
       load,
@@ -231,7 +231,7 @@ export class SwitchoverClients {
   /** Sends one batch, in which a key may occur twice. Each key's next write follows as soon as it may. */
   async #batch(db: Client, keys: readonly string[]): Promise<void> {
     const { random } = this.#sites;
-    const some = drawSome(random, keys, drawSize(random, 1, this.#plan.load.batchSizeMax));
+    const some = drawSome(random, keys, drawSize(random, 1, random.below(3) === 0 ? keys.length : 2));
     await Promise.all([...some, ...some.slice(0, random.below(2))].map(async (key) => {
       for (let left = 1 + random.below(2); left > 0; left--) {
         // Unlike `append`, a patch is batched.
