@@ -173,6 +173,11 @@ export async function openParts(
         : shards.serving.map(({ group }) => group),
     isRemoved: () => control.removal !== undefined,
   });
+  const pieceSizeBytes = Math.min(
+    pieceSizeBytesMax,
+    stores.log.payloadSizeBytesMax / 2,
+    (options.raft.proposalSizeBytesMax ?? Infinity) / 2,
+  );
   const resharder = new Resharder({
     ...config,
     identity,
@@ -181,11 +186,7 @@ export async function openParts(
     shards,
     oracle,
     gate: router.gate,
-    pieceSizeBytes: Math.min(
-      pieceSizeBytesMax,
-      stores.log.payloadSizeBytesMax / 2,
-      (options.raft.proposalSizeBytesMax ?? Infinity) / 2,
-    ),
+    pieceSizeBytes,
   });
   opened.defer(() => {
     stopping.push(resharder.stop());
@@ -235,6 +236,7 @@ export async function openParts(
     random: archiving.random,
     calls,
     directory: `${dataDirectory}/standby`,
+    importSizeBytes: pieceSizeBytes,
     open: config.openArchive,
     follow: config.follow,
     announce: (parent) => fencing.succession.announce(parent),

@@ -46,6 +46,8 @@ export interface FollowerConfig {
   /** All shards in order. This node leads the first one. */
   readonly shards: readonly FollowingShard[];
   readonly map: ShardMap;
+  /** See `ImportFeedConfig`. */
+  readonly importSizeBytes?: number;
   readonly clusterId: string;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly data: ReplayedData;

@@ -20,6 +20,8 @@ import { pause } from "../../../sharding/shard/model/pause.ts";
 export interface ImportFeedConfig {
   readonly leader: Pick<Leader, "runStep">;
   readonly clock: Clock;
+  /** The size at which an import is sent. It must leave space in a log entry for one more write. */
+  readonly importSizeBytes?: number;
   /** Larger than that of all workers before. */
   readonly worker: number;
   /** Aborted when another node is to do the work. */
@@ -36,7 +38,7 @@ export interface StepSpan {
   readonly historyFrom?: number;
 }
 
-const importSizeBytes = 524_288;
+const importSizeBytesDefault = 524_288;
 const writeSizeBytes = 32;
 /** The weight of a write in each of its indexes. It bounds the entries of one import, as `load.ts` does for others. */
 const indexedSizeBytes = 512;
@@ -83,6 +85,7 @@ export class ImportFeed {
     this.#writes.push(write);
     this.#sizeBytes += writeSizeBytes + (write.entry ?? write.key).length + write.value.length +
       indexCount * indexedSizeBytes;
+    const { importSizeBytes = importSizeBytesDefault } = this.#config;
     return this.#sizeBytes < importSizeBytes ? undefined : this.#send("none");
   }
 

@@ -94,6 +94,8 @@ export interface StandbyConfig {
   readonly control: MetaProposer & {
     refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
   };
+  /** See `ImportFeedConfig`. */
+  readonly importSizeBytes?: number;
   /** In order. They, the map and the oracle may change while the cluster is a primary. */
   readonly shards: readonly StandbyShard[];
   readonly data: FollowerConfig["data"];
