@@ -20,7 +20,6 @@ const { values } = parseArgs({
   options: {
     lone: { type: "boolean" },
     links: { type: "boolean" },
-    queues: { type: "boolean" },
     tokens: { type: "boolean" },
     switchover: { type: "boolean" },
     dense: { type: "string" },

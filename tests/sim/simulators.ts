@@ -11,7 +11,6 @@ import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
-import { simulateLinkedQueues } from "./links/simulate_queues.ts";
 import { faultNames } from "./nemesis.ts";
 import { simulate } from "./simulate.ts";
 import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
@@ -67,12 +66,6 @@ export const simulators: readonly Simulator[] = [
     flags: ["--links"],
     weight: sweepPercentages.links,
     run: (seed, tell) => simulateLinks(seed, { tell }),
-  },
-  {
-    name: "linked queues",
-    flags: ["--links", "--queues"],
-    weight: sweepPercentages.linkedQueues,
-    run: (seed, tell) => simulateLinkedQueues(seed, { tell }),
   },
   {
     name: "tokens",

@@ -44,7 +44,7 @@ const effectPrefix = `${prefixes[0]}effects/`;
 const attemptCount = 90;
 const poisonAttemptCount = 3;
 /** The codes for a delivery that has ended, or belongs to another cluster. */
-const refusals = ["gone", "conflict"] as const;
+const refusals = ["gone", "conflict", "not_home"] as const;
 
 /** See the module. */
 export class QueueWorkers {

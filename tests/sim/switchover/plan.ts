@@ -86,7 +86,8 @@ export function drawPlan(random: Random): Plan {
 /** The cost of a run grows with its replicas, so most runs have few in at least one cluster. */
 function drawSites(random: Random, load: Configuration): SiteOptions[] {
   const replicaCountMax = drawOne(random, [8, 10, 12, 12, 16, 24]);
-  const replicasOf = ({ nodeCount = 1, shardCount = 1 }: SiteOptions): number => nodeCount * (shardCount + 1);
+  const replicasOf = ({ nodeCount = 1, shardCount = 1 }: SiteOptions): number =>
+    nodeCount * (shardCount + 1);
   for (let attempt = 0;; attempt++) {
     const pair = ["east", "west"].map((name) => drawSite(random.fork(name + attempt), load));
     if (replicasOf(pair[0]) + replicasOf(pair[1]) <= replicaCountMax) return pair;

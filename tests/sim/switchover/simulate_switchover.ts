@@ -103,6 +103,8 @@ async function play(stage: Stage, lease: string): Promise<void> {
   await clients.finish(primary);
   if (plan.changes.at(-1) === "switchover") {
     await sites.until(async () => {
+      // An idle primary would tell the standby only after a minute that time has passed, and keys have expired.
+      await primary.insist(({ database }, options) => database.run(putText("tick", ""), options));
       await sites.clock.sleep(1_000);
       return isDeepStrictEqual(await standby.contents(), await primary.contents());
     });

@@ -213,6 +213,7 @@ export class Site {
 
   #storeOf(url: string, node: string): ObjectStore {
     const empty = new FolderStore(new MemoryDisk(), "/archive");
+    let knowsFolders = false;
     const call = <Result>(use: (store: ObjectStore) => Promise<Result>): Promise<Result> => {
       const fault = this.archiveFault;
       if (fault === "hanging") return new Promise(() => {});
@@ -224,7 +225,15 @@ export class Site {
     const hooked = (method: keyof ObjectStore, name: string): typeof call => (use) =>
       this.beforeArchiveCall?.(method, name).then(() => call(use)) ?? call(use);
     return {
-      put: (name, bytes) => hooked("put", name)((store) => store.put(name, bytes)),
+      put: (name, bytes) =>
+        hooked("put", name)((store) => {
+          // A `FolderStore` fails once when the folders that it has used disappear.
+          const fails = knowsFolders && store === empty;
+          knowsFolders = store !== empty;
+          return fails
+            ? Promise.reject(new ArchiveError("store_unavailable", "No such folder"))
+            : store.put(name, bytes);
+        }),
       get: (name) => hooked("get", name)((store) => store.get(name)),
       list: (prefix, options) => hooked("list", prefix)((store) => store.list(prefix, options)),
       delete: (name) => hooked("delete", name)((store) => store.delete(name)),

@@ -21,6 +21,8 @@ const prefix = "log/";
 const [ordersKey, doneKey] = [`${prefix}orders`, `${prefix}done`];
 const countKey = "order-count";
 const burstMs = 60;
+/** Bounds the cost of a burst on a fast cluster. */
+const burstWriteCountMax = 25;
 /** The pauses of the clients grow with the time since the last burst, because long waits need little load. */
 const idleMsMin = 3_000;
 
@@ -51,6 +53,7 @@ export class SwitchoverClients {
   #worker: QueueWorker | undefined;
   #burst = Promise.withResolvers<void>();
   #burstUntilMs = 0;
+  #burstWriteCount = 0;
   #isStopped = false;
 
   constructor(
@@ -130,6 +133,7 @@ export class SwitchoverClients {
   /** Has all clients send requests back to back, so that some are in flight at the next step. */
   burst(): void {
     this.#burstUntilMs = this.#sites.clock.monotonicMs() + burstMs;
+    this.#burstWriteCount = 0;
     this.#burst.resolve();
     this.#burst = Promise.withResolvers();
   }
@@ -195,7 +199,8 @@ export class SwitchoverClients {
     const { clock, random } = this.#sites;
     while (!this.#isStopped) {
       await step();
-      if (!this.#isBursting && !this.#isStopped) {
+      const isBusy = this.#isBursting && this.#burstWriteCount < burstWriteCountMax;
+      if (!isBusy && !this.#isStopped) {
         const idleMsMax = idleMsMin + Math.floor(clock.monotonicMs() - this.#burstUntilMs);
         await Promise.race([clock.sleep(random.below(idleMsMax)), this.#burst.promise]);
       }
@@ -218,6 +223,7 @@ export class SwitchoverClients {
   /** Records a write. `send` returns its versionstamp, or a later one. */
   async #write(keys: readonly string[], send: (text: string) => Promise<string>): Promise<Write> {
     const write = this.#ledger.begin(keys);
+    this.#burstWriteCount++;
     try {
       write.version = versionOf(await send(`${write.number},`));
       write.outcome = "acknowledged";
@@ -231,7 +237,11 @@ export class SwitchoverClients {
   /** Sends one batch, in which a key may occur twice. Each key's next write follows as soon as it may. */
   async #batch(db: Client, keys: readonly string[]): Promise<void> {
     const { random } = this.#sites;
-    const some = drawSome(random, keys, drawSize(random, 1, random.below(3) === 0 ? keys.length : 2));
+    const some = drawSome(
+      random,
+      keys,
+      drawSize(random, 1, random.below(3) === 0 ? keys.length : 2),
+    );
     await Promise.all([...some, ...some.slice(0, random.below(2))].map(async (key) => {
       for (let left = 1 + random.below(2); left > 0; left--) {
         // Unlike `append`, a patch is batched.
