@@ -16,6 +16,7 @@ import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { conflictsBugs } from "./conflicts_bugs.ts";
 import { cutBugs } from "./cut_bugs.ts";
+import { http2Bugs } from "./http2_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { deadRangeBugs } from "./dead_range_bugs.ts";
@@ -37,6 +38,7 @@ import { permissionBugs } from "./permission_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
+import { failoverBugs } from "./failover_bugs.ts";
 import { frontBugs } from "./front_bugs.ts";
 import { portBugs } from "./port_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
@@ -663,6 +665,8 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...archiveBugs,
   ...standbyBugs,
   ...switchoverBugs,
+  ...failoverBugs,
+  ...http2Bugs,
   ...linkAdminBugs,
   ...archivedCatalogBugs,
   ...archivedLinkBugs,

@@ -88,10 +88,10 @@ class Actor {
 
   clientActions(): Actions {
     const [session, random, { client }] = [this.#session, this.#random, this.#session];
-    const withUpload = (act: (stream: ClientStream) => void) => () =>
-      this.#withOne(this.uploads, act);
-    const withAny = (act: (stream: ClientStream) => void) => () =>
-      this.#withOne(this.#streams, act);
+    const withUpload = (onItem: (stream: ClientStream) => void) => () =>
+      this.#withOne(this.uploads, onItem);
+    const withAny = (onItem: (stream: ClientStream) => void) => () =>
+      this.#withOne(this.#streams, onItem);
     const openInvalid = (headers: Record<string, string>) => (): void => {
       const stream = client.open({ headers });
       stream.provokedCodes.push(ErrorCode.protocol);
@@ -148,12 +148,12 @@ class Actor {
     return random.below(2) === 0 ? random.below(sizeBytes) : sizeBytes - 1 + random.below(3);
   }
 
-  #withHandler(act: (handler: Handler) => void): void {
-    this.#withOne(this.#handlers.filter(({ isCounted }) => isCounted), act);
+  #withHandler(onItem: (handler: Handler) => void): void {
+    this.#withOne(this.#handlers.filter(({ isCounted }) => isCounted), onItem);
   }
 
-  #withOne<Item>(items: readonly Item[], act: (item: Item) => void): void {
-    if (items.length > 0) act(pick(this.#random, items));
+  #withOne<Item>(items: readonly Item[], onItem: (item: Item) => void): void {
+    if (items.length > 0) onItem(pick(this.#random, items));
   }
 }
 

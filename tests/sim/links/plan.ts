@@ -4,6 +4,7 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
+import { drawClusters } from "../cluster_shapes.ts";
 import {
   type CommonOptions,
   type Configuration,
@@ -70,15 +71,23 @@ export function drawPlan(random: Random): Plan {
   const one = <Thing>(...things: Thing[]) => drawOne(random, things);
   const shape = one("pair", "pair", "mesh", "mesh", "chain");
   const skewMs = one(0, 10_000, hourMs);
-  const sites = ["east", "west", "north"].slice(0, shape === "pair" ? 2 : 3).map((name) => {
-    const { nodeCount, shardCount, retentionMs, memoryLimitBytes, knobs } = drawConfiguration(
-      random.fork(name),
-      { nodeCount: { max: 4 }, shardCount: { max: 4 }, retentionMs: { min: 500, max: 15_000 } },
-    );
-    const isPlaced = nodeCount > 2 && shardCount > 1 && random.below(3) === 0;
-    const options = { retentionMs, memoryLimitBytes, knobs, isTiny: random.below(4) === 0 };
-    return { name, nodeCount, shardCount, isPlaced, aheadMs: one(-skewMs, 0, skewMs), ...options };
-  });
+  const limits = { retentionMs: { min: 500, max: 15_000 } };
+  const clusters = drawClusters(random.fork("sites"), shape === "pair" ? 2 : 3, limits);
+  const sites = clusters.map(
+    ({ nodeCount, shardCount, retentionMs, memoryLimitBytes, knobs }, at) => {
+      const name = ["east", "west", "north"][at];
+      const isPlaced = nodeCount > 2 && shardCount > 1 && random.below(3) === 0;
+      const options = { retentionMs, memoryLimitBytes, knobs, isTiny: random.below(4) === 0 };
+      return {
+        name,
+        nodeCount,
+        shardCount,
+        isPlaced,
+        aheadMs: one(-skewMs, 0, skewMs),
+        ...options,
+      };
+    },
+  );
   const hasQueue = random.below(4) === 0;
   const hasAllKeys = random.below(6) === 0;
   const pairs = [["east", "west"], ["west", "north"], ["north", "east"]];

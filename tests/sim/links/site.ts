@@ -189,13 +189,13 @@ export class Site {
       store: this.#archive.store,
       layout: { shardCount: 1 + random.below(3) },
       logger: silentLogger,
-      nodeName: `${this.name}5`,
+      nodeName: `${this.name}6`,
     });
-    const founders = [{ name: `${this.name}5`, address: `${this.name}5:4513` }];
+    const founders = [{ name: `${this.name}6`, address: `${this.name}6:4513` }];
     const common = { ...this.#common, founders, shardCount, archive: undefined };
     const first = this.#member(common, founders[0].name);
     first.replaceDisk(disk.image);
-    const others = [6, 7].map((number) => this.#member(common, this.name + number, first));
+    const others = [7, 8].map((number) => this.#member(common, this.name + number, first));
     this.members = [first, ...others];
     this.start();
     await eventually(this.#world, mendedMsMax, async () => {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
+import { drawClusters } from "../cluster_shapes.ts";
 import { type Configuration, drawConfiguration, drawOne, drawSubset } from "../configuration.ts";
 import type { SiteOptions } from "./sites.ts";
 
@@ -65,11 +66,16 @@ export function drawPlan(random: Random): Plan {
     retentionMs: { min: retentionMsMin },
     keyCount: { max: 90 },
   });
-  const [east, west] = drawSites(random.fork("sites"), load);
+  const [east, west] = drawClusters(random.fork("sites"), 2).map((cluster) =>
+    drawSite(random, { ...cluster, retentionMs: load.retentionMs })
+  );
   const changeCount = drawOne(random, [1, 2, 2, 3]);
   return {
-    // With a fourth node, the shards are placed. A new standby cannot start that way.
-    east: { ...east, replicaCount: east.nodeCount === 4 ? 3 : undefined },
+    // A new standby cannot start with placed shards.
+    east: {
+      ...east,
+      replicaCount: (east.nodeCount ?? 1) > 3 && random.below(3) > 0 ? 3 : undefined,
+    },
     west,
     load,
     workloads,
@@ -83,22 +89,8 @@ export function drawPlan(random: Random): Plan {
   };
 }
 
-/** The cost of a run grows with its replicas, so most runs have few in at least one cluster. */
-function drawSites(random: Random, load: Configuration): SiteOptions[] {
-  const replicaCountMax = drawOne(random, [8, 10, 12, 12, 16, 24]);
-  const replicasOf = ({ nodeCount = 1, shardCount = 1 }: SiteOptions): number =>
-    nodeCount * (shardCount + 1);
-  for (let attempt = 0;; attempt++) {
-    const pair = ["east", "west"].map((name) => drawSite(random.fork(name + attempt), load));
-    if (replicasOf(pair[0]) + replicasOf(pair[1]) <= replicaCountMax) return pair;
-  }
-}
-
-function drawSite(random: Random, { retentionMs }: Configuration): SiteOptions {
-  const { nodeCount, shardCount, memoryLimitBytes, knobs } = drawConfiguration(random, {
-    nodeCount: { max: 4 },
-    shardCount: { max: 4 },
-  });
+function drawSite(random: Random, cluster: Configuration): SiteOptions {
+  const { nodeCount, shardCount, retentionMs, memoryLimitBytes, knobs } = cluster;
   const isTiny = random.below(4) > 0;
   return {
     nodeCount,
