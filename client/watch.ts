@@ -174,7 +174,7 @@ async function* follow(
         // Only a reset is the cluster's word. Any other error in a stream means that it is broken.
         const isBroken = answer !== undefined && !(error instanceof AnkyloError);
         const { source, remedy } = failureOf(error);
-        // The first request fails as any call does, once it has had its timeout or the cluster's response.
+        // The first request fails like every call, once it has had its timeout or the cluster's response.
         if (!isOpen && (remedy !== "access" || source === "cluster")) throw error;
         if (!isBroken && !tolerance.tolerates(error)) {
           // A mirror starts again where it cannot resume.

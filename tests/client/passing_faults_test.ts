@@ -39,7 +39,7 @@ function strike(member: Member, steps: readonly Step[], position: number): () =>
 
 for (const [name, steps] of Object.entries(faults)) {
   Deno.test(`a lock's waiter and holder outlast ${name} at each step`, async () => {
-    // The first two requests find the lock held, and fail as any call does.
+    // The first two requests find the lock held, and fail like every call.
     for (let position = 2, hasStruck = true; hasStruck; position++) {
       await inVirtualWorld(async ({ join }) => {
         const member = join();

@@ -299,9 +299,13 @@ export class ServerCalls {
           this.urls.map((url) => proxyNote(url)).find(Boolean) ?? ""
         }`;
       const advice = problem.code === "query_too_large" ? `. ${problem.advice}` : "";
-      const refusal = new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
-        cause: problem,
-      });
+      const refusal = new CliError(
+        problem.code || `http_${status}`,
+        oneLine(`${detail}${advice}`),
+        {
+          cause: problem,
+        },
+      );
       throw classifiedLike(refusal, error);
     }
   }
@@ -354,7 +358,9 @@ function parseUrls(text: string, scheme: "http" | "https"): string[] {
       throw usageError("Invalid --url: it must not contain credentials; use --token");
     }
     if (!/^https?:\/\/[^/?#\s]+(\/[^?#\s]*)?$/.test(url) || !URL.canParse(url)) {
-      throw usageError(`Invalid --url ${url}: expected http://HOST:PORT or https://HOST:PORT`);
+      // A password or a query may be secret.
+      const shown = /[@?#]/.test(text) ? "" : ` ${url}`;
+      throw usageError(`Invalid --url${shown}: expected http://HOST:PORT or https://HOST:PORT`);
     }
     return url.replace(/\/+$/, "");
   });

@@ -215,3 +215,13 @@ Deno.test("a write prints each of the server's warnings on its own line", async 
   const { stderr } = await cli(["put", "a", "1", "--url", `http://127.0.0.1:${server.addr.port}`]);
   equal(stderr, "warning: json_as_text: café, or tea\nwarning: sql_condition: second\n");
 });
+
+Deno.test("ServerCalls does not repeat a malformed URL that may contain a secret", async () => {
+  for (
+    const url of ["http://a:secret/x@test", "http://a:secret,x@test", "http://test?token=secret"]
+  ) {
+    await rejects(Promise.try(() => new ServerCalls({ url })), {
+      message: /^Invalid --url: (?!.*secret)/,
+    });
+  }
+});
