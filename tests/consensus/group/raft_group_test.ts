@@ -7,6 +7,7 @@ import { votersOf } from "./group_fixture.ts";
 import type { ManualClock } from "../../support/manual_clock.ts";
 import { FaultDisk, openLog, settle } from "../log_fixture.ts";
 import { TextMachine } from "../text_machine.ts";
+import { allowInvariants } from "../../support/invariants.ts";
 
 interface Opened {
   readonly disk: FaultDisk;
@@ -337,6 +338,7 @@ Deno.test("apply that throws is fatal once, and nothing is applied after it", as
 });
 
 Deno.test("a wrong number of results is fatal", async () => {
+  using _allowed = allowInvariants(/has 0 results/);
   const { machine, fatal, propose, close } = await open();
   const apply = machine.apply.bind(machine);
   machine.apply = (entry) => apply(entry).slice(1);

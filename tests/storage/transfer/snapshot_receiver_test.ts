@@ -14,6 +14,7 @@ import {
   textAt,
 } from "../../support/storage/engine_fixture.ts";
 import { bring, expectTree, fill, namesEnding } from "../../support/storage/snapshot_fixture.ts";
+import { allowInvariants } from "../../support/invariants.ts";
 
 /** A source with tables on several levels, and what it holds. */
 async function givingTree(through = 47) {
@@ -274,6 +275,7 @@ Deno.test("receive() refuses a malformed head, and a snapshot without room on th
 });
 
 Deno.test("nothing may be applied while a snapshot is installed", async () => {
+  using _allowed = allowInvariants(/while a snapshot is installed/);
   const { engine: giver, source } = await givingTree();
   const engine = await openEngine({ disk: memoryDisk() });
   await fill(engine, 4, { salt: "t", flushEvery: 100 });
