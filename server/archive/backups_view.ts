@@ -15,7 +15,14 @@ import {
   type SurveyedBackup,
   type SurveyedPast,
 } from "../node/mod.ts";
-import { described, listSchema, objectSchema, time, versionstamp } from "../wire/schemas.ts";
+import {
+  described,
+  listSchema,
+  nullable,
+  objectSchema,
+  time,
+  versionstamp,
+} from "../wire/schemas.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 
 /** A backup. */
@@ -82,7 +89,7 @@ interface ArchiveFindings {
 const keptPattern = /^(.*\/)kept\/([^/]+)\/$/;
 
 const spanSchema = objectSchema("Span", { from: time, to: time });
-const nullableTime = { anyOf: [time, { type: "null" }] };
+const nullableTime = nullable(time);
 const pastProperties = {
   past: described(
     "string",
@@ -138,7 +145,7 @@ export async function readBackups(
     /** The past of the cluster that shows them (default: the newest). */
     readonly past?: string;
   },
-): Promise<BackupsView> {
+): Promise<Required<BackupsView>> {
   const manifests = manifestsRead.get(store) ?? new Map() as KnownManifests;
   manifestsRead.set(store, manifests);
   const pasts = await surveyArchive(store, { manifests });

@@ -168,14 +168,19 @@ const healthRoute: Route = {
   async handle(exchange) {
     const { failure } = await probe(exchange);
     const body = JSON.stringify({ health: String(failure === undefined), reason: failure ?? "" });
-    return exchange.answer(failure === undefined ? 200 : 503, "application/json", body);
+    return exchange.response.build(failure === undefined ? 200 : 503, "application/json", body);
   },
 };
 
 const versionRoute: Route = {
   ...probing,
   operation: "etcdVersion",
-  handle: (exchange) => exchange.answerObject({ etcdserver: etcdVersion, etcdcluster: "3.5.0" }),
+  handle: (exchange) =>
+    exchange.response.build(
+      200,
+      "application/json",
+      JSON.stringify({ etcdserver: etcdVersion, etcdcluster: "3.5.0" }),
+    ),
 };
 
 const probeRoutes: ReadonlyMap<string, Route> = new Map([

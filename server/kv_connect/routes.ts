@@ -141,14 +141,18 @@ async function answerMetadata(exchange: MainExchange): Promise<Response> {
   const { clusterId } = await cluster.view({ deadlineMs });
   const [, token = "none"] = bearer.exec(exchange.header("authorization") ?? "") ?? [];
   const expiresAt = new Date(clock.wallMicros() / 1_000 + dayMs).toISOString();
-  const response = exchange.answerJson(JSON.stringify({
-    version,
-    databaseId: kv.idIn(clusterId),
-    endpoints: [{ url: endpointOf(exchange, kv, version), consistency: "strong" }],
-    // Clients have to name the same one that they have named here.
-    token,
-    expiresAt: expiresAt.replace(/\.\d+/, ""),
-  }));
+  const response = exchange.response.build(
+    200,
+    "application/json",
+    JSON.stringify({
+      version,
+      databaseId: kv.idIn(clusterId),
+      endpoints: [{ url: endpointOf(exchange, kv, version), consistency: "strong" }],
+      // Clients have to name the same one that they have named here.
+      token,
+      expiresAt: expiresAt.replace(/\.\d+/, ""),
+    }),
+  );
   response.headers.set("cache-control", "no-store");
   return response;
 }

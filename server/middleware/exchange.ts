@@ -50,6 +50,7 @@ import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../telemetry/request_counts.ts";
+import type { Exact, Json } from "../wire/schema_types.ts";
 
 /** Parts of the application that its exchanges share. */
 export interface ExchangeHost<Context extends WorkerContext = WorkerContext> extends ResourcePools {
@@ -80,10 +81,13 @@ const weakTagAdvice =
   "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 
 /** A request that an HTTP worker never serves. Its context has the whole node. */
-export type MainExchange = Exchange<AppContext>;
+export type MainExchange<Answer = never> = Exchange<Answer, AppContext>;
 
-/** One request and its answer. */
-export class Exchange<Context extends WorkerContext = WorkerContext> implements RequestView {
+/** One request and its answer. `Answer` is the type of the bodies that its holder may respond with. */
+export class Exchange<in Answer = never, out Context extends WorkerContext = WorkerContext>
+  implements RequestView {
+  /** Exists only for the compiler. */
+  declare readonly accepts: (body: Answer) => void;
   readonly context: Context;
   readonly request: Request;
   readonly method: string;
@@ -343,22 +347,29 @@ export class Exchange<Context extends WorkerContext = WorkerContext> implements 
     return this.#host.timeouts;
   }
 
-  /** Returns an answer with the headers that the client has asked for. */
-  answer(status: number, contentType: string, body: AnswerBody): Response {
+  /** Returns an answer with the headers that the client has asked for. It is for bodies without a schema. */
+  answer<Type extends string>(
+    status: number,
+    contentType: Exclude<Type, "application/json">,
+    body: AnswerBody,
+  ): Response {
     return this.response.build(status, contentType, body);
   }
 
   /** Returns an answer whose body is the JSON text. */
-  answerJson(json: string): Response {
-    return this.answer(200, "application/json", json);
+  answerJson(json: Json<Answer>): Response {
+    return this.response.build(200, "application/json", json);
   }
 
   /** Returns an answer in the form that the client prefers. */
-  answerObject(body: object, status = 200): Response {
+  answerObject<const Given extends Answer & object>(
+    body: Exact<Given, Answer>,
+    status = 200,
+  ): Response {
     this.answered = body;
     return this.form === "msgpack"
-      ? this.answer(status, mediaTypes.msgpack[0], packMessage(body))
-      : this.answer(status, mediaTypes.json[0], wellFormedJson(body));
+      ? this.response.build(status, mediaTypes.msgpack[0], packMessage(body))
+      : this.response.build(status, mediaTypes.json[0], wellFormedJson(body));
   }
 
   /** Returns a problem as the answer. */

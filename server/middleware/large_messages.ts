@@ -22,6 +22,7 @@ import { surveyMessagePack } from "../wire/message_pack_survey.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Message } from "./request_parsing.ts";
 import { parseExactJsonInSteps } from "../wire/exact_json.ts";
+import type { Exact, Json } from "../wire/schema_types.ts";
 
 /** Largest message that is processed in one turn of the event loop. */
 const smallSizeBytesMax = 524_288;
@@ -131,23 +132,31 @@ export function answerInSlices<Item>(
 }
 
 /** Returns a MessagePack response. */
-export function* packedAnswer(exchange: Exchange, body: object, isLarge: boolean): Steps<Response> {
-  if (!isLarge) return exchange.answerObject(body);
+export function* packedAnswer<Answer, const Given extends NoInfer<Answer> & object>(
+  exchange: Exchange<Answer>,
+  body: Exact<Given, Answer>,
+  isLarge: boolean,
+): Steps<Response> {
+  if (!isLarge) return exchange.answerObject<Given>(body);
   exchange.answered = body;
   return exchange.answer(200, mediaTypes.msgpack[0], yield* joinInSteps(yield* packInSteps(body)));
 }
 
-/** Returns a JSON response: `head`, the texts with commas between them, and `tail`. */
-export function* jsonAnswer(
-  exchange: Exchange,
-  { head, texts, tail }: {
-    readonly head: string;
+/** Returns `body` as a JSON response, with the texts as the items of its empty `list`. */
+export function* jsonAnswer<Answer, const Given extends NoInfer<Answer> & object>(
+  exchange: Exchange<Answer>,
+  body: Exact<Given, Answer>,
+  { list, texts }: {
+    readonly list: NoInfer<keyof Given & string>;
     readonly texts: Iterable<string | Uint8Array>;
-    readonly tail: string;
   },
 ): Steps<Response> {
+  const json = JSON.stringify(body);
+  const opening = `"${list}":[`;
+  const headLength = json.indexOf(opening) + opening.length;
+  const tail = json.slice(headLength);
   const chunks: Uint8Array[] = [];
-  let pending = head;
+  let pending = json.slice(0, headLength);
   let separator = "";
   for (const text of texts) {
     pending += separator;
@@ -159,7 +168,7 @@ export function* jsonAnswer(
     pending = "";
     yield;
   }
-  if (chunks.length === 0) return exchange.answerJson(pending + tail);
+  if (chunks.length === 0) return exchange.answerJson(pending + tail as Json<Answer>);
   chunks.push(encoder.encode(pending + tail));
-  return exchange.answer(200, mediaTypes.json[0], yield* joinInSteps(chunks));
+  return exchange.answerJson((yield* joinInSteps(chunks)) as Json<Answer>);
 }

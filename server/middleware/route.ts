@@ -11,9 +11,10 @@ import type { BodyForm } from "../wire/forms.ts";
 import type { RouteTraits } from "./route_traits.ts";
 import type { ResponseHeader, Tag } from "./route_vocabulary.ts";
 import type { AppContext, WorkerContext } from "../http/context.ts";
+import type { TypeOf } from "../wire/schema_types.ts";
 
 /** A route without its handler. */
-export interface RouteDescription<Query extends Fields = Fields> {
+export interface RouteDescription {
   /** `HEAD` comes with `GET`. */
   readonly method: "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
   /** Exact, or with a name in braces that stands for the rest of the path, up to what follows it. */
@@ -42,7 +43,7 @@ export interface RouteDescription<Query extends Fields = Fields> {
   /** Set if its clients cannot see `Ankylo-Role`. A standby then refuses their linearizable reads. */
   readonly hidesRole?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them. */
-  readonly query?: Query | "any";
+  readonly query?: Fields | "any";
   /** Headers with a meaning for this route only. */
   readonly headers?: readonly string[];
   /** Descriptions of parameters, adding to or overriding those in `openapi/parameters.ts`. */
@@ -72,11 +73,10 @@ export interface RouteDescription<Query extends Fields = Fields> {
 }
 
 /** A route whose handler needs `Context`. */
-export interface Route<Context extends WorkerContext = AppContext, Query extends Fields = Fields>
-  extends RouteDescription<Query> {
+export interface Route<Context extends WorkerContext = AppContext> extends RouteDescription {
   readonly handle: (
-    exchange: Exchange<Context>,
-    query: ValuesOf<Query>,
+    exchange: Exchange<never, Context>,
+    query: ValuesOf<Fields>,
   ) => Response | Promise<Response>;
 }
 
@@ -115,16 +115,44 @@ export const keyWriteProblems: readonly ProblemCode[] = [
   "quota_exceeded",
 ];
 
-/** Returns the route, with `jsonOrMsgpack` as its default forms. Lets the compiler derive the types of its query. */
-type Declare<Context extends WorkerContext> = <Query extends Fields>(
-  declared: Omit<Route<Context, Query>, "forms"> & Partial<Pick<Route, "forms">>,
-) => Route<Context>;
+/** A route whose type keeps its method and path, against which the requests of the CLI are checked. */
+export type Endpoint<
+  Context extends WorkerContext = AppContext,
+  Method = Route["method"],
+  Path = `/${string}`,
+> =
+  & Route<Context>
+  & { readonly method: Method; readonly path: Path };
+
+/** Returns the route, with `jsonOrMsgpack` as its default forms. Its fields and schemas give the handler its types. */
+type Declare<Context extends WorkerContext> = <
+  Method extends Route["method"],
+  Path extends `/${string}`,
+  Query extends Fields,
+  const Answer extends JsonSchema = never,
+  const Other extends JsonSchema | string = never,
+>(
+  declared: Omit<RouteDescription, "method" | "path" | "forms" | "query" | "answer" | "others"> & {
+    readonly method: Method;
+    readonly path: Path;
+    readonly forms?: Route["forms"];
+    readonly query?: Query | "any";
+    readonly answer?: Answer;
+    readonly others?: Readonly<Record<number, Other>>;
+    readonly handle: NoInfer<
+      (
+        exchange: Exchange<TypeOf<Answer | Other>, Context>,
+        query: ValuesOf<Query>,
+      ) => Response | Promise<Response>
+    >;
+  },
+) => NoInfer<Endpoint<Context, Method, Path>>;
 
 /** Declares a route of the main thread. */
-export const route: Declare<AppContext> = declareIn();
+export const route: Declare<AppContext> = declareIn<AppContext>();
 
 /** Declares a route that can also run in an HTTP worker, and so cannot use the rest of the node. */
-export const workerRoute: Declare<WorkerContext> = declareIn();
+export const workerRoute: Declare<WorkerContext> = declareIn<WorkerContext>();
 
 /** Puts routes in one group of the OpenAPI document. */
 export function tagged<Routes extends readonly RouteDescription[]>(
@@ -135,6 +163,6 @@ export function tagged<Routes extends readonly RouteDescription[]>(
 }
 
 function declareIn<Context extends WorkerContext>(): Declare<Context> {
-  // The pipeline parses the query with the route's own fields.
-  return (declared) => ({ forms: jsonOrMsgpack, ...declared }) as Route<Context>;
+  // The pipeline parses the query with the route's own fields, and any exchange can send the route's response.
+  return ((declared: object) => ({ forms: jsonOrMsgpack, ...declared })) as Declare<Context>;
 }

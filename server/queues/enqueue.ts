@@ -56,7 +56,7 @@ export interface Enqueued {
   /** False if a job with that ID was waiting or running. */
   readonly isAdded: boolean;
   /** Set if the job was to replace another. */
-  readonly outcome?: EnqueueOutcome;
+  readonly outcome?: Exclude<EnqueueOutcome, "duplicate">;
 }
 
 /** The transaction of one enqueue. */

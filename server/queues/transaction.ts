@@ -25,7 +25,6 @@ import { readItem } from "./acknowledgement.ts";
 import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";
 import {
   type Enqueued,
-  type EnqueueOutcome,
   firstSerialOf,
   newItemName,
   type NewJob,
@@ -92,7 +91,7 @@ interface Insertions {
 }
 
 /** Remembered with requests: never reorder. */
-const outcomeCodes: readonly EnqueueOutcome[] = ["added", "replaced", "rerun"];
+const outcomeCodes = ["added", "replaced", "rerun"] as const;
 const outcomeUnit = 65_536;
 
 /** Runs a transaction that changes jobs. */
@@ -214,7 +213,9 @@ function planInsertions(
       now,
       hasIds: given.hasIds(job.prefix),
     });
-    const outcomeCode = job.isReplacing ? outcomeCodes.indexOf(outcome) * outcomeUnit : 0;
+    const outcomeCode = job.isReplacing && outcome !== "duplicate"
+      ? outcomeCodes.indexOf(outcome) * outcomeUnit
+      : 0;
     if (job.jobId !== undefined) {
       numbers.push(outcomeCode + (holderId === undefined ? shift + 1 : 0));
     }

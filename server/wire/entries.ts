@@ -23,7 +23,7 @@ import {
 import { latin1Bytes, parseUserJson, tryParseJson } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
-import { keyText } from "./keys.ts";
+import { keyText, packedKey } from "./keys.ts";
 import { contentTypeLengthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
 import { exactNumber, isRawNumber } from "./exact_json.ts";
@@ -158,9 +158,9 @@ export function entryObject(
   key: string,
   value: StoredValue,
   shape?: EntryShape,
-): Record<string, unknown> {
+) {
   return {
-    key: keyText(key) ?? latin1Bytes(key),
+    key: packedKey(key),
     ...contentObject(value, shape),
     versionstamp: versionstampText(value.version),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
@@ -172,7 +172,7 @@ export function entryObject(
 export function contentObject(
   { bytes, contentType }: StoredValue,
   { isKeysOnly = false, isExact = false }: EntryShape = {},
-): Record<string, unknown> {
+) {
   if (isKeysOnly) return { contentType };
   const form = valueForm(contentType);
   const text = shownText(bytes, form, isExact);

@@ -25,6 +25,11 @@ export function keyDetails(key: string): { key: string } | { keyBase64: string }
   return text === undefined ? { keyBase64: latin1Bytes(key).toBase64() } : { key: text };
 }
 
+/** Returns a key for a MessagePack response. Schemas describe JSON, so raw bytes stand where they have a string. */
+export function packedKey(key: string): string {
+  return (keyText(key) ?? latin1Bytes(key)) as string;
+}
+
 /** Returns a key as it stands in a sentence. */
 export function keyShown(key: string): string {
   const named = keyDetails(key);

@@ -31,10 +31,11 @@ export function doubleOf(text: string): number | undefined {
 }
 
 /** Returns a calculated number for a response. In MessagePack, one that no numeric type holds is a string. */
-export function responseNumber(number: number | bigint | string, form: BodyForm): unknown {
-  if (Number.isSafeInteger(number)) return number;
+export function responseNumber(number: number | bigint | string, form: BodyForm): number {
+  if (Number.isSafeInteger(number)) return number as number;
   const text = String(number);
-  return form === "msgpack" ? packableNumber(text) ?? text : exactNumber(text);
+  // The result is only for the encoder of the response, and stands where a schema has a number.
+  return (form === "msgpack" ? packableNumber(text) ?? text : exactNumber(text)) as number;
 }
 
 /**

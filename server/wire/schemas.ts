@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { problemKinds } from "./errors.ts";
+import { type ProblemBody, problemKinds } from "./errors.ts";
 import type { Field, JsonSchema } from "./fields.ts";
 import type { ObjectOf, Schema, TypeOf } from "./schema_types.ts";
 
@@ -133,16 +133,16 @@ export const entry: Schema<ObjectOf<typeof entryProperties>> = objectSchema(
 );
 
 /** Answer to a write. */
-export const written: JsonSchema = objectSchema("Written", { versionstamp });
+export const written = objectSchema("Written", { versionstamp });
 
 /** Answer to a delete. */
-export const deleted: JsonSchema = objectSchema("Deleted", {
+export const deleted = objectSchema("Deleted", {
   deleted: described("boolean", "False if there was nothing to delete"),
   versionstamp,
 });
 
 /** An error (RFC 9457). Errors may have more properties. */
-export const problem: JsonSchema = {
+export const problem: Schema<ProblemBody> = {
   ...objectSchema("Problem", {
     type: "string",
     title: "string",
@@ -150,6 +150,6 @@ export const problem: JsonSchema = {
     detail: "string",
     code: { type: "string", enum: Object.keys(problemKinds) },
     retryable: described("boolean", "True if the same request may succeed later"),
-  }),
+  }) as JsonSchema,
   additionalProperties: true,
 };

@@ -172,10 +172,14 @@ export function momentHint(text: string): string {
   return /^\d+$/.test(text) ? "; a Unix time has 10, 13, 16 or 19 digits" : durationHint(text);
 }
 
+type OldestDetails = { oldest: string; oldestTime: string };
+
 /** Returns the fields that name the oldest readable version in a body. */
+export function oldestDetails(oldestVersion: number): OldestDetails;
+export function oldestDetails(oldestVersion: number | undefined): OldestDetails | undefined;
 export function oldestDetails(
   oldestVersion: number | undefined,
-): { oldest: string; oldestTime: string } | undefined {
+): OldestDetails | undefined {
   if (oldestVersion === undefined) return undefined;
   return { oldest: versionstampText(oldestVersion), oldestTime: timeText(oldestVersion) };
 }

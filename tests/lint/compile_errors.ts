@@ -9,6 +9,17 @@ import type { None } from "../../server/wire/type_checks.ts";
 import type { Unreported } from "../../server/telemetry/request_counts.ts";
 import { route, type WorkerRoute, workerRoute } from "../../server/middleware/route.ts";
 import { traits } from "../../server/middleware/route_traits.ts";
+import { type deleted, listSchema, objectSchema, written } from "../../server/wire/schemas.ts";
+import type { Exchange } from "../../server/middleware/exchange.ts";
+import type { TypeOf } from "../../server/wire/schema_types.ts";
+import type { JsonSchema } from "../../server/wire/fields.ts";
+import { jsonAnswer, packedAnswer } from "../../server/middleware/large_messages.ts";
+import {
+  answerItem,
+  answerItems,
+  itemProperties,
+  type ShownItem,
+} from "../../server/routes/keys/queue_requests.ts";
 
 export type Settings = [
   None<Unread<{ name: "cursorsMax" | "retention" } | { name: "old"; deprecation: "ignored" }>>,
@@ -49,3 +60,57 @@ export const workerRoutes: readonly WorkerRoute[] = [
   // @ts-expect-error: A route of the main thread may use all of those.
   route({ ...plain, handle: ({ response }) => response.empty(204) }),
 ];
+
+const nodeSchema = objectSchema("Node", { name: "string", "zone?": "string" });
+const members = [{ name: "a", secret: "b" }];
+
+route({
+  ...plain,
+  answer: objectSchema("Nodes", { nodes: listSchema(nodeSchema) }),
+  others: { 202: written, 304: "Not modified" },
+  handle(exchange) {
+    // @ts-expect-error: The field has another name.
+    exchange.answerObject({ members: [] });
+    // @ts-expect-error: The field has another type.
+    exchange.answerObject({ nodes: [{ name: 1 }] });
+    // @ts-expect-error: A variable has a further field.
+    exchange.answerObject({ nodes: members });
+    // @ts-expect-error: An optional field is misspelled.
+    exchange.answerObject({ nodes: [{ name: "a", ...exchange.isRead && { zones: "b" } }] });
+    // @ts-expect-error: The body mixes two schemas.
+    exchange.answerObject({ nodes: [], versionstamp: "" });
+    // @ts-expect-error: Text has no known fields.
+    exchange.answerJson("{}");
+    // @ts-expect-error: Nor has a raw body.
+    exchange.answer(200, "application/json", "{}");
+    // @ts-expect-error: Large responses are checked too.
+    packedAnswer(exchange, { nodes: members }, true);
+    // @ts-expect-error: So are the fields around a list of texts.
+    jsonAnswer(exchange, { nodes: [], more: true }, { list: "nodes", texts: [] });
+    // @ts-expect-error: A helper for a larger schema would send a further field.
+    exchange satisfies Exchange<TypeOf<typeof deleted>>;
+    exchange satisfies Exchange<TypeOf<typeof written>>;
+    return exchange.answerObject({ nodes: [{ name: "a", ...exchange.isRead && { zone: "b" } }] });
+  },
+});
+
+// @ts-expect-error: The route has no schema.
+route({ ...plain, handle: (it) => it.answerObject({}) });
+// @ts-expect-error: The schema has lost its type.
+route({ ...plain, answer: written as JsonSchema, handle: (it) => it.answerObject({}) });
+
+const itemSchema = objectSchema("Item", { ...itemProperties, tries: "integer" });
+declare const item: ShownItem<{ tries: number }>;
+declare const lateItem: ShownItem<{ tries: number; isLate: boolean }>;
+
+route({
+  ...plain,
+  answer: { anyOf: [itemSchema, objectSchema("Items", { items: listSchema(itemSchema) })] },
+  handle(exchange) {
+    // @ts-expect-error: The item has a further field.
+    answerItem(exchange, lateItem, {});
+    // @ts-expect-error: So has the list.
+    answerItems(exchange, [item], { head: { more: true } });
+    return exchange.isRead ? answerItem(exchange, item, {}) : answerItems(exchange, [item], {});
+  },
+});

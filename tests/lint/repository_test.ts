@@ -15,6 +15,7 @@ import {
   importCycles,
   machinePaths,
   suppressedChecks,
+  uncheckedResponses,
   unusedPackages,
 } from "./source_rules.ts";
 import { codePaths, readTree } from "./tree.ts";
@@ -64,6 +65,7 @@ const rules: { name: string; find: () => string[] }[] = [
         /(new|instanceof) InvariantError/.test(tree.get(path) ?? "")
       ),
   },
+  { name: "routes respond through their exchange", find: () => uncheckedResponses(tree) },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
   { name: "guarantees and their tests cite the same IDs", find: () => unmatchedGuarantees(tree) },
   { name: "files named in documents exist", find: () => missingFiles(tree) },

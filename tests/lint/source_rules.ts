@@ -94,6 +94,14 @@ export function droppedPromises(facts: readonly SourceFacts[]): string[] {
   );
 }
 
+/** Finds responses that a route builds without its exchange, which checks them against the schema. */
+export function uncheckedResponses(tree: Tree): string[] {
+  return sourcePaths(tree).filter((path) =>
+    path.startsWith("server/routes/") &&
+    /\b(new Response|Response\.json)\(/.test(tree.get(path) ?? "")
+  ).map((path) => `${path}: respond with exchange.answerObject()`);
+}
+
 /** Directives that suppress a check. */
 const suppressions: readonly { readonly pattern: RegExp; readonly what: string }[] = [
   { pattern: /@ts-(ignore|expect-error|nocheck)/g, what: "a silenced type error" },

@@ -7,6 +7,7 @@ import {
   importCycles,
   machinePaths,
   suppressedChecks,
+  uncheckedResponses,
   unusedPackages,
 } from "./source_rules.ts";
 import type { Tree } from "./tree.ts";
@@ -99,4 +100,11 @@ Deno.test("unusedPackages() finds an entry of the import map that no file uses",
     "server/a.ts": 'import { stream } from "hono/streaming";\nstream;',
   });
   finds(unusedPackages(tree, facts), /zod/);
+});
+
+Deno.test("uncheckedResponses() finds a route that builds its own response", () => {
+  const paths = ["server/routes/a.ts", "server/middleware/b.ts"];
+  deepEqual(uncheckedResponses(new Map(paths.map((path) => [path, "Response.json({});"]))), [
+    "server/routes/a.ts: respond with exchange.answerObject()",
+  ]);
 });

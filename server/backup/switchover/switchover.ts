@@ -101,13 +101,13 @@ export class Switchover implements SwitchoverPeer {
   }
 
   /** @throws {ShardError} */
-  async status(options: Deadline): Promise<SwitchoverStatus> {
+  async status(options: Deadline): Promise<Required<SwitchoverStatus>> {
     await this.#config.control.refreshAccess(options);
     return this.#status;
   }
 
   /** @throws {SwitchoverError} @throws {ShardError} */
-  async run(step: SwitchoverStep, options: Deadline): Promise<SwitchoverStatus> {
+  async run(step: SwitchoverStep, options: Deadline): Promise<Required<SwitchoverStatus>> {
     await this.#config.control.refreshAccess(options);
     if (step.clusterId !== this.#state.clusterId) {
       const message = "Another cluster has responded: each list of URLs must name one cluster";
@@ -158,7 +158,7 @@ export class Switchover implements SwitchoverPeer {
     return switchover;
   }
 
-  get #status(): SwitchoverStatus {
+  get #status(): Required<SwitchoverStatus> {
     const { control, archiveUrls, hasRootToken, catalog, isFollowing } = this.#config;
     const { clusterId, switchover = this.#completed ?? null, standby, access } = this.#state;
     const isPromoted = standby?.end !== undefined && !isFollowing();

@@ -80,11 +80,11 @@ export interface SwitchoverStatus {
 }
 
 /** One of the two clusters. Failures have a `code`; a refusal is a {@linkcode SwitchoverError}. */
-export interface SwitchoverPeer {
+export interface SwitchoverPeer<Status = SwitchoverStatus> {
   /** Returns the current state. Both methods give up at a deadline on the caller's monotonic clock. */
-  status(options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
+  status(options: { readonly deadlineMs: number }): Promise<Status>;
   /** Returns the state after the step. */
-  run(step: SwitchoverStep, options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
+  run(step: SwitchoverStep, options: { readonly deadlineMs: number }): Promise<Status>;
 }
 
 /** A refusal of a step, or the failure of a switchover. */

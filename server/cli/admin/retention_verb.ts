@@ -18,7 +18,7 @@ import {
 } from "../support/verb_options.ts";
 import type { Retention } from "../support/responses.ts";
 
-type Rule = Partial<Retention["rules"][number]>;
+type Rule = Partial<Omit<Retention["rules"][number], symbol>>;
 
 const route = "/v1/admin/retention";
 

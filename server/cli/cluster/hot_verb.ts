@@ -58,6 +58,8 @@ async function runHot(io: CliIo, options: HotOptions): Promise<void> {
   );
 }
 
-function keyCells({ key, keyBase64, shard }: Omit<Hot["keys"][number], "perSecond">): string[] {
+function keyCells(
+  { key, keyBase64, shard }: Pick<Hot["keys"][number], "key" | "keyBase64" | "shard">,
+): string[] {
   return [key ?? `base64 ${keyBase64}`, String(shard)];
 }

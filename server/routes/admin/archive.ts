@@ -7,13 +7,14 @@ import type { ArchiveState, ArchiveStatus } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { archiverOf, type Archivers } from "../../forwarding/archivers.ts";
-import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { flag, required } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { archiveTarget } from "./backups.ts";
 import { shellWord } from "../keys/query_plans.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
@@ -50,12 +51,12 @@ const graceMs = 1_000;
 const claimMsMax = 3_000;
 
 /** An archive in an answer. */
-type ArchiveObject = Readonly<Record<string, unknown>>;
+type ArchiveObject = TypeOf<typeof archiveSchema>;
 
 export const archivesSchema = objectSchema("Archives", { archives: listSchema(archiveSchema) });
 
 /** Routes of archives. */
-export function archiveRoutes(archivers: Archivers): readonly Route[] {
+export function archiveRoutes(archivers: Archivers) {
   return tagged("Backup", [
     route({
       method: "GET",
@@ -139,8 +140,7 @@ function archiveObject(
 ): ArchiveObject {
   const { target, past, position } = state;
   const node = archiverOf(context, state) ?? null;
-  const timeOf = (atMs: number | undefined) =>
-    atMs === undefined ? null : new Date(atMs).toISOString();
+  const timeOf = (atMs: number) => new Date(atMs).toISOString();
   // To the microsecond: a time just before the first backup cannot be restored.
   const exactTimeOf = (atMs: number | undefined) =>
     atMs === undefined ? null : timeText(Math.round(atMs * 1_000));

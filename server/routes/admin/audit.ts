@@ -5,7 +5,7 @@
  */
 import { verifyTrail } from "../../access/audit_seals.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
@@ -23,7 +23,7 @@ export const auditSealsSchema = objectSchema("AuditSeals", {
 });
 
 /** Routes of the audit. */
-export function auditRoutes(jobs: Jobs): readonly Route[] {
+export function auditRoutes(jobs: Jobs) {
   return tagged("Security", [
     route({
       method: "GET",

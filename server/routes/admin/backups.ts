@@ -15,7 +15,7 @@ import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Archivers } from "../../forwarding/archivers.ts";
-import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { required, textField, word } from "../../wire/fields.ts";
 import { listSchema, objectSchema, time } from "../../wire/schemas.ts";
@@ -49,7 +49,7 @@ export const restorePointsSchema = objectSchema("RestorePoints", {
 });
 
 /** Routes of backups. */
-export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[] {
+export function backupRoutes(jobs: Jobs, archivers: Archivers) {
   return tagged("Backup", [
     route({
       method: "GET",

@@ -21,7 +21,7 @@ import {
 } from "../../node/mod.ts";
 import { formatHostPort, parseHostPort } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { eventKinds } from "../../telemetry/event_kinds.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -248,7 +248,7 @@ const eventSchema = objectSchema("ClusterEvent", {
 export const eventsSchema = objectSchema("Events", { events: listSchema(eventSchema) });
 
 /** Routes of the cluster. */
-export const clusterRoutes: readonly Route[] = tagged("Cluster", [
+export const clusterRoutes = tagged("Cluster", [
   route({
     method: "GET",
     path: "/v1/cluster",
@@ -387,7 +387,7 @@ function isPreviewed(command: AdminCommand): command is PreviewedCommand {
 function clusterObject(
   view: ClusterView,
   versionOf: (member: MemberView) => MemberVersion,
-): object {
+) {
   const objectOf = (member: MemberView) => ({ ...memberObject(member), ...versionOf(member) });
   return {
     clusterId: view.clusterId,
@@ -441,12 +441,12 @@ function memberObject(member: MemberView) {
   };
 }
 
-function recoveryObject({ shard, from, lastVersion }: RecoveryView): object {
+function recoveryObject({ shard, from, lastVersion }: RecoveryView) {
   const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
   return { shard, from, lastWrite };
 }
 
-function eventObject(event: ClusterEvent, shardCount: number): object {
+function eventObject(event: ClusterEvent, shardCount: number) {
   const { sequence, atMicros, kind, node, groupId: group, term, reason } = event;
   return {
     sequence,

@@ -6,7 +6,7 @@
 import type { DivergedWrite } from "../../node/mod.ts";
 import type { NodeView } from "../../http/context.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -14,6 +14,7 @@ import { givenMoment } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { refusalError } from "./standby.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const fencingSchema = objectSchema("Fencing", {
   state: described("string", "none, fenced, overridden, or concurrent if it kept archiving"),
@@ -35,8 +36,8 @@ export const pageSchema = objectSchema("DivergedWrites", {
 });
 
 /** Routes for the time after a failover. */
-export function fencingRoutes(): readonly Route[] {
-  const change = (step: "override" | "dismiss", summary: string): Route =>
+export function fencingRoutes() {
+  const change = (step: "override" | "dismiss", summary: string) =>
     route({
       method: "POST",
       path: `/v1/admin/fencing/${step}`,
@@ -101,7 +102,9 @@ function lineOf(write: DivergedWrite): string {
   return `{"op":"${op}",${keyJson(key)},${rest},"time":"${timeText(version)}"}`;
 }
 
-async function answerFencing(exchange: MainExchange): Promise<Response> {
+async function answerFencing(
+  exchange: MainExchange<TypeOf<typeof fencingSchema>>,
+): Promise<Response> {
   const options = { deadlineMs: exchange.deadlineMs };
   const { failover, rivals, isLocal } = await fencingOf(exchange).currentView(options);
   const timeOrNull = (version = 0): string | null => version === 0 ? null : timeText(version);

@@ -25,7 +25,7 @@ import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachineIndexes } from "../../http/machine.ts";
 import { boolean, readFields, schemaOf, text, type ValuesOf } from "../../wire/fields.ts";
@@ -91,7 +91,7 @@ type Measure = (indexes: readonly DeclaredIndex[], deadlineMs: number) => Promis
 export const indexesSchema = objectSchema("Indexes", { indexes: listSchema(indexSchema) });
 
 /** Routes of indexes. */
-export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
+export function indexRoutes(context: AppContext, jobs: Jobs) {
   const { database, node, clock, logger } = context;
   const question = new NodeQuestion<number[], readonly ReplicaIndexFigures[]>(context, {
     kind: "indexes",
@@ -244,11 +244,15 @@ async function follow(
   throw new Error("The node is shutting down; the index build continues");
 }
 
-function nameObject({ prefix, fields, isUnique }: DeclaredIndex): object {
-  return { ...prefixDetails(userKeyOf(prefix)), fields: keyText(fields), unique: isUnique };
+function nameObject({ prefix, fields, isUnique }: DeclaredIndex) {
+  return {
+    ...prefixDetails(userKeyOf(prefix)),
+    fields: keyText(fields) ?? fields,
+    unique: isUnique,
+  };
 }
 
-function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
+function indexObject(index: DeclaredIndex, figures: IndexFigures) {
   const { entryCount, sizeBytes, doneBytes, totalBytes, usedAt } = figures;
   const { wholeVersion, clash } = index;
   const state = clash !== undefined ? "failed" : wholeVersion === 0 ? "building" : "ready";
@@ -261,16 +265,19 @@ function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
     sizeBytes,
     createdAt: timeText(index.version),
     usedAt: usedAt === 0 ? null : timeText(usedAt),
-  };
+  } as const;
 }
 
-function upgradeObject(successor: DeclaredIndex | undefined): object {
+function upgradeObject(successor: DeclaredIndex | undefined) {
   const holders = successor?.clash?.map((key) => keyDetails(key)) ?? null;
-  return { state: successor === undefined ? "waiting" : holders ? "blocked" : "building", holders };
+  return {
+    state: successor === undefined ? "waiting" : holders ? "blocked" : "building",
+    holders,
+  } as const;
 }
 
 /** Returns the result of a comparison of indexes and keys, as a JSON body shows it. */
-export function indexCheckObject({ faults, ...counts }: IndexCheckReport): object {
+export function indexCheckObject({ faults, ...counts }: IndexCheckReport) {
   return {
     isSound: counts.faultCount === 0,
     ...counts,

@@ -18,10 +18,11 @@ import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import type { Proxy } from "../../forwarding/proxy.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachine } from "../../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const jobKinds = [
   "check",
@@ -53,17 +54,7 @@ export interface Work {
 }
 
 /** A job as clients see it. */
-interface Job {
-  readonly id: string;
-  readonly kind: JobKind;
-  readonly parameters: object;
-  readonly state: "running" | "done" | "failed";
-  readonly startedAt: string;
-  readonly finishedAt: string | null;
-  readonly progress: Progress | null;
-  readonly result: object | null;
-  readonly reason: string | null;
-}
+export type Job = TypeOf<typeof jobSchema>;
 
 const jobCountMax = 100;
 /** Time for the lists of other nodes. */
@@ -127,7 +118,7 @@ export class Jobs {
   }
 
   /** Answers with the running job of the same work. Starts one if there is none. */
-  start(exchange: MainExchange, work: Work): Response {
+  start(exchange: MainExchange<Job>, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
       ["backup", "index", "analyze", "linkCheck"].includes(kind)
         ? JSON.stringify(parameters)
@@ -185,7 +176,7 @@ export class Jobs {
 }
 
 /** Routes of long work. */
-export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
+export function jobRoutes(jobs: Jobs, proxy: Proxy) {
   return tagged("Maintenance", [
     route({
       method: "POST",

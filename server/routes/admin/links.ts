@@ -16,7 +16,7 @@ import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import { bodyExpansions } from "../../admission/request_memory.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   integer,
@@ -127,14 +127,15 @@ export const linksSchema = objectSchema("Links", {
 });
 
 /** Routes of links. */
-export function linkRoutes(jobs: Jobs): readonly Route[] {
-  const order = (kind: "pause" | "resume" | "remove", summary: string) =>
+export function linkRoutes(jobs: Jobs) {
+  const order = <Method extends "POST" | "DELETE", Path extends `/${string}`>(
+    kind: "pause" | "resume" | "remove",
+    declared: { method: Method; path: Path; summary: string },
+  ) =>
     route({
-      method: kind === "remove" ? "DELETE" : "POST",
-      path: kind === "remove" ? `${path}/{name}` : `${path}/{name}/${kind}`,
+      ...declared,
       operation: `${kind}Link`,
       traits: traits.localAdmin,
-      summary,
       parameters: { name: "Name of the remote cluster" },
       answer: objectSchema("LinkDone", { done: { const: true } }),
       problems: ["not_found", "refused", ...writeProblems],
@@ -202,9 +203,21 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
         return exchange.answerObject(linkObject(link));
       },
     }),
-    order("remove", "Remove a link, keeping the keys on both sides"),
-    order("pause", "Pause a link in both directions"),
-    order("resume", "Resume a link after a pause or a restore"),
+    order("remove", {
+      method: "DELETE",
+      path: `${path}/{name}`,
+      summary: "Remove a link, keeping the keys on both sides",
+    }),
+    order("pause", {
+      method: "POST",
+      path: `${path}/{name}/pause`,
+      summary: "Pause a link in both directions",
+    }),
+    order("resume", {
+      method: "POST",
+      path: `${path}/{name}/resume`,
+      summary: "Resume a link after a pause or a restore",
+    }),
     route({
       method: "POST",
       path: `${path}/{name}/check`,
@@ -318,7 +331,7 @@ export function linkStatistics(view: LinksView | undefined): object {
   };
 }
 
-function linkObject(link: LinkView): object {
+function linkObject(link: LinkView) {
   const { name, url = null, direction, state, reason = null, detail, clockAheadMicros } = link;
   return {
     name,

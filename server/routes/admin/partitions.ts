@@ -16,7 +16,7 @@ import {
 } from "../../node/mod.ts";
 import { latin1Bytes, Slices } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   duration,
@@ -80,7 +80,7 @@ const ruleSchema = objectSchema("PartitionRule", {
 export const partitionsSchema = objectSchema("Partitions", { rules: listSchema(ruleSchema) });
 
 /** Routes of local partitions. */
-export const partitionRoutes: readonly Route[] = tagged("Indexes", [
+export const partitionRoutes = tagged("Indexes", [
   route({
     method: "GET",
     path,
@@ -221,7 +221,7 @@ async function ruleObject(
   { context: { database, clock }, deadlineMs, owner }: Exchange,
   rule: Partitioning,
   { after, limit }: { readonly after: LocalPartition | undefined; readonly limit: number },
-): Promise<object> {
+) {
   const range = prefixRange(rule.prefix);
   const version = await database.fresh({ deadlineMs });
   const snapshot = await database.hold({ kind: "read", owner }, { version, range });
@@ -242,7 +242,7 @@ async function ruleObject(
   return { ...prefixDetails(rule.prefix), by: rule.unit, keep, partitions, more };
 }
 
-function partitionObject(rule: Partitioning, partition: LocalPartition): object {
+function partitionObject(rule: Partitioning, partition: LocalPartition) {
   const name = keyText(partition.name);
   const keptUntil = (localPartitionEndMs(rule, partition) ?? NaN) * 1_000 + rule.keepMicros;
   // The times of versions begin in 1970, and end in 2255.

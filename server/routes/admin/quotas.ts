@@ -8,7 +8,7 @@ import type { Quotas, QuotaUse } from "../../access/quotas.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integer, readFields, required, schemaOf, text, unreadable } from "../../wire/fields.ts";
 import { prefixDetails } from "../../wire/keys.ts";
@@ -39,7 +39,7 @@ const quotaSchema = objectSchema("Quota", {
 export const quotasSchema = objectSchema("Quotas", { quotas: listSchema(quotaSchema) });
 
 /** Routes of quotas. */
-export function quotaRoutes(quotas: Quotas): readonly Route[] {
+export function quotaRoutes(quotas: Quotas) {
   return tagged("Security", [
     route({
       method: "GET",
@@ -134,6 +134,6 @@ function checkPrefix(prefix: string | undefined): string {
   throw unreadable({ parameter: "prefix" }, reason);
 }
 
-function quotaObject({ prefix, sizeBytesMax, usedBytes, isExceeded }: QuotaUse): object {
+function quotaObject({ prefix, sizeBytesMax, usedBytes, isExceeded }: QuotaUse) {
   return { ...prefixDetails(prefix), bytes: sizeBytesMax, used: usedBytes, exceeded: isExceeded };
 }

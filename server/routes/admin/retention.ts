@@ -10,11 +10,10 @@ import {
   rulePrefixSizeBytesMax,
   ShardError,
 } from "../../node/mod.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
-import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { duration, integer, readFields, schemaOf, text, unreadable } from "../../wire/fields.ts";
-import { keyText, prefixDetails } from "../../wire/keys.ts";
+import { packedKey, prefixDetails } from "../../wire/keys.ts";
 import { ruleRetentionMsMax, ruleVersionCountMax } from "../../wire/limits.ts";
 import {
   deleted,
@@ -50,7 +49,7 @@ export const retentionSchema = objectSchema("Retention", {
 });
 
 /** Routes of retention. */
-export const retentionRoutes: readonly Route[] = tagged("Maintenance", [
+export const retentionRoutes = tagged("Maintenance", [
   route({
     method: "GET",
     path,
@@ -134,9 +133,9 @@ export function readTerm(body: unknown): RetentionTerm {
  *
  * @param isPacked Whether the body is MessagePack, if a prefix may be bytes.
  */
-export function retentionObject(view: RetentionView, isPacked: boolean): Record<string, unknown> {
+export function retentionObject(view: RetentionView, isPacked: boolean) {
   const ruleObject = ({ prefix, term, oldestVersion }: RetentionRuleView) => ({
-    ...(isPacked ? { prefix: keyText(prefix) ?? latin1Bytes(prefix) } : prefixDetails(prefix)),
+    ...(isPacked ? { prefix: packedKey(prefix) } : prefixDetails(prefix)),
     ...(term.kind === "duration"
       ? { retention: durationText(term.retentionMicros / 1_000) }
       : { versions: term.versionCount }),

@@ -16,7 +16,7 @@ import type { NodeView } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import { orderSizeBytesMax } from "../../wire/limits.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   boolean,
@@ -37,7 +37,8 @@ import {
   time,
 } from "../../wire/schemas.ts";
 import { durationText, timeText } from "../../wire/times.ts";
-import { jobResponse, type Jobs } from "./jobs.ts";
+import { type Job, jobResponse, type Jobs } from "./jobs.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const restoreFields = {
   from: required(text),
@@ -99,7 +100,7 @@ export const checkSchema = objectSchema("PromotionCheck", {
 const orderMsMax = 60_000;
 
 /** Routes of a standby. */
-export function standbyRoutes(jobs: Jobs): readonly Route[] {
+export function standbyRoutes(jobs: Jobs) {
   return tagged("Backup", [
     route({
       method: "GET",
@@ -237,7 +238,9 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
   ]);
 }
 
-async function answerStandby(exchange: MainExchange): Promise<Response> {
+async function answerStandby(
+  exchange: MainExchange<TypeOf<typeof standbySchema>>,
+): Promise<Response> {
   const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
   if (view === undefined) throw new RequestError("not_found", "The cluster is not a standby");
   return exchange.answerObject(standbyObject(view));
@@ -254,7 +257,7 @@ async function readPromotionBody(exchange: MainExchange): Promise<unknown> {
 }
 
 async function startPromotion(
-  exchange: MainExchange,
+  exchange: MainExchange<Job>,
   jobs: Jobs,
   options: PromotionOptions,
 ): Promise<Response> {
@@ -292,7 +295,7 @@ export function refusalError({ code, reason }: { code: string; reason: string })
   return new RequestError("refused", `Operation refused: ${withTimes(reason)}`, { reason: code });
 }
 
-function checkObject(plan: PromotionPlan): Record<string, unknown> {
+function checkObject(plan: PromotionPlan) {
   const { position, reaches, archiveEnd = 0, leftBehind, warnings, refusal, isVerified } = plan;
   const timeOrNull = (version: number) => version === 0 ? null : timeText(version);
   const unread = "not all segments could be read in time: the promotion verifies the rest";
@@ -307,7 +310,7 @@ function checkObject(plan: PromotionPlan): Record<string, unknown> {
   };
 }
 
-function standbyObject(view: StandbyView): Record<string, unknown> {
+function standbyObject(view: StandbyView) {
   const { from, past, position, lagMs, delayMs, isPaused, until, end, waiting } = view;
   return {
     from,

@@ -9,7 +9,7 @@ import { type FieldStatistics, fieldTypes, type Scalar } from "../../node/mod.ts
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
-import { readProblems, type Route, route, tagged } from "../../middleware/route.ts";
+import { readProblems, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { readFields, schemaOf, text } from "../../wire/fields.ts";
 import { checkKey, encodedBytes, keyText, plainBytes, prefixDetails } from "../../wire/keys.ts";
@@ -17,15 +17,15 @@ import { timeoutMsMax } from "../../wire/limits.ts";
 import { described, durationSchema, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
 import { readPrefix } from "./vacuum.ts";
-import { exactNumber } from "../../wire/exact_json.ts";
 import { ageText } from "../../wire/times.ts";
+import { responseNumber } from "../../wire/numbers.ts";
 
 const analyzeFields = { prefix: plainBytes, prefixBase64: encodedBytes };
 
 const value = {
   anyOf: [{ type: ["string", "number", "boolean"] }, objectSchema("Bytes", { base64: "string" })],
   description: "Text that is not valid UTF-8 is returned as an object",
-};
+} as const;
 
 const fieldSchema = objectSchema("FieldStatistics", {
   field: described("string", "As a condition names it; /2 is the second segment of the key"),
@@ -47,7 +47,7 @@ export const statisticsSchema = objectSchema("Statistics", {
 });
 
 /** Routes of statistics. */
-export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
+export function statisticsRoutes(context: AppContext, jobs: Jobs) {
   const { node, clock } = context;
   const question = new NodeQuestion(context, {
     kind: "analyze",
@@ -104,7 +104,7 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
   ]);
 }
 
-function fieldObject(one: FieldStatistics): object {
+function fieldObject(one: FieldStatistics) {
   return {
     field: one.field,
     types: one.types,
@@ -116,8 +116,8 @@ function fieldObject(one: FieldStatistics): object {
   };
 }
 
-function shown(value: Scalar): unknown {
-  if (typeof value === "bigint") return exactNumber(String(value));
+function shown(value: Scalar): string | number | boolean | { base64: string } {
+  if (typeof value === "bigint") return responseNumber(value, "json");
   if (typeof value !== "string") return value;
   return keyText(value) ?? { base64: latin1Bytes(value).toBase64() };
 }

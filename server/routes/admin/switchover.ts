@@ -3,14 +3,9 @@
  *
  * @module
  */
-import {
-  SwitchoverError,
-  type SwitchoverPeer,
-  switchoverPhases,
-  type SwitchoverStep,
-} from "../../node/mod.ts";
+import { SwitchoverError, switchoverPhases, type SwitchoverStep } from "../../node/mod.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import {
@@ -115,7 +110,7 @@ const statusFields = {
 export const statusSchema = objectSchema("SwitchoverStatus", statusFields);
 
 /** Routes of a switchover. */
-export function switchoverRoutes(): readonly Route[] {
+export function switchoverRoutes() {
   return tagged("Backup", [
     route({
       method: "GET",
@@ -155,7 +150,7 @@ export function switchoverRoutes(): readonly Route[] {
   ]);
 }
 
-function peerOf({ context: { node } }: MainExchange): SwitchoverPeer {
+function peerOf({ context: { node } }: MainExchange): NonNullable<typeof node.switchover> {
   // Nodes without data forward these requests.
   if (node.switchover !== undefined) return node.switchover;
   throw new RequestError("not_found", "This operation requires a data node");

@@ -25,7 +25,7 @@ import { type Caller, tokenEnded } from "../../access/caller.ts";
 import { forbidden } from "../../access/rights.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { jsonOrMsgpack, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   type Field,
@@ -45,6 +45,7 @@ import { encodedBytes, plainBytes, prefixDetails } from "../../wire/keys.ts";
 import * as schemas from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { timeOrNull } from "../../archive/archive_tasks.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const { described, listSchema, nullable, objectSchema } = schemas;
 
@@ -92,7 +93,10 @@ const tokenSchema = objectSchema("Token", {
     "made: API-issued. given: configured by flag or file. open: no authentication",
   ),
   rights: listSchema(
-    objectSchema("Right", { ...schemas.prefixProperties, can: rightFields.can.schema }),
+    objectSchema("Right", {
+      ...schemas.prefixProperties,
+      can: schemas.wordSchema(rightFields.can),
+    }),
   ),
   tenant: described("string", "ID of the token whose fair share it uses"),
   expiresAt,
@@ -114,11 +118,11 @@ const problems = [...writeProblems, "refused"] as const;
 export const tokensSchema = objectSchema("Tokens", { tokens: listSchema(tokenSchema) });
 
 /** Returns the routes of tokens. */
-export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
+export function tokenRoutes(authenticator: Authenticator) {
   const madeObject = (token: MadeToken, nowMicros: number) => ({
     id: token.id,
     name: token.name,
-    source: "made",
+    source: "made" as const,
     rights: rightObjects(token.rights),
     tenant: token.tenant,
     expiresAt: timeOrNull(token.expiresAtMicros),
@@ -144,9 +148,9 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         const { caller: { id, tenant, rights, made }, context: { cluster } } = exchange;
         if (made !== undefined) {
           const current = cluster.access.tokens.find((token) => token.id === id) ?? made;
-          return answerUnstored(exchange, madeObject(current, cluster.nowMicros()));
+          return unstored(exchange.answerObject(madeObject(current, cluster.nowMicros())));
         }
-        return answerUnstored(exchange, {
+        return unstored(exchange.answerObject({
           id,
           name: id,
           source: id === "" ? "open" : "given",
@@ -154,7 +158,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
           tenant,
           expiresAt: null,
           requestsPerSecond: null,
-        });
+        }));
       },
     }),
     route({
@@ -171,9 +175,9 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         checkIsAdmin(exchange.caller);
         const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
         const nowMicros = exchange.context.cluster.nowMicros();
-        return answerUnstored(exchange, {
+        return unstored(exchange.answerObject({
           tokens: tokens.map((token) => madeObject(token, nowMicros)),
-        });
+        }));
       },
     }),
     route({
@@ -258,7 +262,10 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
   ]);
 }
 
-async function create(exchange: MainExchange, body: unknown): Promise<Response> {
+async function create(
+  exchange: MainExchange<TypeOf<typeof secretSchema>>,
+  body: unknown,
+): Promise<Response> {
   const { caller, context: { cluster } } = exchange;
   const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
   warnOfMissingUnits(exchange, createFields, body);
@@ -371,17 +378,20 @@ function newSecret(id: string): { secret: string; digest: string } {
   return { secret, digest: hash("sha256", secret) };
 }
 
-function answerSecret(exchange: MainExchange, made: MadeToken, token: string): Response {
+function answerSecret(
+  exchange: MainExchange<TypeOf<typeof secretSchema>>,
+  made: MadeToken,
+  token: string,
+): Response {
   const expiresAt = timeOrNull(made.expiresAtMicros);
-  return answerUnstored(exchange, { id: made.id, token, expiresAt });
+  return unstored(exchange.answerObject({ id: made.id, token, expiresAt }));
 }
 
-function answerUnstored(exchange: MainExchange, body: object): Response {
-  const response = exchange.answerObject(body);
+function unstored(response: Response): Response {
   response.headers.set("cache-control", "no-store");
   return response;
 }
 
-function rightObjects(rights: readonly Right[]): readonly object[] {
+function rightObjects(rights: readonly Right[]) {
   return rights.map(({ prefix, can }) => ({ ...prefixDetails(prefix), can }));
 }

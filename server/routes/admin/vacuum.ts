@@ -9,7 +9,7 @@ import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { KeyRotation } from "../../access/key_rotation.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   machineHolders,
@@ -40,6 +40,7 @@ import {
 import { ageText, timeText, versionstampText } from "../../wire/times.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
 import { retentionObject } from "./retention.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const speed = integer(vacuumIoBytesMin, vacuumIoBytesMax);
 const ioBytesPerSecond: Field<number> = {
@@ -54,6 +55,8 @@ const vacuumFields = {
   release: text,
   ioBytesPerSecond,
 };
+
+const releasedSchema = objectSchema("Released", { released: { const: true } });
 
 const holderSchema = objectSchema("Holder", {
   id: "string",
@@ -80,7 +83,7 @@ const holderSchema = objectSchema("Holder", {
 });
 
 /** Routes of VACUUM. */
-export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[] {
+export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation) {
   return tagged("Maintenance", [
     route({
       method: "POST",
@@ -90,7 +93,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       summary: "Start a vacuum or a bloat report, or release a snapshot pin",
       body: { title: "Vacuum", ...schemaOf(vacuumFields) },
       ...jobResponse,
-      others: { 200: objectSchema("Released", { released: { const: true } }) },
+      others: { 200: releasedSchema },
       problems: ["not_found", "key_too_large", "refused"],
       async handle(exchange) {
         const { context } = exchange;
@@ -165,7 +168,7 @@ export function readPrefix(
 }
 
 async function release(
-  exchange: MainExchange,
+  exchange: MainExchange<TypeOf<typeof releasedSchema>>,
   { release: id, ...others }: Record<string, unknown>,
 ): Promise<Response> {
   const [other] = Object.keys(others);
@@ -188,7 +191,7 @@ export function vacuumReportObject(
   report: VacuumReport,
   database: Pick<Database, "holders" | "retention">,
   holders: readonly Holder[] = database.holders(),
-): Record<string, unknown> {
+) {
   const { version, memory, levels, prefixes, totals, sizeBytes, bloat, folderBytes } = report;
   return {
     versionstamp: versionstampText(version),
@@ -213,7 +216,7 @@ export function vacuumReportObject(
 export function holdersObject(
   database: Pick<Database, "holders" | "retention">,
   holders: readonly Holder[] = database.holders(),
-): Record<string, unknown> {
+) {
   const { oldestVersion } = database.retention();
   return {
     holders: holders.map(holderObject),
@@ -222,7 +225,7 @@ export function holdersObject(
   };
 }
 
-function holderObject(holder: Holder): object {
+function holderObject(holder: Holder) {
   const { kind, owner, version, ageMs, isHoldingBack } = holder;
   return {
     id: holderId(holder),

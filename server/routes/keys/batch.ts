@@ -32,7 +32,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { type WorkerRoute, workerRoute, writeProblems } from "../../middleware/route.ts";
+import { workerRoute, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryObject, type EntryShape, keyJson, storedJson } from "../../wire/entries.ts";
 import {
@@ -79,6 +79,7 @@ import { outcome } from "./queue_requests.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { wellFormedJson } from "../../wire/portable_json.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
@@ -88,7 +89,7 @@ const batchFields = {
   ),
 };
 const batchShape = { fields: batchFields, hasIndependentItems: true };
-const status = { const: 200 };
+const status = { const: 200 } as const;
 const result = {
   anyOf: [
     objectSchema("EntryResult", { status, ...entryProperties }),
@@ -105,10 +106,12 @@ const result = {
     }),
     problem,
   ],
-};
+} as const;
+
+const resultsSchema = objectSchema("BatchResults", { results: listSchema(result) });
 
 /** Route of batches. */
-export const batchRoutes: readonly WorkerRoute[] = [workerRoute({
+export const batchRoutes = [workerRoute({
   method: "POST",
   path: "/v1/batch",
   operation: "runBatch",
@@ -124,7 +127,7 @@ export const batchRoutes: readonly WorkerRoute[] = [workerRoute({
   query: { ...freshnessQuery, exact: flag },
   headers: ["Idempotency-Key"],
   body: { title: "Batch", ...schemaOf(batchFields) },
-  answer: objectSchema("BatchResults", { results: listSchema(result) }),
+  answer: resultsSchema,
   problems: [...writeProblems, "not_home"],
   async handle(exchange, query) {
     const { deadlineMs, caller, context: { clock, database } } = exchange;
@@ -253,7 +256,7 @@ function isMismatch(result: BatchOperationResult): boolean {
 }
 
 function answerUnlessMismatch(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof resultsSchema>>,
   asked: Asked,
   results: readonly BatchOperationResult[],
   shape: EntryShape,
@@ -267,7 +270,7 @@ function answerUnlessMismatch(
 
 /** @param results One for each operation that could be read. */
 function answerResults(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof resultsSchema>>,
   asked: readonly (BatchOperation | RequestError)[],
   results: readonly BatchOperationResult[],
   shape: EntryShape,
@@ -281,7 +284,7 @@ function answerResults(
 }
 
 function* buildResults(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof resultsSchema>>,
   { asked, results, isLarge }: {
     readonly asked: readonly (BatchOperation | RequestError)[];
     readonly results: readonly BatchOperationResult[];
@@ -314,7 +317,7 @@ function* buildResults(
     }
     warnOfUnportableJson(exchange, value, shape);
     return exchange.form === "msgpack"
-      ? { status: 200, ...entryObject(key, value, shape) }
+      ? { status: status.const, ...entryObject(key, value, shape) }
       : `{"status":200,${keyJson(key)},${storedJson(value, shape)}}`;
   };
   const shown: ReturnType<typeof show>[] = [];
@@ -329,19 +332,21 @@ function* buildResults(
     typeof one !== "string" && "status" in one && refusals.has(one.status)
   );
   if (exchange.form === "msgpack") {
-    return yield* packedAnswer(exchange, { results: shown }, isLarge);
+    return yield* packedAnswer(exchange, {
+      results: shown.filter((one) => typeof one !== "string"),
+    }, isLarge);
   }
   const texts = shown.values().map((result) =>
     typeof result === "string" ? result : wellFormedJson(result)
   );
-  return yield* jsonAnswer(exchange, { head: '{"results":[', texts, tail: "]}" });
+  return yield* jsonAnswer(exchange, { results: [] }, { list: "results", texts });
 }
 
 function writeResult(
   exchange: Exchange,
   operation: BatchOperation,
   result: Exclude<BatchOperationResult, { kind: "read" }>,
-): object {
+) {
   const { op, key } = operation;
   if (result.kind === "failed") {
     const { problem } = problemOf(result.error);
@@ -359,12 +364,16 @@ function writeResult(
   exchange.wroteKey(version, key);
   const versionstamp = versionstampText(version);
   if (op === "transaction" || isOfQueue(operation)) {
-    return { status: 200, ...queueResultOf(operation, result.result), versionstamp };
+    return { status: status.const, ...queueResultOf(operation, result.result), versionstamp };
   }
   const row = traitsOf(operation);
-  if (row?.writes === "tombstone") return { status: 200, deleted: deletedCount > 0, versionstamp };
-  if (row?.result === "found") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
+  if (row?.writes === "tombstone") {
+    return { status: status.const, deleted: deletedCount > 0, versionstamp };
+  }
+  if (row?.result === "found") {
+    return { status: status.const, touched: numbers?.[0] === 1, versionstamp };
+  }
   return numbers === undefined
-    ? { status: 200, versionstamp }
-    : { status: 200, value: responseNumber(numbers[0], exchange.form), versionstamp };
+    ? { status: status.const, versionstamp }
+    : { status: status.const, value: responseNumber(numbers[0], exchange.form), versionstamp };
 }

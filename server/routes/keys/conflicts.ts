@@ -19,12 +19,12 @@ import {
   type PolicyWish,
   unnamedLinks,
 } from "../../node/mod.ts";
-import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { finishSteps, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape, keyJson } from "../../wire/entries.ts";
 import {
@@ -40,7 +40,7 @@ import {
   unreadable,
   word,
 } from "../../wire/fields.ts";
-import { checkKey, keyShown, keyText, prefixDetails } from "../../wire/keys.ts";
+import { checkKey, keyShown, packedKey, prefixDetails } from "../../wire/keys.ts";
 import {
   conflictCountMax,
   keySizeBytesMax,
@@ -68,6 +68,8 @@ import { refusalOf, runCommand } from "./commands.ts";
 import { belongsToJob, checkLostDeletion, mayBelongToJob, prepareLostJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
+import { jsonAnswer } from "../../middleware/large_messages.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const pathPrefix = "/v1/conflicts/";
 const policyPath = "/v1/admin/conflicts";
@@ -131,7 +133,7 @@ export const policiesSchema = objectSchema("Policies", {
 });
 
 /** Routes of conflicts and their policies. */
-export const conflictRoutes: readonly Route[] = tagged("Replication", [
+export const conflictRoutes = tagged("Replication", [
   route({
     method: "GET",
     path: "/v1/conflicts",
@@ -183,7 +185,9 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
         warnOfUnportableJson(exchange, side.value, { isExact });
       }
       const texts = conflicts.map((one) => conflictJson(one, { isExact }));
-      return exchange.answerJson(`{"conflicts":[${texts}],"cursor":${JSON.stringify(cursor)}}`);
+      return finishSteps(
+        jsonAnswer(exchange, { conflicts: [], cursor }, { list: "conflicts", texts }),
+      );
     },
   }),
   route({
@@ -235,9 +239,9 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
     problems: readProblems,
     async handle(exchange, { prefix = "" }) {
       const policies = (await linksNow(exchange))?.policies.filter((one) =>
-        one.kind !== "none" && (one.prefix.startsWith(prefix) || prefix.startsWith(one.prefix))
+        one.prefix.startsWith(prefix) || prefix.startsWith(one.prefix)
       );
-      return exchange.answerObject({ policies: policies?.map(policyObject) ?? [] });
+      return exchange.answerObject({ policies: policies?.flatMap(policyObject) ?? [] });
     },
   }),
   route({
@@ -307,7 +311,10 @@ async function linksNow({ context: { database }, deadlineMs }: MainExchange) {
 }
 
 /** Declares the settings with another policy: again and again while others change them, up to the deadline. */
-async function changePolicy(exchange: MainExchange, wish: PolicyWish): Promise<Response> {
+async function changePolicy(
+  exchange: MainExchange<TypeOf<typeof written>>,
+  wish: PolicyWish,
+): Promise<Response> {
   const { context: { database, node }, deadlineMs } = exchange;
   for (;;) {
     const links = await linksNow(exchange) ?? unnamedLinks;
@@ -340,7 +347,8 @@ async function changePolicy(exchange: MainExchange, wish: PolicyWish): Promise<R
   }
 }
 
-function policyObject({ prefix, kind, home, url, keepMicros }: ConflictPolicy): object {
+function policyObject({ prefix, kind, home, url, keepMicros }: ConflictPolicy) {
+  if (kind === "none") return [];
   const at = kind === "home" && { home, url: url ?? null };
   return { ...prefixDetails(prefix), policy: kind, ...at, keep: durationText(keepMicros / 1_000) };
 }
@@ -368,16 +376,16 @@ function conflictJson(conflict: Conflict, shape: EntryShape): string {
   return `{"id":"${idOf(conflict)}",${keyJson(conflict.key)},"shown":${shown},"lost":${lost}}`;
 }
 
-function conflictObject(conflict: Conflict, shape: EntryShape): object {
+function conflictObject(conflict: Conflict, shape: EntryShape) {
   const { key } = conflict;
   const [shown, lost] = [conflict.shown, conflict.lost].map((side) => (
     { op: side.op, ...side.value && contentObject(side.value, shape), ...factsOf(side) }
   ));
-  return { id: idOf(conflict), key: keyText(key) ?? latin1Bytes(key), shown, lost };
+  return { id: idOf(conflict), key: packedKey(key), shown, lost };
 }
 
 /** Returns all fields of a side but its operation and its value. */
-function factsOf({ value, cluster, version, rank, node, token, label }: ConflictSide): object {
+function factsOf({ value, cluster, version, rank, node, token, label }: ConflictSide) {
   return {
     ...value && { expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt) },
     cluster,

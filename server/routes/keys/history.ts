@@ -11,23 +11,16 @@ import {
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
-import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
-import {
-  keyWriteProblems,
-  readProblems,
-  tagged,
-  type WorkerRoute,
-  workerRoute,
-} from "../../middleware/route.ts";
+import { keyWriteProblems, readProblems, tagged, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   contentJson,
   contentObject,
   type EntryShape,
   expiresAtJson,
-  keyJson,
   leaseJson,
 } from "../../wire/entries.ts";
 import {
@@ -43,7 +36,7 @@ import {
   ttl,
   warnOfMissingUnits,
 } from "../../wire/fields.ts";
-import { keyDetails, keyText } from "../../wire/keys.ts";
+import { keyDetails, packedKey } from "../../wire/keys.ts";
 import { leaseProblems } from "../../wire/leases.ts";
 import {
   historyVersionCountDefault,
@@ -69,6 +62,7 @@ import { runCommand } from "./commands.ts";
 import { belongsToJob, revertJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(givenMoment), ttl, keepLease: boolean };
@@ -95,7 +89,7 @@ export const historySchema = objectSchema("History", {
 });
 
 /** Routes of the versions of one key. */
-export const historyRoutes: readonly WorkerRoute[] = tagged("Keys", [
+export const historyRoutes = tagged("Keys", [
   workerRoute({
     method: "GET",
     path: "/v1/history/{key}",
@@ -254,7 +248,7 @@ function sizeOf({ value }: KeyVersion): number {
 }
 
 function* answerHistory(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof historySchema>>,
   { key, history, isLarge }: {
     readonly key: string;
     readonly history: KeyHistory;
@@ -271,7 +265,7 @@ function* answerHistory(
   };
   if (exchange.form === "msgpack") {
     return yield* packedAnswer(exchange, {
-      key: keyText(key) ?? latin1Bytes(key),
+      key: packedKey(key),
       versions: yield* mapInSteps(
         versions,
         (entry) => keyVersionObject(entry, shape),
@@ -281,10 +275,9 @@ function* answerHistory(
     }, isLarge);
   }
   for (const { value } of versions) warnOfUnportableJson(exchange, value, shape);
-  return yield* jsonAnswer(exchange, {
-    head: `{${keyJson(key)},"versions":[`,
+  return yield* jsonAnswer(exchange, { ...keyDetails(key), versions: [], ...rest }, {
+    list: "versions",
     texts: versions.values().map((entry) => keyVersionJson(entry, shape)),
-    tail: `],${JSON.stringify(rest).slice(1)}`,
   });
 }
 
@@ -301,7 +294,7 @@ export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
 }
 
 /** Returns a version as an object for MessagePack. */
-export function keyVersionObject(entry: KeyVersion, shape: EntryShape): Record<string, unknown> {
+export function keyVersionObject(entry: KeyVersion, shape: EntryShape) {
   const { version, kind, value, node, token, label, cluster } = entry;
   const stored = value === undefined ? {} : {
     ...contentObject(value, shape),

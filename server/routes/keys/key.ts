@@ -17,13 +17,7 @@ import {
 import { submit } from "../../access/gate.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import {
-  keyWriteProblems,
-  readProblems,
-  tagged,
-  type WorkerRoute,
-  workerRoute,
-} from "../../middleware/route.ts";
+import { keyWriteProblems, readProblems, tagged, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { modificationLimit } from "../../middleware/write_headers.ts";
 import { isDefaultType, servedType, storedTypeHeader } from "../../wire/charset.ts";
@@ -41,12 +35,13 @@ import { warnOfInvalidJson } from "./json_warnings.ts";
 import { whenNewer } from "./key_wait.ts";
 import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
 import { lease, leaseProblems } from "../../wire/leases.ts";
+import type { Json, TypeOf } from "../../wire/schema_types.ts";
 
 /** Beginning of the paths of keys. */
 export const keyPathPrefix = "/v1/kv/";
 
 /** Routes of one key. */
-export const keyRoutes: readonly WorkerRoute[] = tagged("Keys", [
+export const keyRoutes = tagged("Keys", [
   workerRoute({
     method: "GET",
     path: "/v1/kv/{key}",
@@ -236,7 +231,11 @@ interface Put {
 }
 
 /** Writes the value of a `PUT`. It is not `async`, because each further promise is measurable. */
-function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Response> {
+function write(
+  exchange: Exchange<TypeOf<typeof written>>,
+  put: Put,
+  bytes: Uint8Array,
+): Promise<Response> {
   const { key, contentType, ttlMicros, lease } = put;
   const scope = { pathPrefix: keyPathPrefix, key, contentType, body: bytes };
   const request = identityOfWrite(exchange, scope);
@@ -360,10 +359,13 @@ export function identityOfWrite(
 }
 
 /** Answers a write of one key. */
-export function answerWritten(exchange: Exchange, version: number): Response {
+export function answerWritten(
+  exchange: Exchange<TypeOf<typeof written>>,
+  version: number,
+): Response {
   const versionstamp = versionstampText(version);
   const response = exchange.form === "json"
-    ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}`)
+    ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}` as Json<TypeOf<typeof written>>)
     : exchange.answerObject({ versionstamp });
   appendGenerated(response, "etag", entityTag(version));
   return response;

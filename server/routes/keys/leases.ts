@@ -19,7 +19,7 @@ import {
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { forbidden } from "../../access/rights.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
@@ -57,7 +57,7 @@ const etcdGrantFields = {
 };
 const cursor = textField("the cursor of a page", (given) => isLeaseId(given) ? given : undefined);
 const emptyValue = { bytes: new Uint8Array(0), contentType: "" };
-const text = { type: "string" };
+const text = { type: "string" } as const;
 const parameters = { id: "Lease ID" };
 const granted = {
   id: "string",
@@ -72,7 +72,7 @@ const summary = {
 const lease = objectSchema("Lease", granted);
 
 /** Routes of leases. */
-export const leaseRoutes: readonly Route[] = tagged("Leases", [
+export const leaseRoutes = tagged("Leases", [
   route({
     method: "POST",
     path: "/v1/leases",
@@ -167,7 +167,7 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
     }),
     problems: [...readProblems, "upgrading", "lease_not_found"],
     async handle(exchange) {
-      const { keys = [], remainingMs, ...found } = await runOnPath(exchange, "inspect");
+      const { keys = [], remainingMs = 0, ...found } = await runOnPath(exchange, "inspect");
       // The token may have lost a permission since it attached them.
       const shown = keys.filter((key) => exchange.caller.rights.has("read", key));
       const binary = shown.filter((key) => keyText(key) === undefined);
@@ -236,7 +236,7 @@ export function checkMayAttach({ caller, quotas }: Exchange): void {
   if (!refusals.includes(undefined)) throw refusals[0];
 }
 
-function summaryOf({ id, ttlMs, owner }: LeaseSummary): object {
+function summaryOf({ id, ttlMs, owner }: LeaseSummary) {
   return isEtcdLease(id)
     ? { id, ttlMs, token: owner, etcdId: String(etcdIdOf(id)) }
     : { id, ttlMs, token: owner, grantedAt: timeText(grantVersionOf(id)) };

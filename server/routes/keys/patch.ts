@@ -5,7 +5,7 @@
  */
 import { runSteps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { keyWriteProblems, type WorkerRoute, workerRoute } from "../../middleware/route.ts";
+import { keyWriteProblems, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { commandOfOperation, type Patch } from "../../node/mod.ts";
 import { flag, ttl, unreadable } from "../../wire/fields.ts";
@@ -42,7 +42,7 @@ const jsonPatchSchema = {
 };
 
 /** Route of patches. */
-export const patchRoutes: readonly WorkerRoute[] = [workerRoute({
+export const patchRoutes = [workerRoute({
   method: "PATCH",
   path: "/v1/kv/{key}",
   operation: "patchKey",

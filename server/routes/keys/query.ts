@@ -42,6 +42,7 @@ import {
   advisedIndexOf,
   catalogOf,
   explanationOf,
+  type explanationSchema,
   indexAdvice,
   narrowAdvice,
   type QueryRequest,
@@ -49,11 +50,15 @@ import {
 import { pieceEntryCountMax, type Pieces, pieceSizeBytesMax } from "./range_stream.ts";
 import {
   answerTotals,
+  type countSchema,
+  type groupsSchema,
   parseTotals,
   tooManyDigits,
   totalsParameters,
+  type totalsSchema,
   type TotalsText,
 } from "./totals.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
@@ -148,7 +153,10 @@ export async function queryPage(
 }
 
 /** Answers with the number of matches, or with their groups or totals. */
-export async function answerCounts(exchange: Exchange, request: QueryRequest): Promise<Response> {
+export async function answerCounts(
+  exchange: Exchange<TypeOf<typeof countSchema | typeof totalsSchema | typeof groupsSchema>>,
+  request: QueryRequest,
+): Promise<Response> {
   const found = await runCounts(exchange, request, {});
   const { matchedCount: count, version } = found;
   exchange.sawVersion(version, request.range);
@@ -161,7 +169,7 @@ export async function answerCounts(exchange: Exchange, request: QueryRequest): P
 
 /** Runs the first page, the count or the groups, and answers with the figures of that. */
 export async function answerExplanation(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof explanationSchema>>,
   request: QueryRequest,
   isCount: boolean,
 ): Promise<Response> {

@@ -112,7 +112,7 @@ export async function explanationOf(
     readonly invalidJson: number;
     readonly validated: number;
   },
-): Promise<object> {
+) {
   const { plans, examinedCount, matchedCount, entries, version } = found;
   const lists = plans.map(({ estimates = [] }) => estimates);
   const chosen = lists.flatMap((estimates) => estimates.slice(0, 1));

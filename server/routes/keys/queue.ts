@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Route, tagged } from "../../middleware/route.ts";
+import { tagged } from "../../middleware/route.ts";
 import { adoptRoute } from "./queue_links.ts";
 import { queueStatsRoutes } from "./queue_stats.ts";
 import type { AppContext } from "../../http/context.ts";
@@ -14,7 +14,7 @@ import { QueueReclaimer } from "./queue_reclaimer.ts";
 import { type QueueLines, takeRoute } from "./queue_take.ts";
 
 /** Routes of queues. */
-export function queueRoutes(context: AppContext, lines: QueueLines): readonly Route[] {
+export function queueRoutes(context: AppContext, lines: QueueLines) {
   const { counts } = lines;
   const reclaimer = new QueueReclaimer(context);
   return tagged("Queues", [

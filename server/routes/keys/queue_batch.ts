@@ -193,7 +193,7 @@ export function settleQueueResults(
 }
 
 /** Returns the fields of the response to an operation that was planned here. */
-export function queueResultOf(operation: BatchOperation, result: Committed | Settled): object {
+export function queueResultOf(operation: BatchOperation, result: Committed | Settled) {
   if ("enqueued" in result) return enqueuedFields(result.enqueued);
   const plan = plans.get(operation)?.plan;
   if (plan === undefined) return { deleted: isAcknowledged(result) };

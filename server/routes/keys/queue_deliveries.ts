@@ -14,7 +14,7 @@ import {
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readLargeMessage } from "../../middleware/large_messages.ts";
-import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import {
@@ -52,7 +52,7 @@ const releaseFields = {
 const releaseSizeBytesMax = 1_048_576;
 
 /** Returns the route that extends a job lease. */
-export function extendRoute(reclaimer: QueueReclaimer): Route {
+export function extendRoute(reclaimer: QueueReclaimer) {
   return route({
     method: "PUT",
     path: "/v1/queue/{queue}",
@@ -89,7 +89,7 @@ export function extendRoute(reclaimer: QueueReclaimer): Route {
 }
 
 /** Returns the route of acknowledgements. */
-export function ackRoute(reclaimer: QueueReclaimer): Route {
+export function ackRoute(reclaimer: QueueReclaimer) {
   return route({
     method: "DELETE",
     // The name in braces stands for the rest of the path.
@@ -127,7 +127,7 @@ export function ackRoute(reclaimer: QueueReclaimer): Route {
 }
 
 /** Returns the route of releases. Below `/v1/queue/`, its path would enqueue to `QUEUE/release`. */
-export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer): Route {
+export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer) {
   return route({
     method: "POST",
     path: "/v1/queues/{queue}/release",

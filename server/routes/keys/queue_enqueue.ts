@@ -300,7 +300,7 @@ export function runEnqueuing(
 }
 
 /** Returns the fields of the response to an enqueue. */
-export function enqueuedFields({ id, jobId, isAdded, outcome }: Enqueued): object {
+export function enqueuedFields({ id, jobId, isAdded, outcome }: Enqueued) {
   return {
     id,
     ...jobId !== undefined && { jobId: jobIdText(jobId) },
@@ -310,7 +310,7 @@ export function enqueuedFields({ id, jobId, isAdded, outcome }: Enqueued): objec
 }
 
 /** Returns the fields of the response to a transaction with enqueues. */
-export function enqueuedLists(enqueued: readonly Enqueued[]): object {
+export function enqueuedLists(enqueued: readonly Enqueued[]) {
   const jobIds = enqueued.map(({ jobId }) => jobIdText(jobId) ?? null);
   return {
     ids: enqueued.map(({ id }) => id),

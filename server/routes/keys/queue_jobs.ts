@@ -5,7 +5,7 @@
  */
 import type { RightLevel } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { keyWriteProblems, readProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, readProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { cancel, findJob, hasRerun, isCancellable, purge, redrive } from "../../queues/mod.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
@@ -37,7 +37,7 @@ const jobPath = "/v1/queues/{queue}/jobs/{jobId}";
 const jobParameters = { jobId: "ID of the job, percent-encoded" };
 
 /** Routes of jobs. */
-export const queueJobRoutes: readonly Route[] = [
+export const queueJobRoutes = [
   route({
     method: "GET",
     path: jobPath,
@@ -165,7 +165,7 @@ export const queueJobRoutes: readonly Route[] = [
 ];
 
 /** Returns the route of redrives. */
-export function redriveRoute(counts: QueueCounts): Route {
+export function redriveRoute(counts: QueueCounts) {
   return route({
     method: "POST",
     path: "/v1/queues/{queue}/redrive",

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Exchange, MainExchange } from "../../middleware/exchange.ts";
-import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { type Command, linksOf, policyOf, ShardError, traitsOf } from "../../node/mod.ts";
 import { adopt, isItemId, readWithOwner, requireLocal } from "../../queues/mod.ts";
@@ -28,7 +28,7 @@ interface Write {
 const readCountAtOnce = 256;
 
 /** The route that adopts jobs. */
-export const adoptRoute: Route = route({
+export const adoptRoute = route({
   method: "POST",
   path: "/v1/queues/{queue}/adopt",
   operation: "adoptItems",

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
@@ -13,7 +13,7 @@ import { enqueuedFields, itemFields, newJob, runEnqueue } from "./queue_enqueue.
 import { id, jobId, outcome, pathPrefix, prefixInPath } from "./queue_requests.ts";
 
 /** The route of single enqueues. */
-export const enqueueRoute: Route = route({
+export const enqueueRoute = route({
   method: "POST",
   path: "/v1/queue/{queue}",
   operation: "putItem",

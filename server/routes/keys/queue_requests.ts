@@ -7,7 +7,6 @@ import type { NewValue, RightLevel } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { contentJson, contentObject, type EntryShape } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
-import type { JsonSchema } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import { keySizeBytesMax } from "../../wire/limits.ts";
 import { deadFolder, itemName } from "../../wire/queue_item.ts";
@@ -15,14 +14,17 @@ import { described, valueProperties } from "../../wire/schemas.ts";
 import { percentDecode } from "../../wire/url.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { wellFormedJson } from "../../wire/portable_json.ts";
+import type { Fits, Json } from "../../wire/schema_types.ts";
 
 /** An item in a response. */
-export interface ShownItem {
+export interface ShownItem<Fields = object> {
   readonly id: string;
   readonly value: NewValue;
   /** Those that are undefined are left out. */
-  readonly fields: Readonly<Record<string, string | number | boolean | undefined>>;
+  readonly fields: Fields;
 }
+
+type ItemBody<Fields> = { id: string; value?: unknown; contentType: string } & Fields;
 
 /** How the paths of enqueues and deliveries begin. */
 export const pathPrefix = "/v1/queue/";
@@ -31,31 +33,31 @@ export const pathPrefix = "/v1/queue/";
 export const holdMsDefault = 30_000;
 
 /** Schema of an item's ID. */
-export const id: JsonSchema = described("string", "Item ID; changes with each lease");
+export const id = described("string", "Item ID; changes with each lease");
 
 /** Schema of a job's ID. */
-export const jobId: JsonSchema = described("string", "Job ID; stays the same in every state");
+export const jobId = described("string", "Job ID; stays the same in every state");
 
 /** Schema of a job's state. */
-export const state: JsonSchema = { enum: ["ready", "delayed", "running", "dead"] };
+export const state = { enum: ["ready", "delayed", "running", "dead"] } as const;
 
 /** Schema of what an enqueue with `replace` has done. */
-export const outcome: JsonSchema = described(
+export const outcome = described(
   { enum: ["added", "replaced", "rerun"] },
   "With replace: whether the ID was free, a waiting job was replaced, or a running one runs once more",
 );
 
 /** Schema of the mark of a replaced, running job. */
-export const rerun: JsonSchema = described("boolean", "True if it runs once more, with this value");
+export const rerun = described("boolean", "True if it runs once more, with this value");
 
 /** Schema of a job's count of refusals. */
-export const refusals: JsonSchema = described(
+export const refusals = described(
   "integer",
   "Consecutive runs that were released as refused",
 );
 
 /** Schema of the owner of a remote job. */
-export const cluster: JsonSchema = described("string", "The linked cluster that runs the job");
+export const cluster = described("string", "The linked cluster that runs the job");
 
 /** Returns a job's ID for a response. */
 export function jobIdText(bytes: string | undefined): string | undefined {
@@ -97,25 +99,34 @@ export function prefixInPath(
 }
 
 /** Responds with one item. */
-export function answerItem(exchange: Exchange, item: ShownItem, shape: EntryShape): Response {
+export function answerItem<Answer, Fields extends object>(
+  exchange: Exchange<Answer>,
+  item: ShownItem<Fields> & Fits<ItemBody<Fields>, Answer>,
+  shape: EntryShape,
+): Response {
   warnOfUnportableJson(exchange, item.value, shape);
   return exchange.form === "msgpack"
-    ? exchange.answerObject(itemObject(item, shape))
-    : exchange.answerJson(itemJson(item, shape));
+    ? (exchange as Exchange<unknown>).answerObject(itemObject(item, shape))
+    : exchange.answerJson(itemJson(item, shape) as Json<Answer>);
 }
 
 /** Responds with the list `items`, after the fields of `head`. */
-export function answerItems(
-  exchange: Exchange,
-  items: readonly ShownItem[],
-  { head, ...shape }: EntryShape & { readonly head?: object },
+export function answerItems<Answer, Fields extends object, Head extends object>(
+  exchange: Exchange<Answer>,
+  items: readonly ShownItem<Fields>[] & Fits<Head & { items: ItemBody<Fields>[] }, Answer>,
+  { head, ...shape }: EntryShape & { readonly head?: Head },
 ): Response {
   if (exchange.form === "msgpack") {
-    return exchange.answerObject({ ...head, items: items.map((one) => itemObject(one, shape)) });
+    return (exchange as Exchange<unknown>).answerObject({
+      ...head,
+      items: items.map((one) => itemObject(one, shape)),
+    });
   }
   for (const { value } of items) warnOfUnportableJson(exchange, value, shape);
   const start = wellFormedJson({ ...head, items: [] }).slice(0, -"]}".length);
-  return exchange.answerJson(`${start}${items.map((one) => itemJson(one, shape))}]}`);
+  return exchange.answerJson(
+    `${start}${items.map((one) => itemJson(one, shape))}]}` as Json<Answer>,
+  );
 }
 
 const unversioned = { version: 0, expiresAt: undefined };

@@ -7,7 +7,7 @@ import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { prefixRange, ShardError } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route } from "../../middleware/route.ts";
+import { readProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   buryAround,
@@ -38,7 +38,6 @@ import {
   prefixInPath,
   refusals,
   rerun,
-  type ShownItem,
   state,
 } from "./queue_requests.ts";
 import { storeOf } from "./queue_store.ts";
@@ -70,7 +69,7 @@ const listedItem = objectSchema("QueueItem", {
 });
 
 /** Returns the routes. @param served Returns the prefixes of queues that workers have used on this node. */
-export function queueStatsRoutes(served: () => Iterable<string>): readonly Route[] {
+export function queueStatsRoutes(served: () => Iterable<string>) {
   const depths = new QueueDepths();
   const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
     const store = storeOf(exchange);
@@ -153,7 +152,7 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
           .filter((name) => name > after && keyText(name) !== undefined).sort();
         const queues = [];
         for (const name of names.slice(0, limit)) {
-          queues.push({ name: keyText(name), ...await statsOf(exchange, `${name}/`) });
+          queues.push({ name: keyText(name) ?? name, ...await statsOf(exchange, `${name}/`) });
         }
         return exchange.answerObject({ queues, more: names.length > limit, complete: isComplete });
       },
@@ -172,7 +171,7 @@ export async function buryForRead(store: QueueStore, prefix: string): Promise<vo
   );
 }
 
-async function shownItems(exchange: Exchange, prefix: string, limit: number): Promise<ShownItem[]> {
+async function shownItems(exchange: Exchange, prefix: string, limit: number) {
   const hasIds = exchange.context.cluster.features.isAvailable("jobs") &&
     prefix.length <= trackedPrefixLengthMax;
   return (await peek(storeOf(exchange), prefix, limit)).map((job) => {

@@ -12,7 +12,7 @@ import {
   type Taker,
 } from "../../queues/mod.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import { flag, integerText, time } from "../../wire/fields.ts";
@@ -80,7 +80,7 @@ export class QueueLines {
 }
 
 /** Returns the route of takes. */
-export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer): Route {
+export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer) {
   return route({
     method: "POST",
     path: "/v1/queue/{queue}/take",

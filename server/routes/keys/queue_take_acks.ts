@@ -16,7 +16,7 @@ import {
 } from "../../queues/mod.ts";
 import { isFailure } from "../../telemetry/request_log.ts";
 import { type ProblemBody, problemOf, RequestError } from "../../wire/errors.ts";
-import type { Field, JsonSchema } from "../../wire/fields.ts";
+import type { Field } from "../../wire/fields.ts";
 import { parseDeliveryId } from "../../wire/queue_item.ts";
 import { described, listSchema, objectSchema, problem } from "../../wire/schemas.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
@@ -55,7 +55,7 @@ export const ackIds: Field<readonly string[]> = {
 };
 
 /** Schema of the results. */
-export const ackResults: JsonSchema = listSchema({
+export const ackResults = listSchema({
   anyOf: [
     objectSchema("AckResult", {
       status: { const: 200 },

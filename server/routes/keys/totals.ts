@@ -28,10 +28,11 @@ import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large
 import { RequestError } from "../../wire/errors.ts";
 import { text, unreadable } from "../../wire/fields.ts";
 import type { BodyForm } from "../../wire/forms.ts";
-import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
+import { keyDetails, keyShown, keyText, packedKey } from "../../wire/keys.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { described, listSchema, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 /** The parameters of groups and totals, as they were given. */
 export type TotalsText = { readonly [Name in keyof typeof totalsParameters]?: string };
@@ -48,7 +49,7 @@ export const totalsParameters = {
 
 export const totalsParameterNames = ["group", ...measureKinds] as const;
 
-const byField = (type: readonly string[], description: string) => ({
+const byField = <Type extends string>(type: readonly Type[], description: string) => ({
   type: "object",
   additionalProperties: { type },
   description: `${description} of each requested field; null if it has no such value`,
@@ -59,6 +60,15 @@ const measureProperties = {
   "min?": byField(["number", "string", "null"], "The least number, or else string,"),
   "max?": byField(["number", "string", "null"], "The greatest number, or else string,"),
 };
+
+type Measures = Pick<TypeOf<typeof totalsSchema>, "count" | Measure["kind"]>;
+
+/** Response with a count only. */
+export const countSchema = objectSchema("Count", {
+  count: "integer",
+  "cursor?": described("string|null", "With paged: cursor of the next page; null on the last page"),
+  versionstamp,
+});
 
 /** Response with groups. */
 export const groupsSchema = objectSchema("Groups", {
@@ -110,7 +120,7 @@ export function parseTotals(
 
 /** Responds with the groups or totals of a query. */
 export function answerTotals(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof totalsSchema | typeof groupsSchema>>,
   { group, totals = { groupBy: group === undefined ? [] : [group], measures: [] } }: Query,
   found: QueryResult,
 ): Response | Promise<Response> {
@@ -120,15 +130,14 @@ export function answerTotals(
   const { form } = exchange;
   const shown = (row: TotalsRow) => rowObject(row, totals, form);
   if (totals.groupBy.length === 0) {
-    return exchange.answerObject({ ...shown(rows[0]), versionstamp });
+    return exchange.answerObject({ ...measuresObject(rows[0], totals, form), versionstamp });
   }
   function* build(isLarge: boolean): Steps<Response> {
     const groups = yield* mapInSteps(rows, shown, (_, row) => sizeOf(row));
     if (form === "msgpack") return yield* packedAnswer(exchange, { groups, versionstamp }, isLarge);
     if (!isLarge) return exchange.answerObject({ groups, versionstamp });
     const texts = groups.values().map((group) => JSON.stringify(group));
-    const tail = `],"versionstamp":"${versionstamp}"}`;
-    return yield* jsonAnswer(exchange, { head: '{"groups":[', texts, tail });
+    return yield* jsonAnswer(exchange, { groups: [], versionstamp }, { list: "groups", texts });
   }
   return answerInSlices(exchange, { items: rows, sizeOf, isRead: true, build });
 }
@@ -149,18 +158,20 @@ export function tooManyDigits(
   });
 }
 
-function rowObject([values, count, states]: TotalsRow, totals: Totals, form: BodyForm): object {
-  const shown = values.map((value) => valueObject(value, form));
+function rowObject(row: TotalsRow, totals: Totals, form: BodyForm) {
+  const shown = row[0].map((value) => valueObject(value, form));
   const label = shown.length <= 1
     ? shown.at(0)
     : { value: shown.map((one) => "value" in one ? one.value : one) };
-  const object: Record<string, unknown> = { ...label, count };
+  return { ...label, ...measuresObject(row, totals, form) };
+}
+
+function measuresObject([, count, states]: TotalsRow, totals: Totals, form: BodyForm): Measures {
+  const object: Measures = { count };
   for (const [place, { kind, field }] of totals.measures.entries()) {
     // A computed name defines `__proto__` like any other.
-    object[kind] = {
-      ...object[kind] as object,
-      [fieldText(field)]: measureValue(states[place], kind, form),
-    };
+    const value = { [fieldText(field)]: measureValue(states[place], kind, form) };
+    Object.assign(object, { [kind]: { ...object[kind], ...value } });
   }
   return object;
 }
@@ -168,12 +179,14 @@ function rowObject([values, count, states]: TotalsRow, totals: Totals, form: Bod
 function valueObject(
   value: FieldValue,
   form: BodyForm,
-): { readonly value: unknown } | { readonly valueBase64: string } {
+): { readonly value: string | number | boolean | null } | { readonly valueBase64: string } {
   if (typeof value === "bigint") return { value: responseNumber(value, form) };
   const shown = typeof value === "string" ? keyText(value) : value;
   if (shown !== undefined) return { value: shown };
-  const bytes = latin1Bytes(String(value));
-  return form === "msgpack" ? { value: bytes } : { valueBase64: bytes.toBase64() };
+  const bytes = String(value);
+  return form === "msgpack"
+    ? { value: packedKey(bytes) }
+    : { valueBase64: latin1Bytes(bytes).toBase64() };
 }
 
 function measureValue(state: MeasureState, kind: Measure["kind"], form: BodyForm): unknown {

@@ -12,7 +12,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { keyWriteProblems, type WorkerRoute, workerRoute } from "../../middleware/route.ts";
+import { keyWriteProblems, workerRoute } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryJson, entryObject, type EntryShape } from "../../wire/entries.ts";
 import {
@@ -69,6 +69,7 @@ import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { leaseProblems } from "../../wire/leases.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -90,8 +91,29 @@ const transactionFields = {
 };
 const transactionShape = { fields: transactionFields };
 
+const committed = objectSchema("Committed", {
+  ok: { const: true },
+  versionstamp,
+  reads: listSchema(nullable(entry)),
+  "results?": described(
+    listSchema({ type: ["number", "boolean"] }),
+    "In mutation order: the result of add, min and max, and whether touch found the key",
+  ),
+  "ids?": described(listSchema({ type: "string" }), "The IDs of the enqueued items, in order"),
+  "jobIds?": described(listSchema({ type: ["string", "null"] }), "The IDs of those jobs"),
+  "added?": described(
+    listSchema({ type: "boolean" }),
+    "For each of them, false if a job with that ID was waiting or running",
+  ),
+  "outcomes?": described(listSchema(nullable(outcome)), "For each of them; null without replace"),
+  "cancelled?": described(
+    listSchema(nullable(state)),
+    "The state that each cancelled job had; null if there was none",
+  ),
+});
+
 /** Route of transactions. */
-export const transactionRoutes: readonly WorkerRoute[] = [workerRoute({
+export const transactionRoutes = [workerRoute({
   method: "POST",
   path: "/v1/txn",
   operation: "runTransaction",
@@ -107,26 +129,7 @@ export const transactionRoutes: readonly WorkerRoute[] = [workerRoute({
   query: { exact: flag },
   headers: ["Idempotency-Key"],
   body: { title: "Transaction", ...schemaOf(transactionFields) },
-  answer: objectSchema("Committed", {
-    ok: { const: true },
-    versionstamp,
-    reads: listSchema(nullable(entry)),
-    "results?": described(
-      listSchema({ type: ["number", "boolean"] }),
-      "In mutation order: the result of add, min and max, and whether touch found the key",
-    ),
-    "ids?": described(listSchema({ type: "string" }), "The IDs of the enqueued items, in order"),
-    "jobIds?": described(listSchema({ type: ["string", "null"] }), "The IDs of those jobs"),
-    "added?": described(
-      listSchema({ type: "boolean" }),
-      "For each of them, false if a job with that ID was waiting or running",
-    ),
-    "outcomes?": described(listSchema(nullable(outcome)), "For each of them; null without replace"),
-    "cancelled?": described(
-      listSchema(nullable(state)),
-      "The state that each cancelled job had; null if there was none",
-    ),
-  }),
+  answer: committed,
   problems: [
     ...keyWriteProblems,
     ...leaseProblems,
@@ -186,7 +189,7 @@ export const transactionRoutes: readonly WorkerRoute[] = [workerRoute({
 })];
 
 function answerCommitted(
-  exchange: Exchange,
+  exchange: Exchange<TypeOf<typeof committed>>,
   command: Transaction,
   { version, reads, numbers, enqueued, cancelled }: CommittedWithJobs,
   shape: EntryShape,
@@ -209,16 +212,15 @@ function answerCommitted(
         (found, at) => found ? entryObject(command.reads[at], found, shape) : null,
         (_, found) => sizeOf(found),
       );
-      const answer = { ok: true, versionstamp, reads: objects, ...rest };
+      const answer = { ok: true, versionstamp, reads: objects, ...rest } as const;
       return yield* packedAnswer(exchange, answer, isLarge);
     }
     for (const found of reads) warnOfUnportableJson(exchange, found, shape);
-    return yield* jsonAnswer(exchange, {
-      head: `{"ok":true,"versionstamp":"${versionstamp}","reads":[`,
+    return yield* jsonAnswer(exchange, { ok: true, versionstamp, reads: [], ...rest }, {
+      list: "reads",
       texts: reads.values().map((found, at) =>
         found ? entryJson(command.reads[at], found, shape) : "null"
       ),
-      tail: results || enqueued || cancelled ? `],${JSON.stringify(rest).slice(1)}` : "]}",
     });
   }
   const isRead = command.mutations.length === 0;
@@ -228,8 +230,8 @@ function answerCommitted(
 /** Returns the results of the mutations that have one: a touch tells if there was a value. */
 function resultsOf(
   mutations: Transaction["mutations"],
-  numbers: readonly unknown[],
-): readonly unknown[] {
+  numbers: readonly number[],
+): readonly (number | boolean)[] {
   const answered = mutations.filter(hasNumber);
   return numbers.map((number, at) =>
     traitsOf(answered[at])?.result === "found" ? number === 1 : number

@@ -11,7 +11,7 @@ import { type KeyRange, prefixRange, ShardError } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type WorkerRoute, workerRoute } from "../../middleware/route.ts";
+import { readProblems, workerRoute } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { StreamPacer } from "../../middleware/stream_pacer.ts";
 import type { Timeouts } from "../../middleware/timeouts.ts";
@@ -43,7 +43,7 @@ const watchQuery = {
 };
 
 /** Route of watches. */
-export function watchRoutes(context: WorkerContext, timeouts: Timeouts): readonly WorkerRoute[] {
+export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
   const { database } = context;
   const pacer = new StreamPacer(context.clock, context.closing);
   return [workerRoute({

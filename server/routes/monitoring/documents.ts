@@ -28,7 +28,11 @@ export function documentRoutes(others: readonly Route[]): readonly Route[] {
       query: { all_media_types: flag },
       forms: ["json"],
       handle: (exchange, { all_media_types: hasAllTypes }) =>
-        exchange.answerJson(JSON.stringify(openApiDocument(all, { hasAllTypes }))),
+        exchange.response.build(
+          200,
+          "application/json",
+          JSON.stringify(openApiDocument(all, { hasAllTypes })),
+        ),
     }),
     route({
       ...get,

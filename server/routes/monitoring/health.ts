@@ -7,26 +7,32 @@
 import { type ClusterAdmin, isFilesReport, ShardError } from "../../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { machineState, machineVotes } from "../../http/machine.ts";
 import { duration } from "../../wire/fields.ts";
 import { isSecondary, notPrimaryError } from "../../wire/roles.ts";
 import { objectSchema } from "../../wire/schemas.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 // Most nodes have no such key: all that counts is that the read is answered.
 const probeKey = "\0";
 const probeTimeoutMs = 1_000;
 
 const open = { method: "GET", access: "open", forms: ["json"] } as const;
-const yes = { const: true };
+const yes = { const: true } as const;
 const problems: readonly ProblemCode[] = ["no_leader", "stopping", "removed"];
+
+const readySchema = objectSchema("Ready", { ready: yes, "warning?": "string" });
+type Ready = TypeOf<typeof readySchema>;
+
+const primarySchema = objectSchema("Primary", { primary: yes });
 
 /** The machines whose threads have all joined. A thread that is busy later must not fail the probe. */
 const joined = new WeakSet<ClusterAdmin>();
 
 /** Routes of a node's health. */
-export const healthRoutes: readonly Route[] = tagged("Monitoring", [
+export const healthRoutes = tagged("Monitoring", [
   route({
     ...open,
     path: "/livez",
@@ -34,7 +40,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     traits: traits.localUnaudited,
     summary: "Check that the process is responding",
     answer: objectSchema("Live", { live: yes }),
-    handle: (exchange) => exchange.answerJson('{"live":true}'),
+    handle: (exchange) => exchange.answerObject({ live: true }),
   }),
   route({
     ...open,
@@ -42,7 +48,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     operation: "getReady",
     traits: traits.localUnaudited,
     summary: "Check that the node can serve reads",
-    answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
+    answer: readySchema,
     problems,
     handle: answerReady,
   }),
@@ -52,7 +58,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     operation: "getReplicasReady",
     traits: traits.localUnaudited,
     summary: "Check that the node is ready and that its replicas have begun to vote",
-    answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
+    answer: readySchema,
     problems,
     handle: answerReplicasReady,
   }),
@@ -70,7 +76,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
         return exchange.problem("stopping", "Not the leader: the server is stopping");
       }
       return cluster.isMetaLeader
-        ? exchange.answerJson('{"leader":true}')
+        ? exchange.answerObject({ leader: true })
         : exchange.problem("no_leader", "This node is not the meta group leader", {
           leader: false,
         });
@@ -82,7 +88,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     operation: "getPrimary",
     traits: traits.localUnaudited,
     summary: "Check that the node is ready, and that its cluster is the primary",
-    answer: objectSchema("Primary", { primary: yes }),
+    answer: primarySchema,
     problems: [...problems, "standby", "read_only"],
     handle: answerPrimary,
   }),
@@ -120,24 +126,26 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
       const wholeMs = Math.round(lagMs);
       return lagMs > lagMsMax
         ? refuse("no_leader", `the data is ${wholeMs} ms behind`, { lagMs: wholeMs })
-        : exchange.answerJson(`{"replica":true,"lagMs":${wholeMs}}`);
+        : exchange.answerObject({ replica: true, lagMs: wholeMs });
     },
   }),
 ]);
 
 /** The read of `/readyz` comes first, because it makes a lagging node notice a switchover. */
-async function answerPrimary(exchange: MainExchange): Promise<Response> {
+async function answerPrimary(
+  exchange: MainExchange<TypeOf<typeof primarySchema>>,
+): Promise<Response> {
   const { cluster, database } = exchange.context;
   let { role } = exchange;
   if (!isSecondary(role)) {
-    const ready = await answerReady(exchange);
-    if (!ready.ok) return ready;
+    const ready = await checkReady(exchange);
+    if (ready instanceof Response) return ready;
     const deadlineMs = exchange.startedAtMs + probeTimeoutMs;
     role = database.role.name === "unconfirmed" || !cluster.holdsData
       ? await database.confirmRole({ deadlineMs })
       : database.role;
   }
-  if (role.name === "primary") return exchange.answerJson('{"primary":true}');
+  if (role.name === "primary") return exchange.answerObject({ primary: true });
   const { code, message } = isSecondary(role)
     ? notPrimaryError(role)
     : { code: "read_only", message: "A switchover has paused writes" } as const;
@@ -145,7 +153,9 @@ async function answerPrimary(exchange: MainExchange): Promise<Response> {
 }
 
 /** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
-async function answerReplicasReady(exchange: MainExchange): Promise<Response> {
+async function answerReplicasReady(
+  exchange: MainExchange<Ready>,
+): Promise<Response> {
   const { closing, cluster } = exchange.context;
   if (closing.aborted || cluster.removal !== undefined) return await answerReady(exchange);
   const { whyJoining, loss } = await machineVotes(exchange.context);
@@ -158,7 +168,13 @@ async function answerReplicasReady(exchange: MainExchange): Promise<Response> {
 }
 
 /** Answers whether a linearizable read succeeds and the server is not stopping. */
-async function answerReady(exchange: MainExchange): Promise<Response> {
+async function answerReady(exchange: MainExchange<Ready>): Promise<Response> {
+  const ready = await checkReady(exchange);
+  return ready instanceof Response ? ready : exchange.answerObject(ready);
+}
+
+/** Returns the body for a node that is ready, or else the error response. */
+async function checkReady(exchange: MainExchange): Promise<Ready | Response> {
   const { closing, cluster, database } = exchange.context;
   if (closing.aborted) return exchange.problem("stopping", "Not ready: the server is stopping");
   if (cluster.removal !== undefined) {
@@ -170,7 +186,7 @@ async function answerReady(exchange: MainExchange): Promise<Response> {
     const { replicaCount, metaLeader, shards } = await cluster.view({ deadlineMs });
     const lostCount = shards.filter(({ leader }) => leader === undefined).length;
     if (replicaCount !== undefined && metaLeader !== undefined && lostCount < shards.length) {
-      return answerYes(
+      return withWarnings(
         exchange,
         `Shards without a leader: ${lostCount} of ${shards.length}${voters(cluster)}`,
       );
@@ -182,7 +198,7 @@ async function answerReady(exchange: MainExchange): Promise<Response> {
     const leaders = role === "router" ? [metaLeader] : shards.map(({ leader }) => leader);
     return leaders.includes(undefined)
       ? exchange.problem("no_leader", `Not ready: the data has no leader${causes(cluster)}`)
-      : answerYes(exchange);
+      : withWarnings(exchange);
   }
   try {
     await database.get(probeKey, { deadlineMs });
@@ -190,11 +206,11 @@ async function answerReady(exchange: MainExchange): Promise<Response> {
     if (!(error instanceof ShardError)) throw error;
     return exchange.problem("no_leader", `Not ready: ${error.message}${causes(cluster)}`);
   }
-  return answerYes(exchange);
+  return withWarnings(exchange);
 }
 
-/** Answers that the node is ready, and what an operator should know nevertheless. */
-async function answerYes(exchange: MainExchange, lack?: string): Promise<Response> {
+/** Reports that the node is ready, and what an operator should know nevertheless. */
+async function withWarnings(exchange: MainExchange, lack?: string): Promise<Ready | Response> {
   if (exchange.context.cluster.members().length === 0) {
     return exchange.problem(
       "no_leader",
@@ -213,7 +229,7 @@ async function answerYes(exchange: MainExchange, lack?: string): Promise<Respons
     clockProblem,
   ].filter((text) => text);
   const warning = warnings.length === 0 ? undefined : warnings.join("; ");
-  return exchange.answerJson(JSON.stringify({ ready: true, warning }));
+  return { ready: true, warning };
 }
 
 function voters({ leaderless }: Pick<ClusterAdmin, "leaderless">): string {

@@ -5,7 +5,7 @@
  * @module
  */
 import { NodeQuestion } from "../../http/node_question.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
 import { mergedRates, type Rates } from "../../node/mod.ts";
@@ -43,7 +43,7 @@ export const hotSchema = objectSchema("Hot", {
 });
 
 /** Routes of what is asked for most. */
-export function hotRoutes(server: RequestServer): readonly Route[] {
+export function hotRoutes(server: RequestServer) {
   const { context, hotKeys } = server;
   const { cluster, clock, node } = context;
   const question = new NodeQuestion<null, NodeNames>(context, {

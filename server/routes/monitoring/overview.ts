@@ -12,7 +12,7 @@ import type { AppContext } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
 import { type Load, loadColumns, LoadSeries } from "../../telemetry/load_series.ts";
@@ -100,7 +100,7 @@ const membersPollMs = 10;
 const column = listSchema({ type: ["number", "null"] });
 
 /** Routes of the state of the whole cluster. */
-export function overviewRoutes(server: RequestServer): readonly Route[] {
+export function overviewRoutes(server: RequestServer) {
   const { context } = server;
   const { clock, closing } = context;
   const series = seriesOf(server);
@@ -272,7 +272,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
 function overviewOf(
   { context, caller: { rights: { isAll: isOperator } } }: MainExchange,
   { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
-): object {
+) {
   const { cluster, config, node } = context;
   const members = cluster.members().filter(({ isExpected }) => !isExpected);
   const threads = members.map((member) => nodeObject(context, member, { shards, told }));

@@ -6,7 +6,7 @@
  * @module
  */
 import { NodeQuestion } from "../../http/node_question.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
 import {
@@ -50,7 +50,7 @@ const requestsSchema = objectSchema("Requests", {
 });
 
 /** The route of failed and slow requests. */
-export function requestRoutes(server: RequestServer): readonly Route[] {
+export function requestRoutes(server: RequestServer) {
   const { context } = server;
   const { clock, cluster, config } = context;
   const question = new NodeQuestion<null, LoggedRequests>(context, {
@@ -85,7 +85,7 @@ export function requestRoutes(server: RequestServer): readonly Route[] {
   })];
 }
 
-function failureObjects(logs: ReadonlyMap<string, LoggedRequests>): object[] {
+function failureObjects(logs: ReadonlyMap<string, LoggedRequests>) {
   const nodesOf = ({ operation, status, code }: Failure): string[] =>
     [...logs].filter(([, { failures }]) =>
       failures.some((one) =>

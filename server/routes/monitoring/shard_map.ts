@@ -7,7 +7,7 @@
  */
 import { hash } from "node:crypto";
 import type { AppContext } from "../../http/context.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { isSecondary } from "../../wire/roles.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
@@ -19,7 +19,7 @@ const id = described("string", "Opaque ID of a node, which may change when it re
 export function shardMapRoutes(
   context: AppContext,
   authenticator: { readonly isOpen: boolean },
-): readonly Route[] {
+) {
   const processIds = new ProcessIds(context);
   return tagged("Cluster", [
     route({

@@ -4,7 +4,7 @@
  * @module
  */
 import { shardStates, type ShardView } from "../../node/mod.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integerText, text, unreadable, word } from "../../wire/fields.ts";
 import { checkKey } from "../../wire/keys.ts";
@@ -59,7 +59,7 @@ export const shardsSchema = objectSchema("Shards", {
 });
 
 /** Routes of the shards. */
-export const shardRoutes: readonly Route[] = tagged("Cluster", [
+export const shardRoutes = tagged("Cluster", [
   route({
     method: "GET",
     path: "/v1/shards",
@@ -121,7 +121,7 @@ function worstFirst(shards: readonly ShardView[]): readonly ShardView[] {
   );
 }
 
-function shardObject(shard: ShardView): object {
+function shardObject(shard: ShardView) {
   const { id, hashes, leader, state, sizeBytes, writesPerSecond, replicas, job } = shard;
   return {
     id,
@@ -144,7 +144,7 @@ function shardObject(shard: ShardView): object {
 }
 
 /** Gathers neighbours, as many in each bin as in the others. */
-function binsOf(shards: readonly ShardView[], binCount: number): object[] {
+function binsOf(shards: readonly ShardView[], binCount: number) {
   const borderOf = (bin: number) => Math.floor(bin * shards.length / binCount);
   return Array.from({ length: binCount }, (_, bin) => {
     const some = shards.slice(borderOf(bin), borderOf(bin + 1));

@@ -13,7 +13,7 @@ import {
 } from "../../node/mod.ts";
 import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
-import { type Route, route, tagged } from "../../middleware/route.ts";
+import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { QueueGauges } from "../keys/queue_gauges.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
@@ -109,7 +109,7 @@ export const statusSchema = objectSchema("Status", {
 });
 
 /** Routes that show the node. */
-export function statusRoutes(server: RequestServer, queues: QueueGauges): readonly Route[] {
+export function statusRoutes(server: RequestServer, queues: QueueGauges) {
   const { clock, closing } = server.context;
   const startedAt = new Date(clock.wallMicros() / 1_000).toISOString();
   const startedAtMs = clock.monotonicMs();
