@@ -20,6 +20,10 @@ import {
   itemProperties,
   type ShownItem,
 } from "../../server/routes/keys/queue_requests.ts";
+import { segment } from "../../server/cli/support/api_paths.ts";
+import type { ServerCalls } from "../../server/cli/support/server_calls.ts";
+import { withQuery } from "../../server/cli/support/key_argument.ts";
+import type { JobRequest } from "../../server/cli/support/job_follower.ts";
 
 export type Settings = [
   None<Unread<{ name: "cursorsMax" | "retention" } | { name: "old"; deprecation: "ignored" }>>,
@@ -114,3 +118,26 @@ route({
     return exchange.isRead ? answerItem(exchange, item, {}) : answerItems(exchange, [item], {});
   },
 });
+
+export async function commands(client: ServerCalls, name: string): Promise<JobRequest[]> {
+  await client.json("/v1/admin/check", { method: "POST" });
+  // @ts-expect-error: Without a method, this is a GET.
+  await client.json<object>("/v1/admin/check");
+  // @ts-expect-error: The route has another method.
+  await client.send(withQuery("/v1/admin/check", { name }), { method: "PUT" });
+  // @ts-expect-error: The path is misspelled.
+  await client.json("/v1/admin/chek", { method: "POST" });
+  // @ts-expect-error: The path is not known.
+  await client.json(name);
+  await client.json(`/v1/admin/links/${segment(name)}/pause`, { method: "POST" });
+  // @ts-expect-error: Only the link itself has a GET.
+  await client.json(`/v1/admin/links/${segment(name)}/pause`);
+  await client.json("/v1/admin/cluster/drain", { method: "POST" });
+  // @ts-expect-error: There is no such operation.
+  await client.json("/v1/admin/cluster/empty", { method: "POST" });
+  return [
+    { name, path: "/v1/admin/indexes", method: "PUT" },
+    // @ts-expect-error: Without a method, a job starts with a POST.
+    { name, path: "/v1/admin/indexes" },
+  ];
+}

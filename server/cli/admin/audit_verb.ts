@@ -42,7 +42,7 @@ export function defineAudit(command: Command, io: CliIo): void {
     "audit verify --data-dir ./copy-of-node1 --url http://10.0.0.2:4512",
     "audit verify --url http://127.0.0.1:4512",
   ]).action(async (options: VerifyOptions) => {
-    const job = { path: "/v1/admin/audit/verify", name: "check" };
+    const job = { path: "/v1/admin/audit/verify", name: "check" } as const;
     const report = options.url !== undefined && options.dataDir === undefined
       ? await runJob<AuditReport>(io, clientOf(io, options), job)
       : await verifyFolder(io, options);

@@ -76,7 +76,7 @@ async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
 }
 
 async function checkLive(io: CliIo, options: CheckOptions): Promise<Report> {
-  const work = { path: "/v1/admin/check", name: "check" };
+  const work = { path: "/v1/admin/check", name: "check" } as const;
   return await runJob<Report>(io, clientOf(io, options), work);
 }
 

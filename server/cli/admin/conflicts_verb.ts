@@ -14,9 +14,10 @@ import {
   prefixBase64Help,
   prefixShown,
   queryOf,
+  withQuery,
 } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
-import type { ServerCalls } from "../support/server_calls.ts";
+import type { ApiCall, ServerCalls } from "../support/server_calls.ts";
 import {
   clientOf,
   duration,
@@ -27,6 +28,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { ConflictPage, Policies } from "../support/responses.ts";
+import { segment } from "../support/api_paths.ts";
 
 interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
   readonly limit?: number;
@@ -121,7 +123,7 @@ async function pageOf(
   { limit, cursor }: { readonly limit: number; readonly cursor: string | undefined },
 ): Promise<ConflictPage> {
   const query = queryOf({ prefix: prefixOf(options), limit: String(limit), cursor });
-  const page = await client.json<ConflictPage>(route + query);
+  const page = await client.json<ConflictPage>(`${route}${query}`);
   if (options.keyFormat !== "tuple") return page;
   // This byte continues the last part of a tuple; see `tupleEnd`.
   const at = prefixOf(options)?.length ?? 0;
@@ -166,7 +168,7 @@ async function runDecide(
   { id, take }: { readonly id: string; readonly take: "lost" | "shown" },
   options: ConflictOptions,
 ): Promise<void> {
-  const answer = await clientOf(io, options).json(`${route}/${encodeURIComponent(id)}`, {
+  const answer = await clientOf(io, options).json(`${route}/${segment(id)}`, {
     method: "POST",
     headers: options.ifMatch === undefined ? {} : { "if-match": `"${options.ifMatch}"` },
     json: { take },
@@ -178,13 +180,13 @@ async function runDecide(
 async function runDismissAll(io: CliIo, options: ConflictOptions): Promise<void> {
   const client = clientOf(io, options).retryOverload(io);
   // Somebody else may have decided meanwhile.
-  const request = { method: "POST", json: { take: "shown" }, accepted: [404] };
+  const request = { method: "POST", json: { take: "shown" }, accepted: [404] } as const;
   let dismissed = 0;
   let cursor: string | null | undefined;
   while (cursor !== null) {
     const page: ConflictPage = await pageOf(client, options, { limit: dismissedCountMax, cursor });
     const answers = await Promise.allSettled(
-      page.conflicts.map(({ id }) => client.json(`${route}/${id}`, request)),
+      page.conflicts.map(({ id }) => client.json(`${route}/${segment(id)}`, request)),
     );
     for (const answer of answers) {
       if (answer.status === "rejected") throw answer.reason;
@@ -206,13 +208,16 @@ async function runPolicy(
   if ((kind ?? home) === undefined && (wish ?? keep ?? force) !== undefined) {
     throw usageError("Invalid policy: expected last, merge, both, home=CLUSTER or none");
   }
-  const path = `/v1/admin/conflicts${
-    queryOf({ prefix: prefixOf(options), force: force ? "true" : undefined })
-  }`;
-  const change = kind === "none"
-    ? { method: "DELETE" }
-    : { method: "PUT", json: { policy: kind ?? "home", home, keep } };
-  const answer = await clientOf(io, options).json<Policies>(path, wish === undefined ? {} : change);
+  const path = withQuery("/v1/admin/conflicts", {
+    prefix: prefixOf(options),
+    force: force ? "true" : undefined,
+  });
+  const call: ApiCall = wish === undefined
+    ? [path]
+    : kind === "none"
+    ? [path, { method: "DELETE" }]
+    : [path, { method: "PUT", json: { policy: kind ?? "home", home, keep } }];
+  const answer = await clientOf(io, options).json<Policies>(...call);
   if (output === "json") return await printJson(io, answer);
   if (wish !== undefined) return await io.write(kind === "none" ? "removed\n" : "set\n");
   const rows = answer.policies.map((one) => [

@@ -12,7 +12,7 @@ import {
   prefixBase64Help,
   type Prefixed,
   prefixShown,
-  queryOf,
+  withQuery,
 } from "../support/key_argument.ts";
 import { grouped, printJson, printTable, sizeText } from "../support/output.ts";
 import {
@@ -22,6 +22,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { Index, Indexes, Job } from "../support/responses.ts";
+import type { PathFor, WithQuery } from "../support/api_paths.ts";
 
 interface IndexOptions extends KeyVerbOptions {
   readonly unique?: boolean;
@@ -90,12 +91,16 @@ export function keysShown(index: IndexName): string {
   return index.prefix === "" ? "all keys" : prefixShown(index);
 }
 
-function pathOf(prefix: string, fields: readonly string[], options: IndexOptions): string {
+function pathOf(
+  prefix: string,
+  fields: readonly string[],
+  options: IndexOptions,
+): WithQuery<typeof indexesRoute> {
   const bytes = keyBytes(prefix, options.keyBase64 === true);
-  return indexesRoute + queryOf({ prefix: bytes, fields: fields.join(",") });
+  return withQuery(indexesRoute, { prefix: bytes, fields: fields.join(",") });
 }
 
-async function runCreate(io: CliIo, path: string, options: IndexOptions): Promise<void> {
+async function runCreate(io: CliIo, path: PathFor<"PUT">, options: IndexOptions): Promise<void> {
   const client = clientOf(io, options);
   const request = { method: "PUT", body: { unique: options.unique === true } } as const;
   const answer = await runJob<Index | Job & { readonly state: "running" }>(io, client, {

@@ -20,6 +20,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { Link, Links } from "../support/responses.ts";
+import { type Segment, segment } from "../support/api_paths.ts";
 
 interface LinkOptions extends ServerVerbOptions {
   readonly as?: string;
@@ -111,7 +112,7 @@ export function defineLink(command: Command, io: CliIo): void {
     ["pause", "pause replication in both directions", "paused"],
     ["resume", "resume a link that was paused manually or by a restore", "resumed"],
     ["remove", "remove a link. Both clusters keep their data", "removed"],
-  ];
+  ] as const;
   for (const [order, description, done] of orders) {
     verb(order, description).argument("<link>", nameHelp)
       .action(async (name: string, options: LinkOptions) => {
@@ -128,8 +129,8 @@ export function defineLink(command: Command, io: CliIo): void {
     .action((name: string, options: LinkOptions) => runCheck(io, name, options));
 }
 
-function pathOf(name: string): string {
-  return `${route}/${encodeURIComponent(name)}`;
+function pathOf(name: string): `${typeof route}/${Segment}` {
+  return `${route}/${segment(name)}`;
 }
 
 async function runPut(io: CliIo, name: string, options: LinkOptions): Promise<void> {
@@ -207,7 +208,7 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
 }
 
 async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<void> {
-  const request = { path: `${pathOf(name)}/check`, name: "check" };
+  const request = { path: `${pathOf(name)}/check`, name: "check" } as const;
   const found = await runJob<Comparison>(io, clientOf(io, options), request);
   const { keyCount, differingCount, differing } = found;
   if (options.output === "json") await printJson(io, found);

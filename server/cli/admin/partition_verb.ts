@@ -16,6 +16,7 @@ import {
   prefixShown,
   prefixText,
   queryOf,
+  withQuery,
 } from "../support/key_argument.ts";
 import { printJson, printTable, visible } from "../support/output.ts";
 import { countRange } from "../support/range_reads.ts";
@@ -80,7 +81,7 @@ export function definePartition(command: Command, io: CliIo): void {
     "partition set tenant/ --by segment",
   ]);
   set.action(async (prefix: string, options: PartitionOptions) => {
-    const request = { method: "PUT", json: { by: options.by, keep: options.keep } };
+    const request = { method: "PUT", json: { by: options.by, keep: options.keep } } as const;
     const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), request);
     await (options.output === "json" ? printJson(io, answer) : io.write("set\n"));
   });
@@ -119,7 +120,7 @@ async function rulesOf(
   client: ServerCalls,
   query: Parameters<typeof queryOf>[0],
 ): Promise<readonly Rule[]> {
-  return (await client.json<Partitions>(route + queryOf(query))).rules;
+  return (await client.json<Partitions>(withQuery(route, query))).rules;
 }
 
 async function runList(

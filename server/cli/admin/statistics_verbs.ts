@@ -31,7 +31,7 @@ function withPrefix(command: Command): Command {
 
 async function runAnalyze(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {
   const body = options.keyBase64 === true ? { prefixBase64: prefix } : { prefix };
-  const job = { path: "/v1/admin/analyze", name: "analysis", body };
+  const job = { path: "/v1/admin/analyze", name: "analysis", body } as const;
   const result = await runJob(io, clientOf(io, options), job);
   if (options.output === "json") return await printJson(io, result);
   const nodes = result.nodes as readonly { name: string; shards: number; sampled: number }[];

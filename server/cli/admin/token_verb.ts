@@ -21,6 +21,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { Token, Tokens } from "../support/responses.ts";
+import { type Segment, segment } from "../support/api_paths.ts";
 
 const route = "/v1/admin/tokens";
 const levels = {
@@ -90,7 +91,7 @@ export function defineToken(command: Command, io: CliIo): void {
     )
     .action(async (named: string, options: ServerVerbOptions & { readonly keepOld: string }) => {
       const client = clientOf(io, options);
-      const request = { method: "POST", json: { keepOld: options.keepOld } };
+      const request = { method: "POST", json: { keepOld: options.keepOld } } as const;
       const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
       await printSecret(io, answer, options);
     });
@@ -102,7 +103,9 @@ export function defineToken(command: Command, io: CliIo): void {
     .action(async (named: string, options: ServerVerbOptions & { readonly cascade?: boolean }) => {
       const client = clientOf(io, options);
       const query = options.cascade === true ? "?made=true" : "";
-      const answer = await client.json(await pathOf(client, named) + query, { method: "DELETE" });
+      const answer = await client.json(`${await pathOf(client, named)}${query}`, {
+        method: "DELETE",
+      });
       if (options.output === "json") return await printJson(io, answer);
       await io.write(`revoked ${(answer.revoked as readonly string[]).join(", ")}\n`);
     });
@@ -124,12 +127,12 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
 }
 
 /** Returns the path of a token. An id counts before a name, which its maker has chosen. */
-async function pathOf(client: ServerCalls, named: string): Promise<string> {
+async function pathOf(client: ServerCalls, named: string): Promise<`${typeof route}/${Segment}`> {
   const tokens = (await client.json<Tokens>(route)).tokens;
   // Whoever has found a token that leaked has all of it at hand.
   const asked = /^ank_([0-9a-f]+)_[0-9a-f]{64}$/.exec(named)?.[1] ?? named;
   const token = tokens.find(({ id }) => id === asked) ?? tokens.find(({ name }) => name === asked);
-  if (token !== undefined) return `${route}/${token.id}`;
+  if (token !== undefined) return `${route}/${segment(token.id)}`;
   throw new CliError("not_found", `Cannot find the token ${asked}: see ankylo token list`);
 }
 

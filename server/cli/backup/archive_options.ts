@@ -11,11 +11,12 @@ import { noKeyId } from "../../../storage/env/mod.ts";
 import type { OpenedStore } from "../../archive/open_store.ts";
 import { usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
-import { queryOf } from "../support/key_argument.ts";
+import { withQuery } from "../support/key_argument.ts";
 import { ageText, shellOptions, shellWord } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { keyFileOf, type KeyOptions, withKeys } from "../support/local_disk.ts";
 import type { Archive, Archives } from "../support/responses.ts";
+import type { WithQuery } from "../support/api_paths.ts";
 
 /** Options of a verb for the archive that the cluster has. */
 export interface TargetOptions extends ServerVerbOptions {
@@ -99,12 +100,12 @@ export async function openForReading(
 }
 
 /** Returns the path of a route with the archive that is meant. */
-export function archivePath(
-  path: string,
+export function archivePath<Path extends string>(
+  path: Path,
   { target }: TargetOptions,
   query: Readonly<Record<string, string | undefined>> = {},
-): string {
-  return path + queryOf({ ...query, target: target && targetOf(target) });
+): WithQuery<Path> {
+  return withQuery(path, { ...query, target: target && targetOf(target) });
 }
 
 /** Returns the name under which a cluster knows an archive: a bucket's URL without parameters. */

@@ -15,6 +15,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { DivergedPage } from "../support/responses.ts";
+import type { WithQuery } from "../support/api_paths.ts";
 
 const path = "/v1/admin/fencing";
 
@@ -42,8 +43,8 @@ export function defineFencing(command: Command, io: CliIo): void {
     override: "make a fenced cluster accept writes again. Stop its successor first",
     dismiss: "stop reporting split_brain for the other primaries that are known now",
   };
-  for (const [step, description] of Object.entries(changes)) {
-    const change = command.command(step).description(description);
+  for (const step of ["override", "dismiss"] as const) {
+    const change = command.command(step).description(changes[step]);
     withServer(change, [`fencing ${step} --url http://old-primary:4512`]);
     change.action(async (options: ServerVerbOptions) => {
       const state = await clientOf(io, options).json(`${path}/${step}`, { method: "POST" });
@@ -84,8 +85,8 @@ async function runExport(
   const gaps: string[] = [];
   let [writeCount, declarationCount] = [0, 0];
   for (let after: string | null | undefined = options.after; after !== null;) {
-    const query: string = after === undefined ? "" : `?after=${encodeURIComponent(after)}`;
-    const page = await client.json<DivergedPage>(`${path}/writes${query}`);
+    const query: WithQuery<""> = after === undefined ? "" : `?after=${encodeURIComponent(after)}`;
+    const page: DivergedPage = await client.json<DivergedPage>(`${path}/writes${query}`);
     await io.write(page.lines.map((line) => `${line}\n`).join(""));
     writeCount += page.lines.length;
     declarationCount += page.declarationCount;

@@ -53,8 +53,8 @@ async function runCheck(
   client: ServerCalls,
   { to, force, rehearsal, output }: PromotionOptions,
 ): Promise<void> {
-  const path = `${standbyPath}/promote/check`;
-  const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true };
+  const path = `${standbyPath}/promote/check` as const;
+  const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true } as const;
   const check = await client.json<PromotionCheck>(path, request);
   if (output === "json") await printJson(io, check);
   else for (const warning of check.warnings) io.writeError(`warning: ${warning}\n`);
@@ -75,7 +75,9 @@ async function runPromotion(
   { to, force, rehearsal, output }: PromotionOptions,
 ): Promise<void> {
   // An older server ignores the body, so a target or a rehearsal goes to a route that it does not have.
-  const path = `${standbyPath}/promote${rehearsal ? "/rehearsal" : to === undefined ? "" : "/to"}`;
+  const path = `${standbyPath}/promote${
+    rehearsal ? "/rehearsal" : to === undefined ? "" : "/to"
+  }` as const;
   const result = await runJob(io, client, { path, name: "promotion", body: { to, force } });
   if (result.paused === undefined) {
     io.writeError("warning: the server runs an older version, which promotes without a check\n");

@@ -72,7 +72,7 @@ async function runChange(
 ): Promise<void> {
   const client = clientOf(io, options);
   await requireStandbyControl(client, `standby ${step}`);
-  const request = { method: "POST", json: { delay: options.delay } };
+  const request = { method: "POST", json: { delay: options.delay } } as const;
   const standby = await client.json(`${standbyPath}/${step}`, request);
   if (options.output === "json") return await printJson(io, standby);
   await io.write(

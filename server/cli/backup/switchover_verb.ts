@@ -12,7 +12,7 @@ import { timeText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { printJson } from "../support/output.ts";
-import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import { onSignals } from "../support/signals.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
@@ -148,17 +148,16 @@ function peerAt(
 ): SwitchoverPeer {
   // Each response of a fenced primary says that it is.
   client.onWarning = undefined;
-  const call = async (request: ApiRequest, deadlineMs: number): Promise<SwitchoverStatus> => {
+  const call = async (json: object | undefined, deadlineMs: number): Promise<SwitchoverStatus> => {
     const limitMs = Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs()));
     const headers = { "ankylo-timeout": `${limitMs}ms` };
     const ending = new AbortController();
     const timer = clock.setTimer(limitMs + graceMs, () => ending.abort());
     try {
-      return await client.json<SwitchoverStatus>(path, {
-        ...request,
-        headers,
-        signal: ending.signal,
-      });
+      const request = { headers, signal: ending.signal };
+      return json === undefined
+        ? await client.json<SwitchoverStatus>(path, request)
+        : await client.json<SwitchoverStatus>(path, { ...request, method: "POST", json });
     } catch (cause) {
       if (ending.signal.aborted) {
         const message = `On the ${title}: Cannot reach ${
@@ -177,7 +176,7 @@ function peerAt(
     }
   };
   return {
-    status: ({ deadlineMs }) => call({}, deadlineMs),
-    run: (json, { deadlineMs }) => call({ method: "POST", json }, deadlineMs),
+    status: ({ deadlineMs }) => call(undefined, deadlineMs),
+    run: (json, { deadlineMs }) => call(json, deadlineMs),
   };
 }

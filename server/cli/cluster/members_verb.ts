@@ -21,6 +21,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import type { ClusterEvent, ClusterStatus, Events, MemberRow } from "../support/responses.ts";
+import type { ClusterVerb } from "../support/api_paths.ts";
 
 interface EventsOptions extends ServerVerbOptions {
   readonly limit: number;
@@ -31,7 +32,7 @@ interface EventsOptions extends ServerVerbOptions {
 interface Order {
   /** The member that is to give up its shards. */
   readonly emptied?: string;
-  readonly verb: string;
+  readonly verb: ClusterVerb;
   readonly body: object;
   /** Given if the order changes leaders: tells if a member may lead after it. */
   mayLead?(member: MemberRow, answer: OrderAnswer): boolean;
@@ -159,7 +160,10 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
   }
 }
 
-async function readEvents(client: ServerCalls, query: string): Promise<readonly ClusterEvent[]> {
+async function readEvents(
+  client: ServerCalls,
+  query: `?${string}`,
+): Promise<readonly ClusterEvent[]> {
   const answer = await client.json<Events>(`/v1/events${query}`);
   return answer.events;
 }
@@ -383,7 +387,7 @@ async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<vo
 /** Asks for the outcome of a drain or a removal. Releases before 0.3.0 do not know the request. */
 async function preview(client: ServerCalls, { verb, body }: Order): Promise<OrderAnswer> {
   try {
-    const request = { method: "POST", json: { operation: verb, ...body } };
+    const request = { method: "POST", json: { operation: verb, ...body } } as const;
     return await client.json("/v1/admin/cluster/preview", request);
   } catch (cause) {
     const isUnknown = cause instanceof CliError && cause.code === "not_found" &&

@@ -21,6 +21,7 @@ import {
 } from "../support/verb_options.ts";
 import type { MoveView } from "../../node/mod.ts";
 import { settingBounds } from "../../config/settings.ts";
+import type { ClusterVerb } from "../support/api_paths.ts";
 
 interface MoveOptions extends ServerVerbOptions {
   readonly replicas?: number;
@@ -129,7 +130,7 @@ function confirmFew(io: CliIo): void {
 
 async function run(
   io: CliIo,
-  { verb, body }: { readonly verb: string; readonly body: object },
+  { verb, body }: { readonly verb: ClusterVerb; readonly body: object },
   options: MoveOptions,
 ): Promise<void> {
   const { dryRun, wait, cancel, output } = options;

@@ -21,6 +21,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import type { ClusterVerb } from "../support/api_paths.ts";
 
 interface JobOptions extends ServerVerbOptions {
   readonly at?: number;
@@ -137,7 +138,7 @@ async function follow(
 /** Sends an order about the cluster. */
 export function order(
   client: ServerCalls,
-  verb: string,
+  verb: ClusterVerb,
   body: object,
 ): Promise<Record<string, unknown>> {
   return client.json(`/v1/admin/cluster/${verb}`, { method: "POST", json: body });

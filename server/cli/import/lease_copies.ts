@@ -8,10 +8,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { leaseIdOfEtcd } from "../../node/definitions.ts";
 import { backoffMs } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
+import type { ApiCall, ServerCalls } from "../support/server_calls.ts";
 import type { ImportReport } from "./report.ts";
 import { attemptCountMax, passingCodes } from "./sender.ts";
 import type { LeaseTarget } from "./source.ts";
+import { segment } from "../support/api_paths.ts";
 
 interface Copy {
   readonly etcdId: string;
@@ -151,7 +152,10 @@ export class LeaseCopies implements LeaseTarget, Disposable {
   /** Returns the TTL of the lease in the cluster, in milliseconds. */
   async #renew(copy: Copy): Promise<number> {
     const renewAtMs = nextRenewalMs(copy);
-    const { ttlMs } = await this.#send(`/v1/leases/${idOf(copy.etcdId)}`, { method: "PUT" });
+    const { ttlMs } = await this.#send(`/v1/leases/${segment(idOf(copy.etcdId))}`, {
+      method: "PUT",
+      signal: this.#closed.signal,
+    });
     copy.renewAtMs = renewAtMs;
     return Number(ttlMs);
   }
@@ -182,7 +186,7 @@ export class LeaseCopies implements LeaseTarget, Disposable {
     try {
       // An older server reports the first field that it rejects.
       const json = { etcdId: copy.etcdId, ttl: copy.ttlSeconds };
-      await this.#send("/v1/leases", { method: "POST", json });
+      await this.#send("/v1/leases", { method: "POST", json, signal: this.#closed.signal });
       copy.renewAtMs = renewAtMs;
       return true;
     } catch (error) {
@@ -198,11 +202,11 @@ export class LeaseCopies implements LeaseTarget, Disposable {
     return undefined;
   }
 
-  async #send(path: string, request: ApiRequest): Promise<Record<string, unknown>> {
+  async #send(...call: ApiCall): Promise<Record<string, unknown>> {
     const { signal } = this.#closed;
     for (let attempt = 1;; attempt++) {
       try {
-        return await this.#client.json(path, { ...request, signal });
+        return await this.#client.json(...call);
       } catch (error) {
         const mayPass = error instanceof CliError && passingCodes.has(error.code);
         if (!mayPass || attempt === attemptCountMax) throw error;

@@ -127,7 +127,7 @@ export class ImportSender {
         "ankylo-timeout": "60s",
       },
       json: { operations },
-    };
+    } as const;
     try {
       const response = isRead
         ? parseExactJson(

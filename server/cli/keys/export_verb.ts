@@ -31,6 +31,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import { withoutLease } from "../support/entry_text.ts";
+import type { WithQuery } from "../support/api_paths.ts";
 
 interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly file?: string;
@@ -104,7 +105,7 @@ async function runExport(
     client,
     path: `/v1/kv${
       queryOf({ ...range, where, exact: columns === undefined ? "true" : undefined })
-    }`,
+    }` as const,
     progress,
     format,
     // An import could not attach them, and they would stay for ever. Columns are not for importing.
@@ -154,7 +155,7 @@ function formatOf(name: string, { columns, file, keepNulls }: ExportOptions): Ex
 
 interface Source {
   readonly client: ServerCalls;
-  readonly path: string;
+  readonly path: WithQuery<"/v1/kv">;
   readonly progress: Progress;
   readonly format: ExportFormat;
   /** Counts the keys that have a lease. */

@@ -85,7 +85,7 @@ export async function* historyPages(
       values: withValues ? undefined : "false",
       cursor,
     });
-    const page = await client.json<HistoryPage>(historyPath(key) + query);
+    const page = await client.json<HistoryPage>(`${historyPath(key)}${query}`);
     yield page;
     if (page.cursor === null) return;
     cursor = page.cursor;

@@ -15,7 +15,7 @@ import { withWhere, writeWhere } from "./conditional_write.ts";
 import type { FenceOptions } from "./fence_option.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
 import { replaceLeased } from "./leased_write.ts";
-import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
@@ -117,7 +117,7 @@ async function increment(
       return { value: exactNumber(sum), versionstamp };
     }
     const written = await client.json(
-      keyPath(key) + queryOf({ ttl: ttl ?? remainingTtl(current) }),
+      withQuery(keyPath(key), { ttl: ttl ?? remainingTtl(current) }),
       {
         method: "PUT",
         headers: { "content-type": contentType, "if-match": ifMatch },

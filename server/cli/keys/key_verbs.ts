@@ -10,7 +10,7 @@ import { storedTypeHeader } from "../../wire/charset.ts";
 import { parseTime, parseVersionstamp } from "../../wire/times.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
 import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import { givenPrefix } from "./key_forms.ts";
 import { givenLease } from "./lease_argument.ts";
@@ -86,7 +86,7 @@ export function definePut(put: Command, io: CliIo): void {
 
 async function runGet(io: CliIo, text: string, options: GetOptions): Promise<void> {
   const key = keyBytes(text, options.keyBase64 === true);
-  const path = keyPath(key) + queryOf({ at: options.at, ...stalenessQuery(options) });
+  const path = withQuery(keyPath(key), { at: options.at, ...stalenessQuery(options) });
   await printValue(io, { key, response: await clientOf(io, options).send(path) }, options);
 }
 
@@ -133,7 +133,7 @@ async function runPut(
   const key = keyBytes(given.key, options.keyBase64 === true);
   const { keepTtl } = options;
   const lifetime = { ttl: options.ttl, lease: options.lease };
-  const path = keyPath(key) + queryOf({ ...lifetime, keep_ttl: keepTtl ? "true" : undefined });
+  const path = withQuery(keyPath(key), { ...lifetime, keep_ttl: keepTtl ? "true" : undefined });
   const { body, contentType } = await givenValue(io, given.value, options);
   const headers: Record<string, string> = { "content-type": contentType };
   if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);

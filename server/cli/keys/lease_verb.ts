@@ -8,7 +8,7 @@ import { AnkyloError, type Duration, type Holding, type Lease } from "../../../c
 import { parseExactJson } from "../../wire/exact_json.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes, usageError } from "../support/cli_error.ts";
-import { queryOf } from "../support/key_argument.ts";
+import { withQuery } from "../support/key_argument.ts";
 import { ageText, printJson, printPairs, printTable } from "../support/output.ts";
 import {
   clientOf,
@@ -28,6 +28,7 @@ import {
 } from "./holding.ts";
 import { graceOf, runSupervised } from "./supervised_command.ts";
 import { givenLease } from "./lease_argument.ts";
+import { type Segment, segment } from "../support/api_paths.ts";
 
 type Pair = readonly [key: string, value: string];
 
@@ -118,8 +119,8 @@ function addPair(text: string, pairs: readonly Pair[] = []): readonly Pair[] {
   return [...pairs, [text.slice(0, at), text.slice(at + 1)]];
 }
 
-function pathOf(id: string): string {
-  return `${leasesPath}/${encodeURIComponent(givenLease(id))}`;
+function pathOf(id: string): `/v1/leases/${Segment}` {
+  return `${leasesPath}/${segment(givenLease(id))}`;
 }
 
 async function runShow(io: CliIo, id: string, options: ServerVerbOptions): Promise<void> {
@@ -141,7 +142,7 @@ async function runList(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const leases: ListedLease[] = [];
   let cursor: string | undefined;
   do {
-    const page = await client.json(leasesPath + queryOf({ limit: "1000", cursor }));
+    const page = await client.json(withQuery(leasesPath, { limit: "1000", cursor }));
     leases.push(...page.leases as ListedLease[]);
     cursor = page.cursor as string | null ?? undefined;
   } while (cursor);

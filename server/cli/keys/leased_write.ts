@@ -27,7 +27,7 @@ export async function replaceLeased(
     { op: "set", keyBase64, valueBase64: bytes.toBase64(), contentType, keepTtl: true },
     ...ttl === undefined ? [] : [{ op: "touch", keyBase64, ttl }],
   ];
-  const request = { method: "POST", json: { checks, mutations }, accepted: [409] };
+  const request = { method: "POST", json: { checks, mutations }, accepted: [409] } as const;
   const { ok, code, detail, versionstamp } = await client.json("/v1/txn", request);
   if (ok === true) return String(versionstamp);
   if (code === "check_failed") return undefined;

@@ -27,6 +27,7 @@ import {
   withTotalsOptions,
 } from "./totals_table.ts";
 import type { Explanation } from "../support/responses.ts";
+import type { WithQuery } from "../support/api_paths.ts";
 
 interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions, StalenessOptions {
   readonly cursor?: string;
@@ -117,7 +118,11 @@ function withListOptions(command: Command): Command {
 }
 
 /** Returns the path of a list. */
-function pathOf(prefix: string | undefined, options: ListOptions, explain?: "true"): string {
+function pathOf(
+  prefix: string | undefined,
+  options: ListOptions,
+  explain?: "true",
+): WithQuery<"/v1/kv"> {
   const { limit, where, order, select, index } = options;
   const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
   const shape = options.count === true ? { count_only: "true" } : {

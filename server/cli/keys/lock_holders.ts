@@ -62,7 +62,7 @@ async function runLocks(io: CliIo, options: LocksOptions): Promise<void> {
       continue;
     }
     // The access token identifies a holder that gave no name.
-    const path = `${historyPath(keyBytes(key, false))}?values=false&limit=1`;
+    const path = `${historyPath(keyBytes(key, false))}?values=false&limit=1` as const;
     const { versions = [] } = await client.json(path, { accepted: [404] });
     lock.by = writerText((versions as object[])[0] ?? {});
     lock.holder = holderOf(value) ?? null;

@@ -8,7 +8,7 @@ import { decodeTextFile } from "../../config/text_file.ts";
 import { mergeType, patchType } from "../../wire/forms.ts";
 import { type CliIo, readInput } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
@@ -108,8 +108,8 @@ function patchKey(
     ...idempotencyKey !== undefined && { "idempotency-key": idempotencyKey },
     ...print && { prefer: "return=representation" },
   };
-  const request = { method: "PATCH", headers, body: text };
-  const path = keyPath(key) + queryOf({ upsert: upsert ? "true" : undefined, ttl });
+  const request = { method: "PATCH", headers, body: text } as const;
+  const path = withQuery(keyPath(key), { upsert: upsert ? "true" : undefined, ttl });
   return print ? client.send(path, request) : client.json(path, request);
 }
 
@@ -127,7 +127,7 @@ async function patchWhere(
     options,
   );
   if (path === undefined) return answer;
-  return await client.send(path + queryOf({ at: String(answer.versionstamp) })).catch((cause) => {
+  return await client.send(withQuery(path, { at: String(answer.versionstamp) })).catch((cause) => {
     const message =
       `The patch was applied as ${answer.versionstamp}, but cannot be printed: ${cause.message}`;
     throw new CliError("outcome_unknown", message, { cause });

@@ -9,10 +9,10 @@ import { queueItemCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
-import { queryOf } from "../support/key_argument.ts";
+import { queryOf, withQuery } from "../support/key_argument.ts";
 import { counted, printJson, printPairs, visible } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
-import { actionPathOf, pathOf } from "./queue_paths.ts";
+import { actionPathOf, pathOf, queueSegment } from "./queue_paths.ts";
 
 /** Options of `queue purge`. */
 export interface PurgeOptions extends ServerVerbOptions {
@@ -48,7 +48,10 @@ export async function runInspect(
   options: ServerVerbOptions,
 ): Promise<void> {
   const request = { headers: { accept: "application/json" } };
-  const response = await clientOf(io, options).send(actionPathOf(queue, "jobs", jobId), request);
+  const response = await clientOf(io, options).send(
+    actionPathOf(queue, `jobs/${queueSegment(jobId)}`),
+    request,
+  );
   const json = await response.text();
   if (options.output === "json") return await io.write(`${json.trimEnd()}\n`);
   const job = parseExactJson(json) as Job;
@@ -73,7 +76,9 @@ export async function runCancel(
   { queue, jobId }: JobName,
   options: ServerVerbOptions & { readonly state?: "waiting" },
 ): Promise<void> {
-  const path = actionPathOf(queue, "jobs", jobId) + queryOf({ state: options.state });
+  const path = withQuery(actionPathOf(queue, `jobs/${queueSegment(jobId)}`), {
+    state: options.state,
+  });
   const cancelled = await clientOf(io, options).json(path, { method: "DELETE" });
   if (options.output === "json") return await printJson(io, cancelled);
   await io.write(`cancelled a ${cancelled.state} job\n`);
@@ -93,7 +98,7 @@ export async function runPurge(io: CliIo, queue: string, options: PurgeOptions):
   while (purged < limit) {
     const pageLimit = String(Math.min(limit - purged, queueItemCountMax));
     const query = queryOf({ state, limit: pageLimit, before });
-    const page = await client.json(actionPathOf(queue, "purge") + query, { method: "POST" });
+    const page = await client.json(`${actionPathOf(queue, "purge")}${query}`, { method: "POST" });
     purged += Number(page.purged);
     if (page.more !== true) break;
     before = String(page.before);
@@ -108,7 +113,7 @@ export async function runAdopt(io: CliIo, queue: string, options: AdoptOptions):
   let after: string | undefined;
   for (;;) {
     const query = queryOf({ from: options.from, force: options.force?.toString(), after });
-    const page = await client.json(actionPathOf(queue, "adopt") + query, { method: "POST" });
+    const page = await client.json(`${actionPathOf(queue, "adopt")}${query}`, { method: "POST" });
     adopted += Number(page.adopted);
     if (page.more !== true) break;
     after = String(page.after);

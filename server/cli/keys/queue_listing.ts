@@ -73,7 +73,7 @@ async function readReasons(
 ): Promise<ReadonlyMap<string, string | undefined>> {
   if (keys.length === 0) return new Map();
   const operations = keys.map((key) => ({ op: "get", keyBase64: latin1Bytes(key).toBase64() }));
-  const request = { method: "POST", json: { operations }, isReadOnly: true };
+  const request = { method: "POST", json: { operations }, isReadOnly: true } as const;
   const { results } = await client.json("/v1/batch", request);
   const records = (results as EntryFields[]).flatMap((entry) => parseRecord(valueOf(entry)) ?? []);
   return new Map(records.map(({ id, reason }) => [id, reason]));

@@ -10,7 +10,7 @@ import { parseExactJson } from "../../wire/exact_json.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownValue, storedBytes } from "../support/entry_text.ts";
-import { queryOf } from "../support/key_argument.ts";
+import { queryOf, withQuery } from "../support/key_argument.ts";
 import { printJson, printTable, visible } from "../support/output.ts";
 import { givenValue, type ValueOptions, withValue } from "../support/value_argument.ts";
 import {
@@ -80,17 +80,16 @@ export function defineQueue(group: Command, io: CliIo): void {
         throw usageError("--replace requires --job-id");
       }
       const { body, contentType } = await givenValue(io, value, options);
-      const request = { method: "POST", headers: { "content-type": contentType }, body };
+      const request = { method: "POST", headers: { "content-type": contentType }, body } as const;
       const { delay, attempts, backoff, jobId } = options;
       const added = await clientOf(io, options).json(
-        pathOf(queue) +
-          queryOf({
-            delay,
-            attempts: attempts?.toString(),
-            backoff,
-            job_id: jobId,
-            replace: options.replace?.toString(),
-          }),
+        withQuery(pathOf(queue), {
+          delay,
+          attempts: attempts?.toString(),
+          backoff,
+          job_id: jobId,
+          replace: options.replace?.toString(),
+        }),
         request,
       );
       if (options.output === "json") return await printJson(io, added);
@@ -115,7 +114,7 @@ export function defineQueue(group: Command, io: CliIo): void {
     .argument("<id>", idHelp)
     .option("--lease <duration>", leaseHelp, duration)
     .action(async (queue: string, id: string, options: QueueOptions) => {
-      const path = pathOf(bareName(queue), id) + queryOf({ for: options.lease });
+      const path = withQuery(pathOf(bareName(queue), id), { for: options.lease });
       const kept = await clientOf(io, options).json(path, { method: "PUT" });
       await (options.output === "json" ? printJson(io, kept) : io.write(`${kept.id}\n`));
     });
@@ -201,8 +200,8 @@ async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise
   const { lease, wait, limit } = options;
   const exact = String(!isJson && limit === undefined);
   const query = queryOf({ for: lease, wait, limit: limit?.toString(), exact });
-  const request = { method: "POST", headers: { accept: "application/json" } };
-  const response = await clientOf(io, options).send(pathOf(queue, "take") + query, request);
+  const request = { method: "POST", headers: { accept: "application/json" } } as const;
+  const response = await clientOf(io, options).send(`${pathOf(queue)}/take${query}`, request);
   const json = await response.text();
   if (response.status === 204) {
     throw new CliError("queue_empty", `No item is available in ${JSON.stringify(queue)}`);
@@ -258,7 +257,7 @@ async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Prom
       id,
       before,
     });
-    const page = await client.json(actionPathOf(queue, "redrive") + query, { method: "POST" });
+    const page = await client.json(`${actionPathOf(queue, "redrive")}${query}`, { method: "POST" });
     redriven += Number(page.redriven);
     skipped += Number(page.skipped ?? 0);
     if (page.more !== true) break;

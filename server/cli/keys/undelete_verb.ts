@@ -23,7 +23,7 @@ import { shownKey } from "../support/entry_text.ts";
 import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
 import { replaceLeased } from "./leased_write.ts";
 import { historyPages } from "./history_verb.ts";
-import { historyPath, keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { historyPath, keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
 import { isLockResult } from "../support/lock_entry.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -84,7 +84,7 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
   const revertTo = options.to ?? await versionBeforeEnd(client, key, text);
   const old = options.ttl === undefined
     // If that version is unreadable, the revert fails too, and with a full error message.
-    ? await client.send(keyPath(key) + queryOf({ at: revertTo }), {
+    ? await client.send(withQuery(keyPath(key), { at: revertTo }), {
       method: "HEAD",
       accepted: [400, 404, 410],
     })
@@ -135,7 +135,7 @@ async function revertLeased(
     readonly ttl: string | undefined;
   },
 ): Promise<string> {
-  const old = await client.send(keyPath(write.key) + queryOf({ at: revertTo }));
+  const old = await client.send(withQuery(keyPath(write.key), { at: revertTo }));
   const contentType = old.headers.get(storedTypeHeader) ?? old.headers.get("content-type") ?? "";
   const bytes = await old.bytes();
   const versionstamp = await replaceLeased(client, { ...write, bytes, contentType });

@@ -35,6 +35,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 import { runForEvent } from "./watch_exec.ts";
+import type { PathFor } from "../support/api_paths.ts";
 
 interface WatchVerbOptions extends ServerVerbOptions, KeyFormOptions {
   readonly prefix?: string;
@@ -148,7 +149,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     from: start.from,
     clock: new SystemClock(),
     onCut: (reason: string) => io.writeError(`reconnecting: ${reason}\n`),
-  };
+  } as const;
   const commits = readAhead((signal) => watchedCommits(client, { ...request, signal }), {
     sizeOf: ({ events }) => events.reduce((sum, { data }) => sum + data.length, 0),
     signals: [stopping.signal],
@@ -234,7 +235,7 @@ const refusalMsMax = 10_000;
 /** A watch to follow. */
 interface FollowRequest {
   /** Path and query, without `from`. */
-  readonly path: string;
+  readonly path: PathFor<"GET">;
   /** Start after this versionstamp or time (default the newest). */
   readonly from?: string;
   /** Ends the watch. */

@@ -11,15 +11,20 @@ import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
+import { type PathFor, segment } from "./api_paths.ts";
 
 /** A job to start. */
-export interface JobRequest {
-  /** The route that starts it. */
-  readonly path: string;
+export type JobRequest =
+  & JobOptions
+  & (
+    | { readonly method?: undefined; readonly path: PathFor<"POST"> }
+    // A `PUT` that has nothing to do answers with the result itself.
+    | { readonly method: "PUT"; readonly path: PathFor<"PUT"> }
+  );
+
+interface JobOptions {
   /** The name in error texts. */
   readonly name: string;
-  /** `POST` by default. A `PUT` that has nothing to do answers with the result itself. */
-  readonly method?: "POST" | "PUT";
   readonly body?: object;
   /** Set if the job is returned as it has begun, in place of its result. */
   readonly isLeft?: boolean;
@@ -49,15 +54,17 @@ export async function runJob<Result = Record<string, unknown>>(
   client: ServerCalls,
   request: JobRequest,
 ): Promise<NoInfer<Result>> {
-  const { path, name, method = "POST", body, clock = new SystemClock() } = request;
-  let job = await client.json(path, { method, json: body });
+  const { path, name, method, body, clock = new SystemClock() } = request;
+  let job = method === "PUT"
+    ? await client.json(path, { method, json: body })
+    : await client.json(path, { method: "POST", json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job as Result;
   client.retryOverload(io);
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     while (job.state === "running") {
       await clock.sleep(pollMs);
-      job = await poll(client, `/v1/admin/jobs/${job.id}`, clock);
+      job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, clock);
       const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
       if (totalBytes > 0) progress.update(doneBytes, totalBytes);
     }
@@ -71,7 +78,7 @@ export async function runJob<Result = Record<string, unknown>>(
 /** Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried. */
 async function poll(
   client: ServerCalls,
-  path: string,
+  path: PathFor<"GET">,
   clock: PollClock,
 ): Promise<Record<string, unknown>> {
   const deadlineMs = clock.monotonicMs() + unavailableMsMax;

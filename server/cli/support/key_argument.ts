@@ -10,6 +10,7 @@
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { usageError } from "./cli_error.ts";
 import { shownKey } from "./entry_text.ts";
+import type { Segment, WithQuery } from "./api_paths.ts";
 
 const encoder = new TextEncoder();
 const plain = /[A-Za-z0-9._~/-]/;
@@ -44,25 +45,24 @@ export function keyBytes(text: string, isBase64: boolean): Uint8Array {
   }
 }
 
-/**
- * Returns the path of a key's route.
- *
- * @param route The path before the key.
- * @throws {CliError} for the keys `.` and `..`, which a URL cannot contain.
- */
-export function keyPath(key: Uint8Array, route = "/v1/kv/"): string {
+/** Returns the path of a key. @throws {CliError} for the keys `.` and `..`, which a URL cannot contain. */
+export function keyPath(key: Uint8Array): `/v1/kv/${Segment}` {
+  return `/v1/kv/${keySegment(key)}`;
+}
+
+function keySegment(key: Uint8Array): Segment {
   const encoded = percentEncode(key);
   if (encoded === "." || encoded === "..") {
     throw usageError(`Cannot address the key ${encoded}: a URL cannot contain it; use txn`);
   }
   const isFolded = encoded.split("/").some((segment) => segment === "." || segment === "..");
-  return `${route}${isFolded ? encoded.replaceAll("/", "%2F") : encoded}`;
+  return (isFolded ? encoded.replaceAll("/", "%2F") : encoded) as Segment;
 }
 
 /** Returns the text of a query, without undefined parameters. A list repeats its parameter. */
 export function queryOf(
   parameters: Readonly<Record<string, Uint8Array | string | string[] | undefined>>,
-): string {
+): WithQuery<""> {
   const parts: string[] = [];
   for (const [name, value] of Object.entries(parameters)) {
     if (value === undefined) continue;
@@ -71,6 +71,14 @@ export function queryOf(
     }
   }
   return parts.length === 0 ? "" : `?${parts.join("&")}`;
+}
+
+/** Appends a query to a path. Unlike `+`, it keeps the path's type. */
+export function withQuery<Path extends string>(
+  path: Path,
+  parameters: Parameters<typeof queryOf>[0],
+): WithQuery<Path> {
+  return `${path}${queryOf(parameters)}` as WithQuery<Path>;
 }
 
 /** Returns bytes in percent-encoding. */
@@ -110,13 +118,15 @@ export function keyBehind(key: Uint8Array): Uint8Array {
 }
 
 /** Returns the path of a route with a prefix argument as its query. */
-export function prefixPath(route: string, prefix: string, options: KeyFormOptions): string {
-  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+export function prefixPath<Path extends string>(
+  route: Path,
+  prefix: string,
+  options: KeyFormOptions,
+): WithQuery<Path> {
+  return withQuery(route, { prefix: keyBytes(prefix, options.keyBase64 === true) });
 }
 
-const historyRoute = "/v1/history/";
-
 /** Returns the path of a key's history. @throws {CliError} as `keyPath`. */
-export function historyPath(key: Uint8Array): string {
-  return keyPath(key, historyRoute);
+export function historyPath(key: Uint8Array): `/v1/history/${Segment}` {
+  return `/v1/history/${keySegment(key)}`;
 }

@@ -9,11 +9,12 @@
 import { SilenceError } from "../../../client/transport.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import { readLines } from "../cli_io.ts";
+import type { WithQuery } from "./api_paths.ts";
 
 /** The nodes that can serve a list. */
 export interface ListSource {
   readonly urlCount: number;
-  open(path: string): Promise<Response>;
+  open(path: WithQuery<"/v1/kv">): Promise<Response>;
   /** Makes the next `open` begin with another node. */
   failOver(stream: Response): void;
 }
@@ -23,7 +24,10 @@ export interface ListSource {
  *
  * @throws {CliError} if the stream breaks off. The entries before are right, but incomplete.
  */
-export async function* listLines(source: ListSource, path: string): AsyncGenerator<string> {
+export async function* listLines(
+  source: ListSource,
+  path: WithQuery<"/v1/kv">,
+): AsyncGenerator<string> {
   let response = await source.open(path);
   const version = response.headers.get("ankylo-session");
   let deliveredCount = 0;
@@ -64,12 +68,12 @@ export async function* listLines(source: ListSource, path: string): AsyncGenerat
 }
 
 /** Returns the path of the same list at a fixed version. Keys in the query are bytes, so it is not decoded. */
-function atVersion(path: string, version: string): string {
-  const [route, query = ""] = path.split("?");
+function atVersion(path: WithQuery<"/v1/kv">, version: string): WithQuery<"/v1/kv"> {
+  const [, query = ""] = path.split("?");
   const kept = query.split("&").filter((part) =>
     !/^((at|consistency|max_staleness)=|$)/.test(part)
   );
-  return `${route}?${[...kept, `at=${version}`].join("&")}`;
+  return `/v1/kv?${[...kept, `at=${version}`].join("&")}`;
 }
 
 function interrupted(cause: unknown): CliError {

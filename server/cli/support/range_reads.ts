@@ -11,6 +11,7 @@ import { counted } from "./output.ts";
 import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import type { Count } from "./responses.ts";
+import type { WithQuery } from "./api_paths.ts";
 
 /** The query parameters that select a range and its version. */
 export interface CountedRange {
@@ -32,16 +33,17 @@ const reportMs = 5_000;
 export async function readRange<Body = Record<string, unknown>>(
   io: CliIo,
   client: ServerCalls,
-  path: string,
+  path: WithQuery<"/v1/kv">,
 ): Promise<NoInfer<Body>> {
   try {
     return await client.json<Body>(path);
   } catch (error) {
     if (error instanceof CliError && error.code === "cursor_expired" && !/[?&]renew=/.test(path)) {
-      return await readRange<Body>(io, client, `${path}&renew=true`).catch((failure) => {
-        // Older servers cannot renew a cursor.
-        throw Object(failure.cause).parameter === "renew" ? error : failure;
-      });
+      return await readRange<Body>(io, client, `/v1/kv?${path.slice("/v1/kv?".length)}&renew=true`)
+        .catch((failure) => {
+          // Older servers cannot renew a cursor.
+          throw Object(failure.cause).parameter === "renew" ? error : failure;
+        });
     }
     if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
     const limit = `${timeoutMsMax / 60_000}m`;

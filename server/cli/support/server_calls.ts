@@ -37,10 +37,11 @@ import type { CliIo } from "../cli_io.ts";
 import { listLines } from "./list_stream.ts";
 import { unreachableText } from "./network_error.ts";
 import { acceptsStream, failoverLimits, lastResortLimits, watchedFetch } from "./watched_fetch.ts";
+import type { Method, PathFor, WithQuery } from "./api_paths.ts";
 
 /** A request of a verb. */
 export interface ApiRequest {
-  readonly method?: string;
+  readonly method?: Method | "HEAD";
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer>;
   /** A body that is sent as JSON. */
@@ -54,6 +55,13 @@ export interface ApiRequest {
   /** Ends the request. */
   readonly signal?: AbortSignal;
 }
+
+/** A path and a request whose method has a route there. */
+export type ApiCall =
+  | [path: PathFor<"GET">, request?: ApiRequest & { readonly method?: "HEAD" }]
+  | {
+    [One in Method]: [path: PathFor<One>, request: ApiRequest & { readonly method: One }];
+  }[Method];
 
 /** The servers and the credentials. */
 export interface ApiAddress {
@@ -184,16 +192,13 @@ export class ServerCalls {
    *
    * @throws {CliError} with the problem's code, `unreachable`, or `outcome_unknown`.
    */
-  send(path: string, request: ApiRequest = {}): Promise<Response> {
+  send(...[path, request = {}]: ApiCall): Promise<Response> {
     const read = acceptsStream(request.headers) ? (answer: Response) => answer : buffered;
     return this.#call(path, { ...request, read });
   }
 
   /** Sends a request and returns the answer's JSON, with exact numbers. @throws {CliError} as `send`. */
-  json<Body = Record<string, unknown>>(
-    path: string,
-    request: ApiRequest = {},
-  ): Promise<NoInfer<Body>> {
+  json<Body = Record<string, unknown>>(...[path, request = {}]: ApiCall): Promise<NoInfer<Body>> {
     const headers = { accept: "application/json", ...request.headers };
     const read = async (answer: Response) => parseExactJson(await answer.text()) as Body;
     return this.#call(path, { ...request, headers, read });
@@ -204,7 +209,7 @@ export class ServerCalls {
    *
    * @throws {CliError} if the stream breaks off. The entries before are right, but incomplete.
    */
-  lines(path: string): AsyncGenerator<string> {
+  lines(path: WithQuery<"/v1/kv">): AsyncGenerator<string> {
     return listLines({
       urlCount: this.urls.length,
       open: (path) => this.send(path, { headers: { accept: "application/x-ndjson" } }),

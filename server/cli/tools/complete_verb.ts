@@ -16,6 +16,7 @@ import { queryOf } from "../support/key_argument.ts";
 import { wordsOf } from "./shell_words.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
 import type { CommandLine } from "../support/command_line.ts";
+import type { PathFor } from "../support/api_paths.ts";
 
 /** The place of a value in a command line. */
 interface Slot {
@@ -83,7 +84,7 @@ async function askServer(
   io: CliIo,
   { kind, options, start }: Slot & { readonly start: string },
 ): Promise<string[]> {
-  const ask = async (path: string) => {
+  const ask = async (path: PathFor<"GET">) => {
     const signal = AbortSignal.timeout(answerMsMax);
     const answer = await clientOf(io, options).json(path, { signal });
     return answer as Record<string, readonly Partial<Record<"name" | "prefix" | "key", string>>[]>;

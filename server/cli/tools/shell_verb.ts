@@ -14,6 +14,7 @@ import type { CliIo } from "../cli_io.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { CommandLine } from "../support/command_line.ts";
 import { wordsOf } from "./shell_words.ts";
+import type { PathFor } from "../support/api_paths.ts";
 
 const historyLineCountMax = 1_000;
 const historyFileMode = 0o600;
@@ -69,7 +70,7 @@ async function runShell(
 export async function completionsOf(
   line: string,
   { client, verbs }: {
-    readonly client: { json(path: string): Promise<unknown> };
+    readonly client: { json(path: PathFor<"GET">): Promise<unknown> };
     readonly verbs: readonly string[];
   },
 ): Promise<[string[], string]> {

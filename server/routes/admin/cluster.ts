@@ -85,7 +85,7 @@ const replaceAfterMsMin = 5_000;
 const named = { name: required(memberName) };
 
 /** Orders by verb. */
-const orders: Readonly<Record<string, Order>> = {
+const orders = {
   add: order(
     {
       ...named,
@@ -156,7 +156,10 @@ const orders: Readonly<Record<string, Order>> = {
       throw new RequestError("invalid_request", `No setting given: specify ${names}`);
     },
   ),
-};
+} satisfies Readonly<Record<string, Order>>;
+
+/** The last segment of `/v1/admin/cluster/{verb}`. */
+export type ClusterVerb = keyof typeof orders;
 
 const memberProperties = {
   name: "string",
@@ -345,7 +348,7 @@ export const clusterRoutes = tagged("Cluster", [
       if (!Object.hasOwn(orders, verb)) {
         throw new RequestError("not_found", `Unknown cluster operation: ${verb}`);
       }
-      const { fields, commandOf } = orders[verb];
+      const { fields, commandOf } = orders[verb as ClusterVerb];
       const { value } = await exchange.readMessage({ isOptional: true });
       const command = commandOf(readFields(fields, value));
       const { deadlineMs, context: { cluster } } = exchange;

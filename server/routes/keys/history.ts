@@ -296,7 +296,7 @@ export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
 /** Returns a version as an object for MessagePack. */
 export function keyVersionObject(entry: KeyVersion, shape: EntryShape) {
   const { version, kind, value, node, token, label, cluster } = entry;
-  const stored = value === undefined ? {} : {
+  const stored = value && {
     ...contentObject(value, shape),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
     ...value.lease !== undefined && { lease: value.lease },

@@ -167,7 +167,7 @@ function followed(script: (string | Error)[], from?: string) {
   const commits: string[][] = [];
   const cuts: string[] = [];
   const onCut = (reason: string) => cuts.push(reason);
-  const request = { path: "/v1/watch", from, signal: stopping.signal, clock, onCut };
+  const request = { path: "/v1/watch" as const, from, signal: stopping.signal, clock, onCut };
   const ended = (async () => {
     for await (const { events } of watchedCommits(client, request)) {
       commits.push(events.map(({ data }) => JSON.parse(data).key));

@@ -27,8 +27,8 @@ Deno.test("runJob() looks until the work is done, and draws how far it is", asyn
     { id: "9", state: "running", progress: { doneBytes: 50, totalBytes: 100 } },
     { id: "9", state: "done", result: { n: 1 } },
   ], paths);
-  deepEqual(await runJob(io, client, { path: "/p", name: "check" }), { n: 1 });
-  deepEqual(paths, ["/p", "/v1/admin/jobs/9", "/v1/admin/jobs/9"]);
+  deepEqual(await runJob(io, client, { path: "/v1/admin/check", name: "check" }), { n: 1 });
+  deepEqual(paths, ["/v1/admin/check", "/v1/admin/jobs/9", "/v1/admin/jobs/9"]);
   equal(outcome(0).stderr.includes("50/100 bytes"), true);
 });
 
@@ -36,7 +36,7 @@ Deno.test("runJob() fails with the work's own reason", async () => {
   const { io } = fakeIo();
   const client = answering([{ id: "9", state: "failed", reason: "no room" }]);
   await rejects(
-    runJob(io, client, { path: "/p", name: "vacuum" }),
+    runJob(io, client, { path: "/v1/admin/check", name: "vacuum" }),
     (error) =>
       error instanceof CliError && error.code === "vacuum_failed" &&
       /no room/.test(error.message),
@@ -56,7 +56,7 @@ Deno.test("runJob() keeps polling through temporary errors, for a bounded time",
       ...statuses.map((status) => new CliError(`http_${status}`, "No", { cause: { status } })),
       { id: "9", state: "done", result: { n: 1 } },
     ]);
-    return runJob(fakeIo().io, client, { path: "/p", name: "verify", clock });
+    return runJob(fakeIo().io, client, { path: "/v1/admin/check", name: "verify", clock });
   };
   deepEqual(await follow([503, 502, 504]), { n: 1 });
   await rejects(follow([404]), { code: "http_404" });

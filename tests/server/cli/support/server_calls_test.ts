@@ -1,7 +1,8 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
-import { ServerCalls } from "../../../../server/cli/support/server_calls.ts";
+import { type ApiCall, ServerCalls } from "../../../../server/cli/support/server_calls.ts";
 import { cli, withStub } from "../harness.ts";
 import { shortPauses } from "../../../support/short_pauses.ts";
+import { segment } from "../../../../server/cli/support/api_paths.ts";
 
 interface Seen {
   readonly line: string;
@@ -43,18 +44,19 @@ async function hangUp(
   }
 }
 
-const put = { method: "PUT", body: "x" };
+const put = { method: "PUT", body: "x" } as const;
+const path = `/v1/kv/${segment("a")}` as const;
 
 Deno.test("ServerCalls.send() repeats a write under one identity, its own or the user's", async () => {
   await hangUp(async (url, writes) => {
-    await new ServerCalls({ url: `${url},${url}` }).json("/v1/kv/a", put);
+    await new ServerCalls({ url: `${url},${url}` }).json(path, put);
     equal(writes.length, 2);
     match(writes[0].idempotencyKey ?? "", /^(\d+-){4}0$/);
     equal(writes[1].idempotencyKey, writes[0].idempotencyKey);
   }, "200 OK");
   await hangUp(async (url, writes) => {
     const headers = { "idempotency-key": "k" };
-    await new ServerCalls({ url: `${url},${url}` }).json("/v1/kv/a", { ...put, headers });
+    await new ServerCalls({ url: `${url},${url}` }).json(path, { ...put, headers });
     deepEqual(writes.map(({ idempotencyKey }) => idempotencyKey), ["k", "k"]);
   }, "200 OK");
 });
@@ -64,13 +66,13 @@ Deno.test("ServerCalls.send() never says that a write was not done behind an att
   for (const answer of [undefined, "503 Unavailable", "504 Timeout", "429 Too Many", "412 Proxy"]) {
     await hangUp(async (url) => {
       const client = new ServerCalls({ url: `${url},${url}` });
-      await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" }, answer);
+      await rejects(() => client.send(path, put), { code: "outcome_unknown" }, answer);
     }, answer);
   }
   await hangUp(
     async (url) => {
       const client = new ServerCalls({ url: `${url},${url}` });
-      await rejects(() => client.send("/v1/kv/a", put), { code: "precondition_failed" });
+      await rejects(() => client.send(path, put), { code: "precondition_failed" });
     },
     "412 Precondition Failed",
     '{"code":"precondition_failed"}',
@@ -91,7 +93,7 @@ Deno.test("ServerCalls.send() says that nobody is there before it sends a write"
   const { port } = gone.addr;
   gone.close();
   const client = new ServerCalls({ url: `http://127.0.0.1:${port}` });
-  await rejects(() => client.send("/v1/kv/a", put), { code: "unreachable" });
+  await rejects(() => client.send(path, put), { code: "unreachable" });
 });
 
 Deno.test("ServerCalls.send() asks the next server where one refuses the connection or answers 503", async () => {
@@ -110,11 +112,11 @@ Deno.test("ServerCalls.send() asks the next server where one refuses the connect
   try {
     const url = [port, busy.addr.port, ready.addr.port].map((each) => `http://127.0.0.1:${each}`);
     const client = new ServerCalls({ url: url.join(",") });
-    deepEqual(await client.json("/a", { method: "PUT", body: "x" }), {});
-    await client.json("/a");
+    deepEqual(await client.json(path, { method: "PUT", body: "x" }), {});
+    await client.json(path);
     deepEqual(paths, ["503 PUT", "200 PUT", "200 GET"]);
     const alone = new ServerCalls({ url: url[1] });
-    await rejects(() => alone.send("/a"), { code: "http_503" });
+    await rejects(() => alone.send(path), { code: "http_503" });
   } finally {
     await Promise.all([busy.shutdown(), ready.shutdown()]);
   }
@@ -134,10 +136,10 @@ Deno.test("ServerCalls.send() tells the answer of a node, not the silence of tho
     ({ url }) => Response.json(problem, { status: url.endsWith("/livez") ? 200 : 503 }),
   );
   const [up, down] = [`http://127.0.0.1:${alone.addr.port}`, "http://127.0.0.1:1"];
-  const calls = [["/v1/kv/a", {}], ["/v1/kv/a", put], ["/v1/admin/vacuum", put]] as const;
+  const calls: ApiCall[] = [[path, {}], [path, put], ["/v1/admin/quotas", put]];
   for (const url of [[up, down, down], [down, up, down], [down, down, up]].map(String)) {
-    for (const [path, request] of calls) {
-      await rejects(() => new ServerCalls({ url }).send(path, request), { code: "no_leader" }, url);
+    for (const call of calls) {
+      await rejects(() => new ServerCalls({ url }).send(...call), { code: "no_leader" }, url);
     }
   }
 });
@@ -146,7 +148,7 @@ Deno.test("ServerCalls.send() stays in doubt about a lost write while other serv
   using _ = shortPauses();
   await hangUp(async (url, writes) => {
     const client = new ServerCalls({ url: `${url},http://127.0.0.1:1` });
-    await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" });
+    await rejects(() => client.send(path, put), { code: "outcome_unknown" });
     equal(writes.length, 5);
   });
 });
@@ -185,7 +187,7 @@ Deno.test("ServerCalls.lines() fails where the answer ends in the middle", async
   };
   const serving = serve();
   const client = new ServerCalls({ url: `http://127.0.0.1:${listener.addr.port}` });
-  await rejects(() => Array.fromAsync(client.lines("/")), { code: "stream_cut" });
+  await rejects(() => Array.fromAsync(client.lines("/v1/kv")), { code: "stream_cut" });
   await serving;
 });
 

@@ -122,6 +122,6 @@ Deno.test("retentionObject() shows durations, counts and prefixes in the form of
       { prefixBase64: "/w==", versions: 5, ...oldest },
     ],
   });
-  const [, packed] = retentionObject(view, true).rules as { prefix: Uint8Array }[];
-  equal(packed.prefix[0], 0xff);
+  const [, packed] = retentionObject(view, true).rules as { prefix?: unknown }[];
+  equal((packed.prefix as Uint8Array)[0], 0xff);
 });
