@@ -231,6 +231,7 @@ class MemoryStore {
       ifNoneMatch,
     });
     if (status !== 200) throw refusal(Number(status), String(code), String(detail), facts);
+    this.queues.noteRevert(key, earlier);
     this.#warnings.ofRevert(earlier, replaced, { ttl, keepLease });
     return facts;
   }
@@ -363,6 +364,7 @@ class MemoryStore {
     }
     this.#warnings.endCommit(true);
     apply(this.#values, changes);
+    this.queues.noteCommit(changes);
     this.#log.add({ version, changes, label });
     for (const tell of this.#watches) tell({ version, changes });
     this.#plan();

@@ -67,6 +67,10 @@ export class MemoryQueues {
   readonly #terms = new Map<string, Terms>();
   /** The successors of running jobs that were replaced, by the serial of those jobs. */
   readonly #reruns = new Map<string, NewItem>();
+  /** The keys that hold jobs. Any other key is a program's own data, even if it has the name of an item. */
+  readonly #keys = new Set<string>();
+  /** The values that those keys have had, so that a revert can bring a job back. */
+  readonly #jobValues = new WeakSet<Stored>();
   #lastMicros = 0;
 
   constructor(store: QueueStore) {
@@ -81,7 +85,7 @@ export class MemoryQueues {
     const acks = mutations.filter((one) => one.op === "ack");
     if (acks.some((one) => !itemPattern.test(keyOf(one)))) throw invalid("the ID of an item");
     const failedAcks = mutations.flatMap((one, at) =>
-      one.op === "ack" && !this.#store.values.has(keyOf(one)) ? [at] : []
+      one.op === "ack" && !this.#keys.has(keyOf(one)) ? [at] : []
     );
     if (failedAcks.length > 0) {
       const detail = "Cannot commit: the item was acknowledged, cancelled or redelivered";
@@ -119,15 +123,27 @@ export class MemoryQueues {
       failedCancels: plan.failedCancels,
       onCommit: () => {
         for (const [serial, rerun] of plan.reruns) this.#reruns.set(serial, rerun);
+        const given = new Set<Mutation>(mutations);
+        for (const write of [...ended, ...writes]) if (!given.has(write)) this.#track(write.key);
         return resultOf(plan);
       },
     };
   }
 
+  /** Follows a commit: an overwritten job stays one, and a deleted one frees its key. */
+  noteCommit(changes: readonly Change[]): void {
+    for (const [key] of changes) if (this.#keys.has(key)) this.#track(key);
+  }
+
+  /** Follows the revert of a key to an earlier value. */
+  noteRevert(key: string, earlier: Stored): void {
+    if (this.#jobValues.has(earlier)) this.#track(key);
+  }
+
   /** Returns the acknowledgment that deleting a key stands for, if its job is to run once more. */
   ackOf(key: string): QueueMutation<"ack"> | undefined {
     const [item] = itemsOf([key]);
-    if (!item || !this.#reruns.has(item.serial) || !this.#store.values.has(key)) return undefined;
+    if (!item || !this.#reruns.has(item.serial) || !this.#keys.has(key)) return undefined;
     return { op: "ack", queue: key.slice(0, key.lastIndexOf("/")), id: idOf(item) };
   }
 
@@ -449,18 +465,26 @@ export class MemoryQueues {
     this.#store.commit((
       versionstamp,
     ) => [[item.key, "delete"], [key, { ...stored, versionstamp }]]);
+    this.#track(key);
     return this.#terms.get(item.serial) ?? {};
   }
 
+  #track(key: string): void {
+    const stored = this.#store.values.get(key);
+    if (stored === undefined) return void this.#keys.delete(key);
+    this.#keys.add(key);
+    this.#jobValues.add(stored);
+  }
+
   #held(key: string): Item {
-    const [item] = this.#store.values.has(key) ? itemsOf([key]) : [];
+    const [item] = this.#keys.has(key) ? itemsOf([key]) : [];
     if (item) return item;
     throw refusal(404, "not_found", "The item was acknowledged or redelivered");
   }
 
   /** Returns the items of a queue in delivery order. */
   #items(prefix: string): Item[] {
-    const keys = [...this.#store.values.keys()]
+    const keys = [...this.#keys]
       .filter((key) => key.startsWith(prefix) && !key.includes("/", prefix.length));
     return itemsOf(keys.sort());
   }

@@ -143,11 +143,11 @@ class Client:
                     raise
                 logging.warning("An attempt has failed: %r", error)
                 if job:
-                    # `interrupted` does not count the attempt. If this fails, the job lease expires.
-                    body = {"id": job["id"], "reason": repr(error)[:200], "interrupted": is_outage}
+                    # `refused` does not count the attempt. If this fails, the job lease expires.
+                    body = {"id": job["id"], "reason": repr(error)[:200], "refused": is_outage}
                     with suppress(Refused, Unavailable):
                         self.send("POST", f"/v1/queues/{name}/release", body)
-                stop.wait(1 if is_outage else 0)
+                stop.wait(1 if job is None else 0)
 
     @contextmanager
     def lock(self, key, seconds=30):

@@ -9,7 +9,7 @@
 import { Slices } from "../../storage/env/mod.ts";
 import type { StoredEntry } from "../node/mod.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
-import { deadFolder, parseItemName } from "../wire/queue_item.ts";
+import { deadFolder, isItem, parseItemName } from "../wire/queue_item.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf } from "./time.ts";
 
@@ -72,7 +72,7 @@ async function findPage(
       const { entries, hasMore } = await database.scan({ start, end }, options);
       for (const entry of entries) {
         const id = entry.key.slice(prefix.length);
-        if (!isItemId(id)) continue;
+        if (!isItemId(id) || !isItem(entry)) continue;
         if (entry.owner === from && chosen.length === limit) return { chosen, after, otherOwner };
         after = id;
         if (entry.owner === from) chosen.push(entry);

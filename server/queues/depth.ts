@@ -11,7 +11,13 @@
 import { Slices } from "../../storage/env/mod.ts";
 import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
 import { parseRecord, recordsOf } from "../wire/job_keys.ts";
-import { deadFolder, isOnLastAttempt, type ItemName, parseItemName } from "../wire/queue_item.ts";
+import {
+  deadFolder,
+  isOnLastAttempt,
+  type ItemName,
+  itemNameOf,
+  parseItemName,
+} from "../wire/queue_item.ts";
 import { type Job, jobOf, recordedJob, withReason } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
@@ -107,13 +113,15 @@ export class QueueDepths {
  * @param firstDue That of a count. It stands in if remote items come first, of which there may be many.
  */
 export async function oldestAgeMs(
-  { deadlineMs, database }: QueueStore,
+  store: QueueStore,
   prefix: string,
   firstDue: number | undefined,
 ): Promise<number | null> {
-  const options = { deadlineMs, limit: 1, keysOnly: true, withOwners: true };
-  const range = { start: keyAfter(prefix, -1), end: itemsOf(prefix).end };
-  const { entries: [first], version } = await database.scan(range, options);
+  const { database } = store;
+  const { entries: [first], version } = await firstItems(store, prefix, {
+    limit: 1,
+    keysOnly: true,
+  });
   const due = first && (isLocal(first) ? dueOf(prefix, first.key) : firstDue);
   const now = Math.max(version, database.versionNow);
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
@@ -122,12 +130,33 @@ export async function oldestAgeMs(
 /** Returns the first jobs of a queue, with their reasons. */
 export async function peek(store: QueueStore, prefix: string, limit: number): Promise<Job[]> {
   const { deadlineMs, database } = store;
-  const options = { deadlineMs, limit, sizeBytesMax: store.pageSizeBytesMax, withOwners: true };
-  const { entries, version } = await database.scan(itemsOf(prefix), options);
+  const { entries, version } = await firstItems(store, prefix, { limit });
   const now = Math.max(version, database.versionNow);
   const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
     .filter((job) => !isOnLastAttempt(prefix, job, now));
   return await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs })));
+}
+
+/** Reads the first items of a queue, up to the size of one page, and skips the other keys among them. */
+async function firstItems(
+  { deadlineMs, clock, database, pageSizeBytesMax }: QueueStore,
+  prefix: string,
+  { limit, keysOnly }: { readonly limit: number; readonly keysOnly?: boolean },
+): Promise<Pick<ScanResult, "entries" | "version">> {
+  const slices = new Slices(clock);
+  const items: StoredEntry[] = [];
+  const options = { deadlineMs, limit, keysOnly, sizeBytesMax: pageSizeBytesMax, withOwners: true };
+  for (let range = itemsOf(prefix);; await slices.next()) {
+    const { entries, hasMore, version } = await database.scan(range, { ...options });
+    const found = entries.filter((entry) => itemNameOf(prefix, entry));
+    items.push(...found);
+    options.sizeBytesMax -= found.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    const isFull = items.length >= limit || found.length === entries.length ||
+      options.sizeBytesMax <= 0;
+    if (!hasMore || isFull) return { entries: items.slice(0, limit), version };
+    options.limit = pageKeyCount;
+    range = { ...range, start: `${entries[entries.length - 1].key}\0` };
+  }
 }
 
 function dueOf(prefix: string, key: string): number | undefined {
@@ -194,14 +223,14 @@ async function countDue(reading: Reading, prefix: string, backlog: Backlog): Pro
   if (pages.length === 0) Object.assign(backlog, { countedAt: now, untilMs: clock.monotonicMs() });
   else {
     const head = { start: range.start, end: pages[0].start };
-    for await (const { entries } of pagesOf(reading, head)) tallies.push(tallyOf(entries));
+    for await (const { entries } of pagesOf(reading, head)) tallies.push(tallyOf(prefix, entries));
     tallies.push(...pages);
   }
   const settled = keyAfter(prefix, now - settledMicros);
   const rest = { start: pages.at(-1)?.end ?? range.start, end: range.end };
   let pageAtMs = clock.monotonicMs();
   for await (const { entries, start, end } of pagesOf(reading, rest)) {
-    const tally = tallyOf(entries);
+    const tally = tallyOf(prefix, entries);
     tallies.push(tally);
     if (end === undefined || end > settled) continue;
     pages.push({ ...tally, start, end });
@@ -216,11 +245,12 @@ async function countDue(reading: Reading, prefix: string, backlog: Backlog): Pro
   };
 }
 
-function tallyOf(entries: readonly StoredEntry[]): Tally {
-  const local = entries.filter(isLocal);
+function tallyOf(prefix: string, entries: readonly StoredEntry[]): Tally {
+  const items = entries.filter((entry) => itemNameOf(prefix, entry));
+  const local = items.filter(isLocal);
   return {
     count: local.length,
-    remoteCount: entries.length - local.length,
+    remoteCount: items.length - local.length,
     first: local.at(0)?.key,
   };
 }
@@ -233,7 +263,7 @@ async function countLater(reading: Reading, prefix: string): Promise<Later> {
     const range = { start: keyAfter(folder, now), end: itemsOf(folder).end };
     for await (const { entries } of pagesOf(reading, range)) {
       for (const entry of entries) {
-        const name = parseItemName(entry.key.slice(folder.length));
+        const name = itemNameOf(folder, entry);
         if (name === undefined) continue;
         counts[isLocal(entry) ? stateOf(name, folder !== prefix) : "remote"]++;
       }

@@ -18,7 +18,7 @@ import {
   termsOf,
   withParameter,
 } from "../wire/queue_item.ts";
-import { readHolder, type Reading } from "./jobs.ts";
+import { type Holder, readHolder, type Reading } from "./jobs.ts";
 import { firstInShard } from "./moves.ts";
 import {
   type Committed,
@@ -90,8 +90,7 @@ const lastDues = new WeakMap<QueueDatabase, number>();
 /** Returns a new job as it is stored. */
 export function storedJob({ value, retry, jobId, rerunDue }: NewJob, hasIds: boolean): NewValue {
   const terms = jobId === undefined ? termsOf(retry) : { ...termsOf(retry), jobId, rerunDue };
-  const stored = storedItem(value, terms);
-  return stored === value || !hasIds ? stored : withParameter(value, terms) ?? stored;
+  return (hasIds ? withParameter(value, terms) : undefined) ?? storedItem(value, terms);
 }
 
 /** Returns a due time after those of all items whose enqueue has been acknowledged, without their delays. */
@@ -149,21 +148,23 @@ export function insertionOf(job: NewJob, id: string, hasIds: boolean): Mutation[
   return [item, { op: "set", key: recordKey(prefix, jobId), value: recordValue({ id }) }];
 }
 
-/** Returns the checks that no job has an ID. @param recordVersion That of a record that has outlived its job. */
-export function vacancyOf(prefix: string, jobId: string, recordVersion: number | null): Check[] {
-  const record = { key: recordKey(prefix, jobId), version: recordVersion };
-  return parseItemName(jobId) ? [record, { key: prefix + jobId, version: null }] : [record];
+/** Returns the checks that no job has an ID, given what else was read under its keys. */
+export function vacancyOf(prefix: string, jobId: string, found: Partial<Holder>): Check[] {
+  const record = { key: recordKey(prefix, jobId), version: found.record?.version ?? null };
+  return parseItemName(jobId)
+    ? [record, { key: prefix + jobId, version: found.plainVersion ?? null }]
+    : [record];
 }
 
-/** Deletes the record of an ID if it has outlived its job. After that, a record means a duplicate. */
+/** Deletes the record of an ID if it has outlived its job. After that, a record means a duplicate. Returns its `plainVersion`. */
 export async function clearStaleRecord(
   store: QueueStore,
   { prefix, jobId }: NewJob,
   reading: Reading,
-): Promise<void> {
-  if (jobId === undefined) return;
-  const { job, record } = await readHolder(store, { prefix, jobId }, reading);
-  if (job !== undefined || record === undefined) return;
+): Promise<number | undefined> {
+  if (jobId === undefined) return undefined;
+  const { job, record, plainVersion } = await readHolder(store, { prefix, jobId }, reading);
+  if (job !== undefined || record === undefined) return plainVersion;
   const { key, version } = record;
   const result = await store.submit({
     kind: "transaction",
@@ -171,7 +172,7 @@ export async function clearStaleRecord(
     mutations: [{ op: "delete", key }],
     reads: [],
   }, { purpose: "move" });
-  if (result.outcome === "committed" || result.outcome === "check_failed") return;
+  if (result.outcome === "committed" || result.outcome === "check_failed") return plainVersion;
   throw store.errorOf(result, key);
 }
 
@@ -183,8 +184,9 @@ export async function clearStaleRecord(
 export function planEnqueue(
   store: QueueStore,
   job: NewJob,
-  { now, serial, hasIds, anchor }: Naming & {
+  { now, serial, hasIds, anchor, plainVersion }: Naming & {
     readonly anchor: string | undefined;
+    readonly plainVersion: number | undefined;
   },
 ): EnqueuePlan {
   const { prefix, jobId } = job;
@@ -201,7 +203,7 @@ export function planEnqueue(
     key,
     transaction: {
       kind: "transaction",
-      checks: jobId === undefined ? free : [...free, ...vacancyOf(prefix, jobId, null)],
+      checks: jobId === undefined ? free : [...free, ...vacancyOf(prefix, jobId, { plainVersion })],
       mutations: [
         ...anchor === undefined ? [] : remembering(anchor, numbers),
         ...insertionOf(job, id, hasIds),

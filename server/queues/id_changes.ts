@@ -132,8 +132,9 @@ export class IdChanges {
   #holderOf({ prefix, jobId }: JobName): Job | undefined {
     const key = recordKey(prefix, jobId);
     if (this.#current.has(key)) return this.#current.get(key);
-    const { job, record } = this.#stored.get(key) as Holder;
-    if (job === undefined) this.checks.push(...vacancyOf(prefix, jobId, record?.version ?? null));
+    const holder = this.#stored.get(key) as Holder;
+    const { job } = holder;
+    if (job === undefined) this.checks.push(...vacancyOf(prefix, jobId, holder));
     else this.checks.push({ key: job.entry.key, version: job.entry.version });
     this.#current.set(key, job);
     return job;

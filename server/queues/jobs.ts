@@ -14,6 +14,7 @@ import {
   deadFolder,
   isDeadQueue,
   type ItemName,
+  itemNameOf,
   type OpenedItem,
   openItem,
   parseItemName,
@@ -46,12 +47,14 @@ export interface Holder {
   readonly job: Job | undefined;
   /** It may have outlived its job. */
   readonly record: StoredEntry | undefined;
+  /** The version of a program's own value under the key that a job with this generated ID had first. */
+  readonly plainVersion?: number;
 }
 
 /** Returns the job in an entry; undefined for another key of the user. */
 export function jobOf(prefix: string, entry: StoredEntry): Job | undefined {
   const id = entry.key.slice(prefix.length);
-  const name = parseItemName(id);
+  const name = itemNameOf(prefix, entry);
   if (name === undefined) return undefined;
   const { value, terms: stored } = openItem(entry);
   const terms = prefix.length > recordedPrefixLengthMax ? { ...stored, jobId: undefined } : stored;
@@ -135,10 +138,13 @@ export async function readHolder(
   { prefix, jobId }: { readonly prefix: string; readonly jobId: string },
   reading: Reading,
 ): Promise<Holder> {
-  const first = parseItemName(jobId) && await readJob(store, { prefix, id: jobId }, reading);
+  const entry = parseItemName(jobId) &&
+    await readWithOwner(store.database, prefix + jobId, reading);
+  const first = entry && jobOf(prefix, entry);
   if (first !== undefined) return { job: first, record: undefined };
   const record = await readEntry(store, recordKey(prefix, jobId), reading);
-  return { job: record && await recordedJob(store, { prefix, record }, reading), record };
+  const job = record && await recordedJob(store, { prefix, record }, reading);
+  return { job, record, plainVersion: entry?.version };
 }
 
 /** Returns the job with an ID and its reason: the one that is waiting or running, or else the last that died. */

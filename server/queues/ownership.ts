@@ -8,6 +8,7 @@
  * @module
  */
 import type { StoredEntry } from "../node/mod.ts";
+import { isMarked } from "../wire/queue_item.ts";
 import type { QueueStore } from "./store.ts";
 
 type ReadOptions = Pick<Parameters<QueueStore["database"]["scan"]>[1], "deadlineMs" | "snapshot">;
@@ -23,7 +24,7 @@ export function requireLocal(store: QueueStore, { key, owner }: StoredEntry): vo
   throw store.errorOf({ outcome: "refused", reason: "not_home", key, home: owner }, key);
 }
 
-/** Reads one key with its owner. Only a key that is or was linked takes a second read. */
+/** Reads one key with its `owner` and `isPlain`. Only an unmarked value, or a key that is or was linked, takes a second read. */
 export async function readWithOwner(
   database: Pick<QueueStore["database"], "get" | "getNow" | "scan">,
   key: string,
@@ -31,7 +32,9 @@ export async function readWithOwner(
 ): Promise<StoredEntry | undefined> {
   const cached = options.snapshot === undefined ? database.getNow(key) : undefined;
   const { value, hasConflicts } = cached ?? await database.get(key, options);
-  if (value === undefined || hasConflicts === undefined) return value && { ...value, key };
+  if (value === undefined || (hasConflicts === undefined && isMarked(value))) {
+    return value && { ...value, key };
+  }
   const range = { start: key, end: `${key}\0` };
   const { entries } = await database.scan(range, { ...options, limit: 1, withOwners: true });
   return entries.at(0);

@@ -5,7 +5,7 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
-import { parseItemName } from "../wire/queue_item.ts";
+import { itemNameOf } from "../wire/queue_item.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter } from "./time.ts";
@@ -53,7 +53,7 @@ export class RemoteBacklog {
       const { entries, hasMore } = await database.scan({ start, end }, optionsOf(store, limit));
       for (const entry of entries) {
         const { key, owner } = entry;
-        if (parseItemName(key.slice(this.#prefix.length)) === undefined) continue;
+        if (itemNameOf(this.#prefix, entry) === undefined) continue;
         if (owner === undefined) return key;
         if (this.#first === undefined || key < this.#first.key) this.#first = { key, owner };
         if (++count > rereadCountMax && key < settled) this.#end = key;

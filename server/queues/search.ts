@@ -8,9 +8,9 @@
  * @module
  */
 import { Slices } from "../../storage/env/mod.ts";
-import { prefixRange } from "../node/mod.ts";
-import { deadFolder, parseItemName } from "../wire/queue_item.ts";
-import type { QueueDatabase, QueueStore } from "./store.ts";
+import { type KeyRange, prefixRange, type ScanResult, type StoredEntry } from "../node/mod.ts";
+import { deadFolder, isItem } from "../wire/queue_item.ts";
+import type { QueueStore } from "./store.ts";
 
 /** The keys under a prefix, from `start` on. */
 interface Part {
@@ -22,12 +22,13 @@ interface Part {
 const pageKeyCount = 128;
 const pageCountMax = 400;
 
-/** Returns the prefixes of the queues that `reads` can see, and whether every key was considered. */
+/** Returns the prefixes of the queues and whether every key was considered. @param cut Returns the readable parts of a range. */
 export async function findQueues(
-  { deadlineMs, clock }: QueueStore,
-  reads: Pick<QueueDatabase, "scan">,
+  store: QueueStore,
   within: string,
+  cut: (range: KeyRange) => readonly KeyRange[] = (range) => [range],
 ): Promise<{ readonly prefixes: Set<string>; readonly isComplete: boolean }> {
+  const { deadlineMs, clock } = store;
   const slices = new Slices(clock);
   // The statistics need the rest of the time.
   const endMs = (clock.monotonicMs() + deadlineMs) / 2;
@@ -42,9 +43,8 @@ export async function findQueues(
       if (pageCount++ >= pageCountMax || clock.monotonicMs() > endMs) {
         return { prefixes, isComplete: false };
       }
-      const options = { deadlineMs, limit: pageKeyCount, keysOnly: true };
-      const { entries, hasMore } = await reads.scan({ start, end }, options);
-      const folders = entries.map(({ key }) => folderOfItem(key));
+      const { entries, hasMore } = await readPage(store, cut({ start, end }));
+      const folders = entries.map(folderOfItem);
       for (const folder of folders) if (folder !== undefined) prefixes.add(queueOf(folder));
       if (!hasMore) break;
       const [last, folder] = [entries[entries.length - 1].key, folders.at(-1)];
@@ -69,9 +69,23 @@ export function queueOf(prefix: string): string {
   return isDead ? prefix.slice(0, -deadFolder.length) : prefix;
 }
 
-function folderOfItem(key: string): string | undefined {
+/** Reads ranges in order, until one fills a page. */
+async function readPage(
+  { database, deadlineMs }: QueueStore,
+  ranges: readonly KeyRange[],
+): Promise<Pick<ScanResult, "entries" | "hasMore">> {
+  const options = { deadlineMs, limit: pageKeyCount, keysOnly: true, withOwners: true };
+  const entries: StoredEntry[] = [];
+  for (const range of ranges) {
+    const page = await database.scan(range, options);
+    entries.push(...page.entries);
+    if (page.hasMore) return { entries, hasMore: true };
+  }
+  return { entries, hasMore: false };
+}
+
+function folderOfItem(entry: StoredEntry): string | undefined {
+  const { key } = entry;
   const length = key.lastIndexOf("/") + 1;
-  const isItem = length > 1 && key[length] === "0" &&
-    parseItemName(key.slice(length)) !== undefined;
-  return isItem ? key.slice(0, length) : undefined;
+  return length > 1 && key[length] === "0" && isItem(entry) ? key.slice(0, length) : undefined;
 }

@@ -39,6 +39,8 @@ export interface CommitOptions {
    */
   readonly purpose: "write" | "move" | "maintenance";
   readonly label?: string;
+  /** Set if every unmarked value is the caller's own write, and so may be plain (`plain_keys.ts`). */
+  readonly mayBePlain?: boolean;
 }
 
 /** The database as one caller may use it. The caller's permission on the queue has been checked. */

@@ -36,6 +36,7 @@ import {
 import { IdChanges } from "./id_changes.ts";
 import type { Job, JobState } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
+import { ambiguousKeysOf } from "./plain_keys.ts";
 import { type Cancellation, isCancellable, stateCodes } from "./removal.ts";
 import { completionOf, hasRerun } from "./reruns.ts";
 import {
@@ -144,7 +145,8 @@ export async function runWithJobs(
       ...isMove && { isMove },
     };
     const options = { request: attemptOf(request, attempt), label, purpose: "write" } as const;
-    const result = await store.submit(command, options);
+    const mayBePlain = !ambiguousKeysOf(command.mutations.slice(transaction.mutations.length));
+    const result = await store.submit(command, { ...options, mayBePlain });
     if (result.outcome === "committed") {
       const numbers = [...result.numbers ?? []];
       const own = numbers.splice(transaction.mutations.filter(hasNumber).length).map(Number);

@@ -133,6 +133,21 @@ export function isItemKey(key: string): boolean {
   return key.charCodeAt(key.length - 29) === 0x2f && namePattern.test(key.slice(-28));
 }
 
+/** Tells whether a value has the content type of a job. Releases up to 0.4.0 also stored jobs without one. */
+export function isMarked(value: NewValue): boolean {
+  return hasParameter(value) || value.contentType === itemType;
+}
+
+/** Tells whether an entry that was read `withOwners` is an item, and not a program's data under such a name. */
+export function isItem(entry: StoredEntry): boolean {
+  return isItemKey(entry.key) && (entry.isPlain !== true || isMarked(entry));
+}
+
+/** Returns the name of such an entry if it is an item directly under a prefix. */
+export function itemNameOf(prefix: string, entry: StoredEntry): ItemName | undefined {
+  return isItem(entry) ? parseItemName(entry.key.slice(prefix.length)) : undefined;
+}
+
 /** Returns a job's ID in characters that a content type and a hash tag can contain. */
 export function jobIdToken(jobId: string): string {
   if (/^[\w-]+$/.test(jobId)) return jobId;

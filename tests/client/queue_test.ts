@@ -49,6 +49,20 @@ testBoth("a queue delivers concurrent additions once and in order", async (db) =
   ]);
 });
 
+testBoth("results under the IDs of a job are no jobs", async (db) => {
+  const queue = db.queue("jobs");
+  await db.set(`jobs/${await queue.add("first")}`, "edited");
+  const [item] = await queue.take({ limit: 1 });
+  await db.set(`paid/${item.id}`, new Uint8Array(1));
+  await db.atomic().add(`paid/${item.jobId}`).set(`jobs/${item.jobId}`, item.value).ack(item)
+    .commit();
+  for (const one of [queue, db.queue("paid")]) {
+    deepEqual(await depthOf(one), [0, 0, 0, 0]);
+    deepEqual([await one.take(), await one.purge({ state: "waiting" })], [undefined, 0]);
+  }
+  deepEqual([await db.count({}), await db.get(`jobs/${item.jobId}`)], [3, "edited"]);
+});
+
 testBoth("an item is extended, released, dead-lettered and redriven", async (db) => {
   const queue = db.queue<string>("jobs", { attempts: 2, backoff: ["0s"] });
   await queue.add("a");

@@ -7,11 +7,13 @@ import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseRecord, recordKey } from "../../wire/job_keys.ts";
-import { isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { isMarked, isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { queueItemCountMax } from "../../wire/limits.ts";
 import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
+import { pathOf } from "./queue_paths.ts";
 
 /** A job as a take or a listing shows it. */
 export interface ListedJob extends EntryFields {
@@ -40,10 +42,31 @@ export async function listJobs(
   const query = queryOf({ start: `${queue}/0`, end: `${queue}/0g`, limit: String(limit) });
   const page = await client.json(`/v1/kv${query}`);
   const now = Math.max(parseVersionstamp(String(page.versionstamp)) ?? 0, Date.now() * 1_000);
-  const stored = (page.entries as EntryFields[]).flatMap((entry) => jobOf(entry, queue, now) ?? []);
+  const entries = await withoutPlain(client, queue, page.entries as EntryFields[]);
+  const stored = entries.flatMap((entry) => jobOf(entry, queue, now) ?? []);
   const reasons = await readReasons(client, stored.flatMap((one) => one.recordKey ?? []));
   const jobs = stored.map(({ job }) => ({ ...job, reason: reasons.get(job.id) ?? job.reason }));
   return { jobs, hasMore: page.cursor !== null };
+}
+
+/** Leaves out a program's own data. Only the server can tell it from the unmarked jobs of older releases. */
+async function withoutPlain(
+  client: ServerCalls,
+  queue: string,
+  entries: readonly EntryFields[],
+): Promise<readonly EntryFields[]> {
+  if (entries.every((entry) => isMarked(valueOf(entry)))) return entries;
+  const query = queryOf({ peek: String(Math.min(entries.length, queueItemCountMax)) });
+  const { items, ready, delayed, leased, remote = 0 } = await client.json(pathOf(queue) + query, {
+    accepted: [400, 404, 405],
+  });
+  if (!Array.isArray(items)) return entries;
+  const keys = items.map(({ id }) => `${queue}/${id}`);
+  const isCut = keys.length < Number(ready) + Number(delayed) + Number(leased) + Number(remote);
+  return entries.filter((entry) => {
+    const { key = "" } = entry;
+    return isMarked(valueOf(entry)) || keys.includes(key) || (isCut && key > (keys.at(-1) ?? ""));
+  });
 }
 
 function jobOf(entry: EntryFields, queue: string, now: number): StoredJob | undefined {

@@ -68,9 +68,11 @@ import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
   isOfQueue,
+  plainKeysOf,
   planQueueOperations,
   queueResultOf,
   refusingUnplanned,
+  refusingUnread,
   settleQueueResults,
 } from "./queue_batch.ts";
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
@@ -157,6 +159,8 @@ export const batchRoutes = [workerRoute({
     if (linked !== undefined) await linked;
     const edits = refusingJobEdits(exchange, operations);
     const editRefusalOf = edits && await edits;
+    const finding = plainKeysOf(exchange, operations);
+    const plain = finding && await finding;
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);
@@ -172,10 +176,11 @@ export const batchRoutes = [workerRoute({
     return await exchange.resources.inTurn(
       { count, sizeBytesMax: batchAnswerSizeBytesMax },
       async () => {
-        const refusalOf = editRefusalOf ?? exchange.quotas.refusalOf;
+        const refusalOf = refusingUnread(plain, editRefusalOf ?? exchange.quotas.refusalOf);
         const results = await database.batch(operations, {
           deadlineMs,
           writer: caller.id,
+          plainKeys: plain?.keys,
           request,
           freshness,
           refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,

@@ -59,7 +59,7 @@ import {
 } from "../../wire/schemas.ts";
 import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
 import { runCommand } from "./commands.ts";
-import { belongsToJob, revertJob } from "./job_revert.ts";
+import { belongsToJob, revertJob, wasPlain } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
@@ -189,7 +189,8 @@ export const historyRoutes = tagged("Keys", [
         contentType: form,
         body: bytes,
       });
-      const version = old !== undefined && belongsToJob(key, old.contentType)
+      const version = old !== undefined && belongsToJob(key, old.contentType) &&
+          !await wasPlain(exchange, key, toVersion)
         ? await revertJob(exchange, {
           key,
           value: attached || { bytes: old.bytes, contentType: old.contentType, ttlMicros },

@@ -30,6 +30,7 @@ import {
 import { parseRecord, recordType } from "../../wire/job_keys.ts";
 import { keyDetails, keyShown } from "../../wire/keys.ts";
 import { pageEntryCountMax } from "../../wire/limits.ts";
+import { isItem, isItemKey } from "../../wire/queue_item.ts";
 import { versionNever } from "../../wire/times.ts";
 import { committedOf, runCommand } from "./commands.ts";
 
@@ -55,6 +56,18 @@ export function mayBelongToJob(key: string): boolean {
 /** Tells whether an entry is the item, the record or the marker of a job. */
 export function belongsToJob(key: string, contentType: string): boolean {
   return parseItemKey(key) !== undefined || isCompanion(key, contentType);
+}
+
+/** Tells whether a key with the name of an item held a program's own data at a version. */
+export async function wasPlain(
+  { context: { database }, deadlineMs }: Exchange,
+  key: string,
+  at: number,
+): Promise<boolean> {
+  if (!isItemKey(key)) return false;
+  const options = { deadlineMs, at, limit: 1, keysOnly: true, withOwners: true };
+  const { entries } = await database.scan({ start: key, end: `${key}\0` }, options);
+  return !entries.some(isItem);
 }
 
 /**
@@ -91,7 +104,7 @@ export async function revertJob(
     mutations: [{ op: "set", key, value }, ...revival?.mutations ?? []],
     reads: [],
   };
-  const result = await submit(exchange, transaction, { request });
+  const result = await submit(exchange, transaction, { request, createsJobs: true });
   if (result.outcome === "check_failed") throw jobExists(key);
   return committedOf(exchange, transaction, result, key).version;
 }

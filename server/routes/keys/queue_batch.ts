@@ -9,6 +9,7 @@ import {
   type BatchOperationResult,
   type Command,
   type CommandResult,
+  footprint,
   type RequestIdentity,
   ShardError,
   traitsOf,
@@ -17,14 +18,17 @@ import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   acknowledgeChanged,
+  ambiguousKeysOf,
   anchorOf,
   clearStaleRecord,
   type Committed,
   dueAfter,
   type Enqueued,
   type EnqueuePlan,
+  findPlainKeys,
   firstSerialOf,
   isAcknowledged,
+  type PlainKeys,
   planAcknowledgement,
   planEnqueue,
   presentVersion,
@@ -63,6 +67,8 @@ const plans = new WeakMap<BatchOperation, Planned>();
 type Settled = Committed & { readonly enqueued: Enqueued };
 
 const readCountAtOnce = 256;
+/** The idempotency keys of `ankylo import` in every release. It writes unmarked jobs back as ordinary keys. */
+const importKeyPattern = /^import-[\da-f-]{36}-\d+-\d+$/;
 
 /** Returns whether an operation needs {@linkcode planQueueOperations}. */
 export function isOfQueue(given: Given): boolean {
@@ -132,6 +138,27 @@ export function refusingUnplanned(
     const isRead = command.kind === "transaction" && command.mutations.length === 0;
     return (isRead ? errors.get(command.reads[0]) : undefined) ?? refusalOf?.(command);
   };
+}
+
+/** Finds the keys that a batch writes as plain data. Returns undefined at once if it has none to read. */
+export function plainKeysOf(
+  exchange: Exchange,
+  operations: readonly BatchOperation[],
+): Promise<PlainKeys> | undefined {
+  const { context } = exchange;
+  const ambiguous = ambiguousKeysOf(operations);
+  if (!ambiguous || importKeyPattern.test(exchange.header("idempotency-key") ?? "")) {
+    return undefined;
+  }
+  // One unavailable shard must leave time for the operations on the others.
+  const deadlineMs = (context.clock.monotonicMs() + exchange.deadlineMs) / 2;
+  return findPlainKeys(context, ambiguous, { deadlineMs });
+}
+
+/** Adds the refusal of writes whose keys {@linkcode plainKeysOf} could not read. */
+export function refusingUnread(plain: PlainKeys | undefined, refusalOf: Refusing): Refusing {
+  if (!plain?.failures.size) return refusalOf;
+  return (command) => plain.failures.get(footprint(command).writes[0]) ?? refusalOf?.(command);
 }
 
 /** Returns the results, in which a duplicate job and an item that is gone are no failures. */
@@ -235,14 +262,16 @@ async function enqueuePlanner(
         runEnqueue(exchange, job, request && identityAt(request, at));
       return placeholder(job.key, { replace });
     }
+    let plainVersion: number | undefined;
     try {
-      await clearStaleRecord(store, job, { deadlineMs });
+      plainVersion = await clearStaleRecord(store, job, { deadlineMs });
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
       return placeholder(job.key, { error });
     }
     const plan = planEnqueue(store, job, {
       now,
+      plainVersion,
       serial: serialAt(first, hasGivenIds ? at * serialStride : at),
       hasIds: hasIds(job.prefix),
       anchor: request && anchorOf(job.prefix, request, at),

@@ -253,12 +253,13 @@ export async function runEnqueue(
   const { prefix } = job;
   const store = storeOf(exchange);
   const hasIds = await enableJobIds(exchange, job.jobId !== undefined);
-  const [now] = await Promise.all([
+  const [now, plainVersion] = await Promise.all([
     nextDue(store, [prefix], () => explainOutage(exchange, prefix)),
     clearStaleRecord(store, job, { deadlineMs: store.deadlineMs }),
   ]);
   const plan = planEnqueue(store, job, {
     now,
+    plainVersion,
     serial: firstSerialOf(request),
     hasIds: hasIds(prefix),
     // Older releases look for the request beside this key.

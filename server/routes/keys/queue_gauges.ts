@@ -100,7 +100,7 @@ export class QueueGauges {
   }
 
   async #measure(store: QueueStore): Promise<Sample[]> {
-    const { prefixes } = await findQueues(store, store.database, "");
+    const { prefixes } = await findQueues(store, "");
     for (const prefix of this.#served()) prefixes.add(queueOf(prefix));
     const samples: Sample[] = [];
     for (const prefix of [...prefixes].slice(0, measuredCountMax)) {

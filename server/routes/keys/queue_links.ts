@@ -12,7 +12,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, required, text, unreadable } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
-import { parseItemName } from "../../wire/queue_item.ts";
+import { isItem, parseItemName } from "../../wire/queue_item.ts";
 import { described, objectSchema } from "../../wire/schemas.ts";
 import { excerpt } from "../../wire/warnings.ts";
 import { explainOutage } from "./queue_outage.ts";
@@ -137,7 +137,7 @@ async function findRefusals(
   const check = async (key: string): Promise<void> => {
     try {
       const entry = await readWithOwner(store.database, key, { deadlineMs });
-      if (entry !== undefined) requireLocal(store, entry);
+      if (entry !== undefined && isItem(entry)) requireLocal(store, entry);
     } catch (error) {
       if (!(error instanceof RequestError || error instanceof ShardError)) throw error;
       refusals.set(key, error);

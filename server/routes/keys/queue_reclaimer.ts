@@ -11,7 +11,7 @@ import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import { prefixRange, type RetentionTerm } from "../../node/mod.ts";
 import { queueItemCountMax, timeoutMsDefault } from "../../wire/limits.ts";
-import { isItemName } from "../../wire/queue_item.ts";
+import { itemNameOf } from "../../wire/queue_item.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
 
 /** How the name of every item begins. With `term`, it identifies a rule that a stopped node has left behind. */
@@ -136,14 +136,15 @@ export class QueueReclaimer {
   /** Any writer can name a queue `orders`, which must not cost `orders/000123` its history. */
   async #hasOnlyItems(prefix: string): Promise<boolean> {
     const { clock, database, logger } = this.#context;
-    const nameStart = prefix.length - itemStart.length;
+    const queue = prefix.slice(0, -itemStart.length);
     for (let start = prefix;;) {
       const { entries, hasMore } = await database.scan({ ...prefixRange(prefix), start }, {
         deadlineMs: clock.monotonicMs() + timeoutMsDefault,
         limit: queueItemCountMax,
         keysOnly: true,
+        withOwners: true,
       });
-      if (entries.some(({ key }) => !isItemName(key.slice(nameStart)))) {
+      if (entries.some((entry) => itemNameOf(queue, entry) === undefined)) {
         logger.log("warn", "queue_reclaim_failed", {
           prefix,
           error: "The prefix has keys that are not jobs",

@@ -5,7 +5,7 @@
  */
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { prefixRange, ShardError } from "../../node/mod.ts";
-import { cutRange, readsOf } from "../../access/cut.ts";
+import { cutRange } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
@@ -142,8 +142,8 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
         cutRange(exchange, prefixRange(within));
         const { prefixes, isComplete } = await findQueues(
           storeOf(exchange),
-          readsOf(exchange),
           within,
+          (range) => exchange.caller.rights.cut(range),
         );
         for (const prefix of served()) prefixes.add(queueOf(prefix));
         const names = [...prefixes].filter((prefix) =>

@@ -39,8 +39,10 @@ export function storeOf(exchange: Exchange): QueueStore {
     enableJobIds: () => tryJobIds(context),
     mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
     mayWrite: (key) => caller.rights.has("write", key),
-    submit(command, { purpose, request, label }) {
-      if (purpose === "write") return submit(exchange, command, { request, label });
+    submit(command, { purpose, request, label, mayBePlain }) {
+      if (purpose === "write") {
+        return submit(exchange, command, { request, label, createsJobs: !mayBePlain });
+      }
       const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
       const view = purpose === "move" ? exchange : unrestricted(exchange);
       return submit(view, command, { deadlineMs, request, isMove: true });

@@ -154,6 +154,8 @@ export interface WriteOptions {
   readonly writer?: string;
   /** One line that the history shows beside the writer. */
   readonly label?: string;
+  /** All values of a command that writes one of these keys get `isPlain`. */
+  readonly plainKeys?: Readonly<Record<string, true>>;
   /**
    * Returns the error for a command that must not be applied now; the same one each time. It fails with that, unless
    * it is the repeat of a request whose answer is remembered.
@@ -224,7 +226,7 @@ export interface ScanOptions extends ReadOptions {
   readonly reverse?: boolean;
   /** Leaves `bytes` empty. */
   readonly keysOnly?: boolean;
-  /** Sets `owner` in the entries. A replica before peer protocol 16 ignores it. */
+  /** Sets `owner` and `isPlain` in the entries, on replicas from peer protocols 16 and 18 on, respectively. */
   readonly withOwners?: boolean;
 }
 
@@ -288,6 +290,8 @@ export interface StoredEntry extends StoredValue {
   readonly isDocument?: boolean;
   /** With `withOwners`: the other cluster that wrote the value, unless the key has a home. */
   readonly owner?: string;
+  /** With `withOwners`: it was written with `plainKeys`, so its key alone does not make it a queue item. */
+  readonly isPlain?: true;
 }
 
 /** One operation of a batch. */

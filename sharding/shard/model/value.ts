@@ -8,7 +8,8 @@
  *    bit 6     an expiry follows: in the tree the version from which on the value has expired, in a
  *              command the time to live after the command's version, in microseconds
  *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
- *              A write that came over a link has the name of its cluster as a third line
+ *              A write that came over a link has the name of its cluster as a third line.
+ *              A leading space flags a plain value; releases before 0.5.0 show it in the node's name
  * ```
  *
  * With code 63, more fields follow the writer. Another first byte, or a code that is not known, is refused.
@@ -74,6 +75,8 @@ const flagWriter = 0x80;
 const expirySizeBytes = 8;
 const writerLengthMax = 512;
 const writersKeptMax = 64;
+/** On disk since release 0.5.0. No node name starts with it. */
+const plainFlag = " ";
 
 /** A value to be written. */
 export interface NewValue {
@@ -432,9 +435,20 @@ export class WriterTexts {
   }
 }
 
+/** Returns a writer whose values are plain: they are no queue items, whatever their keys. */
+export function plainWriter(writer: string): string {
+  return (plainFlag + writer).slice(0, writerLengthMax);
+}
+
+/** Tells whether a writer is a result of {@linkcode plainWriter}. */
+export function isPlainWriter(writer: string): boolean {
+  return writer.startsWith(plainFlag);
+}
+
 /** Returns the names in a writer. */
 export function writerNames(writer: string): WriterNames {
-  const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(writer)).split("\n");
+  const text = isPlainWriter(writer) ? writer.slice(plainFlag.length) : writer;
+  const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(text)).split("\n");
   const slash = who.indexOf("/");
   const names = slash < 0
     ? { node: who, token: "" }

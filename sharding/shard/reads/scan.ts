@@ -13,6 +13,7 @@ import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
 import {
   expiresAtOf,
+  isPlainWriter,
   valueBodyStart,
   valueContentType,
   valueWriter,
@@ -99,9 +100,11 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
       version: cursor.version,
       expiresAt: expiresAtOf(source, valueStart, valueEnd),
     };
-    const entry = withExtendedFields(value, source, valueStart, valueEnd);
+    const extended = withExtendedFields(value, source, valueStart, valueEnd);
+    const writer = withOwners === true ? valueWriter(source, valueStart, valueEnd) : "";
+    const entry: StoredEntry = isPlainWriter(writer) ? { ...extended, isPlain: true } : extended;
     const links = withOwners === true ? linksOf(context.replica.catalogOf?.(entry.key)) : undefined;
-    const owner = links && ownerOf(entry.key, valueWriter(source, valueStart, valueEnd), links);
+    const owner = links && ownerOf(entry.key, writer, links);
     entries.push(owner === undefined ? entry : { ...entry, owner });
     return true;
   });

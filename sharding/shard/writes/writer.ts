@@ -41,7 +41,7 @@ import { readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
-import { WriterTexts } from "../model/value.ts";
+import { plainWriter, WriterTexts } from "../model/value.ts";
 import type { KeyOrder } from "../replica/command_order.ts";
 import type { Leader } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
@@ -329,7 +329,11 @@ export class CommandWriter {
     const { past } = touched;
     const { deadlineMs } = options;
     const request = options.request ?? this.#config.identify?.(touched);
-    const writer = this.#writers.of(options.writer ?? "", options.label);
+    const { plainKeys } = options;
+    const names = this.#writers.of(options.writer ?? "", options.label);
+    const isPlain = plainKeys !== undefined &&
+      touched.writes.some((key) => plainKeys[key] === true);
+    const writer = isPlain ? plainWriter(names) : names;
     const context = { request, writer, valueSizeBytesMax };
     const encode = (out: ByteWriter) => encodeCommand(out, command, context);
     const offer = {

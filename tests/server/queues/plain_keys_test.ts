@@ -1,0 +1,156 @@
+/**
+ * A program's data under the IDs of jobs, beside the unmarked jobs of older releases.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { itemName } from "../../../server/wire/queue_item.ts";
+import { LeaseCluster } from "../../sim/cluster/leases/lease_cluster.ts";
+
+const alone = { roles: ["data"], shardCount: 2 } as const;
+
+function idOf(at: number, tryCount: number = 0): string {
+  return itemName({ due: 1_000 + at, serial: at.toString(16).padStart(8, "0"), tryCount });
+}
+
+/** Stores a job as releases up to 0.4.0 do. */
+async function addUnmarked(
+  { members: [member], scheduler }: LeaseCluster,
+  key: string,
+): Promise<void> {
+  const value = { bytes: new TextEncoder().encode("{}"), contentType: "application/json" };
+  ok(member.node);
+  await scheduler.until(
+    member.node.database.run({ kind: "put", key, value }, member.deadline(5_000)),
+  );
+}
+
+/** Returns the number of ready jobs in each listed queue. */
+async function listed(cluster: LeaseCluster): Promise<object> {
+  const { queues } = await cluster.ok("GET queues");
+  return Object.fromEntries(
+    queues.map(({ name, ready }: Record<string, unknown>) => [name, ready]),
+  );
+}
+
+Deno.test("no write of a key creates a job", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  const writes = [
+    { op: "set", value: "text" },
+    { op: "set", value: { n: 1 }, ttl: "1h" },
+    { op: "set", valueBase64: "AP8=" },
+    { op: "add", value: 1 },
+    { op: "merge", value: { n: 1 }, upsert: true },
+  ];
+  const under = (prefix: string): object[] =>
+    writes.map((write, at) => ({ ...write, key: prefix + idOf(at, at % 2) }));
+  const key = `paid/${idOf(9)}`;
+  for (const _ of ["create", "overwrite"]) {
+    await cluster.ok("POST batch", { operations: under("paid/") });
+    await cluster.ok("POST txn", {
+      mutations: [...under("paid/dead/"), ...under("a/b/")],
+      label: "own",
+    });
+    await cluster.ok(`PUT kv/${key}`, 1);
+  }
+  const { versionstamp: revertTo } = await cluster.ok("POST txn", {
+    mutations: [{ op: "touch", key, ttl: "1h" }],
+  });
+  await cluster.ok(`POST history/${key}`, { revertTo });
+  await cluster.ok(`DELETE kv/${key}`);
+  await cluster.ok(`POST history/${key}`, { revertTo });
+  const keys = await cluster.keys();
+  equal(keys.length, 16);
+
+  deepEqual(await listed(cluster), {});
+  ok(!(await cluster.ok("GET ../metrics")).includes('queue="paid"'));
+  const { ready, dead, oldestAgeMs, items } = await cluster.ok("GET queue/paid?peek=2");
+  deepEqual([ready, dead, oldestAgeMs, items], [0, 0, null, []]);
+  equal((await cluster.call("POST queue/paid/take")).status, 204);
+  for (const action of ["purge", "purge?state=waiting", "redrive"]) {
+    await cluster.ok(`POST queues/paid/${action}`);
+  }
+  equal(await cluster.refusal(`DELETE queues/paid/jobs/${idOf(0)}`), "404 not_found");
+  equal(await cluster.refusal("POST queues/paid/release", { id: idOf(1, 1) }), "404 not_found");
+  deepEqual(await cluster.keys(), keys);
+  const { versions: [{ node, label, contentType }] } = await cluster.ok(
+    `GET history/a/b/${idOf(0)}`,
+  );
+  deepEqual([node.trim(), label, contentType], [node, "own", "text/plain"]);
+});
+
+Deno.test("results under the queue's own prefix hide no job, and leave its ID free", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  await addUnmarked(cluster, `q/${idOf(0)}`);
+  const { id, jobId } = await cluster.ok("POST queue/q/take");
+  const results = Array.from(
+    { length: 150 },
+    (_, at) => ({ op: "set", key: `q/${idOf(at)}`, value: 0 }),
+  );
+  const enqueue = { op: "enqueue", queue: "q", value: 1 };
+  const mutations = [...results, { op: "ack", queue: "q", id }, enqueue];
+  await cluster.ok("POST txn", { mutations }, { headers: { "idempotency-key": "results-1" } });
+  const requests: [string, unknown][] = [
+    [`POST queue/q?job_id=${jobId}`, 1],
+    ["POST txn", { mutations: [{ ...enqueue, jobId: idOf(1) }] }],
+    ["POST batch", { operations: [{ ...enqueue, jobId: idOf(2) }] }],
+  ];
+  for (const [line, body] of requests) await cluster.ok(line, body);
+  deepEqual(await listed(cluster), { q: 4 });
+  equal((await cluster.ok("GET queue/q?peek=9")).items.length, 4);
+  equal((await cluster.ok(`GET queues/q/jobs/${jobId}`)).value, 1);
+  await cluster.ok(`DELETE queue/q/${(await cluster.ok("POST queue/q/take")).id}`);
+  equal((await cluster.ok("POST queues/q/purge?state=waiting")).purged, 3);
+  deepEqual(await cluster.keys(), results.map(({ key }) => key));
+});
+
+Deno.test("an unmarked job stays one, however it is written", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  const set = (at: number): object => ({ op: "set", key: `q/${idOf(at)}`, value: {} });
+  const result = (at: number): object => ({ ...set(at), key: `paid/${idOf(at)}` });
+  for (const at of [0, 1, 2, 3]) await addUnmarked(cluster, `q/${idOf(at)}`);
+  const { versionstamp: revertTo } = await cluster.ok(`PUT kv/q/${idOf(0)}`, 1);
+  await cluster.ok(`DELETE kv/q/${idOf(0)}`);
+  await cluster.ok(`POST history/q/${idOf(0)}`, { revertTo });
+  await cluster.ok("POST batch", { operations: [result(0), { ...set(1), op: "merge" }] });
+  const headers = { "idempotency-key": `import-${crypto.randomUUID()}-1-0` };
+  await cluster.ok("POST batch", { operations: [set(4)] }, { headers });
+  await cluster.ok("POST txn", {
+    mutations: [set(5)],
+    label: "restore to 2026-01-01T00:00:00.000000Z",
+  });
+  deepEqual(await listed(cluster), { q: 6 });
+
+  await cluster.ok("POST txn", { mutations: [result(1), set(2)] });
+  const contentType = `text/${"x".repeat(245)}`;
+  await cluster.ok("POST txn", {
+    mutations: [result(2), {
+      op: "enqueue",
+      queue: "q",
+      value: "no space for the mark",
+      contentType,
+    }],
+  });
+  equal((await cluster.ok("POST queue/q/take?limit=9")).items.length, 7);
+});
+
+Deno.test("a token for several prefixes lists only its queues, also through a router", async () => {
+  const secret = "the-secret-of-the-operator";
+  using cluster = await LeaseCluster.open({
+    ...alone,
+    joining: ["router"],
+    tokensOf: () => [{ name: "operator", token: secret }],
+  });
+  cluster.headers = { authorization: `Bearer ${secret}` };
+  await cluster.ok("POST queue/private", 1);
+  const rights = ["paid/", "q/"].map((prefix) => ({ prefix, can: "write" }));
+  const { token } = await cluster.ok("POST admin/tokens", { name: "tenant", rights });
+  cluster.headers = { authorization: `Bearer ${token}` };
+  await cluster.scheduler.run(1_000);
+  for (const via of cluster.members) {
+    const { jobId } = await cluster.ok("POST queue/q", 1, { via });
+    await cluster.ok(`PUT kv/paid/${jobId}`, 1, { via });
+    equal(await cluster.refusal(`PUT kv/private/${jobId}`, 1, { via }), "403 forbidden");
+  }
+  deepEqual(await listed(cluster), { q: 2 });
+});
