@@ -1,5 +1,5 @@
 /**
- * Validates the names and IDs of leases, queues and jobs.
+ * Validates the names and IDs of leases, queues and jobs, and the due times of jobs.
  *
  * @module
  */
@@ -22,6 +22,14 @@ export function checkedJobId(jobId: string): string {
     ? JSON.stringify(jobId)
     : `a value of type ${typeof jobId}`;
   throw new AnkyloError("invalid", `Cannot use ${shown} as a job ID`);
+}
+
+/** Returns the `due` field of an enqueue. The server checks a string. @throws {AnkyloError} `invalid`. */
+export function checkedDue(due: Date | string): string {
+  // `instanceof` would reject a date of another realm, as under Jest.
+  const text = typeof due === "string" ? due : due?.toJSON?.();
+  if (typeof text === "string") return text;
+  throw new AnkyloError("invalid", "Invalid due: expected a valid Date or an RFC 3339 time");
 }
 
 /** Returns the name of a queue without a final slash. @throws {AnkyloError} `invalid`. */

@@ -56,8 +56,10 @@ interface Plan {
 
 const pausesMsDefault = [100, 1_000, 5_000, 30_000, 60_000];
 const dayMs = 86_400_000;
+const delayMsMax = 3_650 * dayMs;
 const jobIdSizeBytesMax = 128;
 const dead = "dead/";
+const timePattern = /^(\d{4}-\d\d-\d\d)[T ]\d\d:[\d:.]+(Z|[+-]\d\d:?\d\d)$/i;
 const itemPattern = /^(.*\/)([\da-f]{16})-([\da-f]{8})-(\d\d)$/s;
 
 /** Serves the routes of queues. */
@@ -272,7 +274,7 @@ export class MemoryQueues {
     prefix: string,
     enqueue: QueueMutation<"enqueue">,
   ): NewItem {
-    const { queue: _, jobId: givenId, delay = "0s", attempts = 6, backoff, ...value } = enqueue;
+    const { queue: _, jobId: givenId, delay, due: time, attempts = 6, backoff, ...value } = enqueue;
     const given = backoff === undefined
       ? pausesMsDefault
       : [backoff].flat().map((one) => msOf(one));
@@ -282,7 +284,13 @@ export class MemoryQueues {
     }
     const length = countOf(attempts, 99) - 1;
     const pausesMs = Array.from({ length }, (_, at) => given[Math.min(at, given.length - 1)]);
-    const due = this.#now() + msOf(delay, 30 * dayMs) * 1_000;
+    if (time !== undefined && delay !== undefined) {
+      throw refusal(400, "invalid_request", "Cannot enqueue with both due and delay");
+    }
+    const now = this.#now();
+    const due = time === undefined
+      ? now + msOf(delay ?? "0s", delayMsMax) * 1_000
+      : Math.max(now, dueMsOf(String(time)) * 1_000);
     const serial = this.#terms.size.toString(16).padStart(8, "0");
     const id = idOf({ due, serial, tries: 0 });
     const jobId = givenId === undefined ? id : jobIdOf(givenId);
@@ -344,7 +352,7 @@ export class MemoryQueues {
       : interrupted
       ? 0
       : pausesMs[item.tries - 1] ?? 0;
-    const pauseMs = delay === undefined ? backoffMs : msOf(delay, 30 * dayMs);
+    const pauseMs = delay === undefined ? backoffMs : msOf(delay, delayMsMax);
     const due = this.#now() + (isDead ? 0 : pauseMs * 1_000);
     const tries = isDead ? 0 : Math.max(0, item.tries - (isCounted ? 0 : 1));
     const id = (isDead ? dead : "") + idOf({ ...item, due, tries });
@@ -540,6 +548,16 @@ function msOf(duration: unknown, msMax = dayMs): number {
   const durationMs = parseDurationOrSeconds(duration);
   if (durationMs <= msMax) return durationMs;
   throw invalid(`the duration ${duration}`);
+}
+
+function dueMsOf(time: string): number {
+  const [, day] = timePattern.exec(time) ?? [];
+  const dueMs = Date.parse(time);
+  // `Date` reads 30 February as a day in March.
+  if (day && new Date(day).toJSON()?.startsWith(day) && dueMs <= Date.now() + delayMsMax) {
+    return dueMs;
+  }
+  throw invalid(`the time ${time}`);
 }
 
 function countOf(given: unknown, countMax: number): number {

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { checkedJobId, leaseIdOf } from "./identifiers.ts";
+import { checkedDue, checkedJobId, leaseIdOf } from "./identifiers.ts";
 import {
   afterAppend,
   afterArithmetic,
@@ -151,6 +151,7 @@ const queueOperations: { readonly [Name in QueueOp]: Row<Name> } = {
       jobId: checkedJobId,
       replace: asGiven,
       delay: asGiven,
+      due: checkedDue,
       attempts: asGiven,
       backoff: asGiven,
     },

@@ -19,8 +19,10 @@ export interface Enqueuing extends Retrying {
   readonly jobId?: string;
   /** Instead, replaces a waiting job with this `jobId`, or has a running one run once more with the new value. */
   readonly replace?: boolean;
-  /** Time before the item becomes available. */
+  /** Time before the item becomes available, up to ten years. */
   readonly delay?: Duration;
+  /** When it becomes available, instead of a `delay`. A string is an RFC 3339 time with an offset. */
+  readonly due?: Date | string;
 }
 
 /** Adds items in a commit. */

@@ -20,7 +20,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/keys/commands.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../wire/queue_item.ts";
 import {
-  queueDelayMsMax,
+  kvDelayMsMax,
   queuePauseCountMax,
   queuePauseMsMax,
   queueUndeliveredCountMax,
@@ -266,7 +266,7 @@ function messageOf(given: KvEnqueue, kv: KvDatabase, { nowMicros, versionNow }: 
   const { pausesMs } = given.pausesMs.length > 0 ? given : termsDefault;
   if (!undelivered.every(isKvKey)) refuse("Invalid key: it is not a list of key parts");
   // Clients refuse a longer delay, and their clocks may be ahead.
-  const delayMicros = Math.min(Math.max(0, dueMs * 1_000 - nowMicros), queueDelayMsMax * 1_000);
+  const delayMicros = Math.min(Math.max(0, dueMs * 1_000 - nowMicros), kvDelayMsMax * 1_000);
   const name = itemName({ due: versionNow + delayMicros, serial: newSerial(), tryCount: 0 });
   const terms = { pausesMs, undelivered: undelivered.map((key) => kv.storedKey(key)) };
   const value = withTerms({ bytes, contentType: contentTypeV8 }, terms);

@@ -10,7 +10,7 @@
  * @module
  */
 import { hashCount, hashOf, prefixRange } from "../node/mod.ts";
-import { newItemName, type NewJob } from "./enqueue.ts";
+import { dueOf, newItemName, type NewJob } from "./enqueue.ts";
 import { firstInShard } from "./moves.ts";
 import type { QueueStore } from "./store.ts";
 
@@ -78,5 +78,5 @@ export function shiftsOf(unplaced: UnplacedJobs, codes: readonly number[]): numb
 }
 
 function keyOf({ jobs, now, serials }: UnplacedJobs, at: number, shift: number): string {
-  return jobs[at].prefix + newItemName(now + jobs[at].delayMicros, serials[at] + shift);
+  return jobs[at].prefix + newItemName(dueOf(jobs[at], now), serials[at] + shift);
 }

@@ -35,6 +35,8 @@ export interface NewJob {
   /** The payload. */
   readonly value: NewValue;
   readonly delayMicros: number;
+  /** The time before which it does not run, if that was given instead of a delay. */
+  readonly dueMicros?: number;
   readonly retry: RetryPolicy | undefined;
   /** Given by the caller. */
   readonly jobId: string | undefined;
@@ -91,6 +93,12 @@ const lastDues = new WeakMap<QueueDatabase, number>();
 export function storedJob({ value, retry, jobId, rerunDue }: NewJob, hasIds: boolean): NewValue {
   const terms = jobId === undefined ? termsOf(retry) : { ...termsOf(retry), jobId, rerunDue };
   return (hasIds ? withParameter(value, terms) : undefined) ?? storedItem(value, terms);
+}
+
+/** Returns when a job that is enqueued at `now` is due. A time in the past does not let it overtake others. */
+export function dueOf({ delayMicros, dueMicros = 0 }: NewJob, now: number): number {
+  // Many jobs share a date, and serials alone would not keep their names distinct.
+  return dueMicros > now ? dueMicros + now % 1_000 : now + delayMicros;
 }
 
 /** Returns a due time after those of all items whose enqueue has been acknowledged, without their delays. */
@@ -190,7 +198,7 @@ export function planEnqueue(
   },
 ): EnqueuePlan {
   const { prefix, jobId } = job;
-  const due = now + job.delayMicros;
+  const due = dueOf(job, now);
   const shift = serialShiftOf(store, job, { due, serial });
   const id = newItemName(due, serial + shift);
   const key = prefix + id;

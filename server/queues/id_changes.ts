@@ -6,7 +6,14 @@
 import { type Check, type Mutation, type NewValue, newValueOf } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { deadFolder, isDeadQueue } from "../wire/queue_item.ts";
-import { type EnqueueOutcome, insertionOf, type NewJob, storedJob, vacancyOf } from "./enqueue.ts";
+import {
+  dueOf,
+  type EnqueueOutcome,
+  insertionOf,
+  type NewJob,
+  storedJob,
+  vacancyOf,
+} from "./enqueue.ts";
 import {
   type Holder,
   isExhausted,
@@ -94,18 +101,19 @@ export class IdChanges {
     job: NewJob,
     { id, now, hasIds }: { readonly id: string; readonly now: number; readonly hasIds: boolean },
   ): { readonly outcome: EnqueueOutcome; readonly holderId?: string } {
-    const { prefix, jobId, delayMicros } = job;
+    const { prefix, jobId } = job;
+    const due = dueOf(job, now);
     const holder = jobId === undefined ? undefined : this.#holderOf({ prefix, jobId });
     if (holder !== undefined) {
       if (!job.isReplacing) return { outcome: "duplicate", holderId: holder.id };
       requireLocal(this.#store, holder.entry);
       // A worker can acknowledge a delivery even after its lease has expired.
       if (holder.tryCount > 0 && holder.due % 2 === 0) {
-        this.#overwrite(holder, { ...job, rerunDue: delayMicros === 0 ? 0 : now + delayMicros });
+        this.#overwrite(holder, { ...job, rerunDue: due === now ? 0 : due });
         return { outcome: "rerun", holderId: holder.id };
       }
       // A job that went to the back of the queue each time might never run.
-      if (holder.tryCount === 0 && holder.due <= now && delayMicros === 0) {
+      if (holder.tryCount === 0 && holder.due <= now && due === now) {
         this.#overwrite(holder, job);
         return { outcome: "replaced", holderId: holder.id };
       }

@@ -24,6 +24,7 @@ import { versionNever } from "../wire/times.ts";
 import { readItem } from "./acknowledgement.ts";
 import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";
 import {
+  dueOf,
   type Enqueued,
   firstSerialOf,
   newItemName,
@@ -207,7 +208,7 @@ function planInsertions(
   const { shifts, codes } = colocationOf(store, given, { now, serials });
   const numbers = [now, ...codes];
   const holderIds = given.jobs.map((job, at) => {
-    const due = now + job.delayMicros;
+    const due = dueOf(job, now);
     const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
     const id = newItemName(due, serials[at] + shift);
     const { outcome, holderId } = changes.enqueue(job, {
@@ -247,10 +248,10 @@ function enqueuedOf(
 ): Enqueued[] {
   const rest = codes.values();
   const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
-  return jobs.map(({ prefix, jobId, delayMicros, isReplacing }, at) => {
+  return jobs.map(({ prefix, jobId, isReplacing }, at) => {
     const givenCode = jobId === undefined ? 1 : rest.next().value ?? 0;
     const code = hasGivenIds ? givenCode % outcomeUnit : (shifts.at(at) ?? 0) + 1;
-    const id = newItemName(now + delayMicros, serials[at] + Math.max(0, code - 1));
+    const id = newItemName(dueOf(jobs[at], now), serials[at] + Math.max(0, code - 1));
     if (isReplacing) {
       const outcome = outcomeCodes[Math.floor(givenCode / outcomeUnit)];
       return {

@@ -94,7 +94,9 @@ export const timeoutMsMax = 600_000;
 /** Longest time that a read waits for a change. */
 export const waitMsMax = 300_000;
 /** Longest delay of an item in a queue. */
-export const queueDelayMsMax = 30 * dayMs;
+export const queueDelayMsMax = 3_650 * dayMs;
+/** The same for a message of Deno KV. */
+export const kvDelayMsMax = 30 * dayMs;
 /** Longest time for which a worker has an item. */
 export const queueHoldMsMax = dayMs;
 /** Most pauses in the terms of an item. */

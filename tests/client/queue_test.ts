@@ -63,6 +63,38 @@ testBoth("results under the IDs of a job are no jobs", async (db) => {
   deepEqual([await db.count({}), await db.get(`jobs/${item.jobId}`)], [3, "edited"]);
 });
 
+testBoth("a job is due at a date, or after months", async (db) => {
+  const queue = db.queue("jobs");
+  const due = new Date(Date.now() + 400 * 86_400_000);
+  const dueOf = async (jobId: string): Promise<unknown> => (await queue.job(jobId))?.due;
+  for (const given of [due, due.toISOString(), due]) {
+    deepEqual(await dueOf((await queue.addJob(1, { due: given })).jobId), due);
+  }
+  await queue.add(1, { delay: "400d" });
+  await queue.add("first", { jobId: "a" });
+  await queue.add("overdue", { due: "2020-01-01T01:00:00+01:00" });
+  const items = await queue.take({ limit: 9 });
+  deepEqual(items.map(({ value }) => value), ["first", "overdue"]);
+  await db.atomic().enqueue(queue, 2, { jobId: "a", replace: true, due }).commit();
+  await queue.ack(items[0]);
+  await queue.release(items[1], { delay: "400d" });
+  for (
+    const given of [
+      new Date(NaN),
+      "2030-01-01",
+      "2030-01-01T08:00",
+      "2030-02-30T08:00Z",
+      "2999-01-01T08:00Z",
+      5,
+      null,
+    ]
+  ) {
+    await rejects(queue.add(1, { due: given as Date }), { code: "invalid" });
+  }
+  await rejects(queue.add(1, { due, delay: "1s" }), { code: "invalid" });
+  deepEqual(await depthOf(queue), [0, 6, 0, 0]);
+});
+
 testBoth("an item is extended, released, dead-lettered and redriven", async (db) => {
   const queue = db.queue<string>("jobs", { attempts: 2, backoff: ["0s"] });
   await queue.add("a");

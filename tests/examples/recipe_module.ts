@@ -31,6 +31,12 @@ export interface AccountEvent {
   readonly account: string;
 }
 
+export interface Schedule {
+  readonly queue: string;
+  readonly attempts?: number;
+  next(after: Date): Date;
+}
+
 /** The exports of the page. */
 export interface Recipes {
   follow(db: Client, prefix: string, copy: Copy, signal: AbortSignal): Promise<void>;
@@ -44,6 +50,13 @@ export interface Recipes {
   relay(db: Client, send: (event: AccountEvent, eventId: string) => Promise<void>): QueueWorker;
   saveArticle(db: Client, id: string, text: string): Promise<void>;
   indexArticles(db: Client, index: (id: string, text?: string) => Promise<void>): QueueWorker;
+  readonly monthlyReport: Schedule;
+  planNext(db: Client, schedule: Schedule, now?: Date): Promise<Date>;
+  startPlanner(
+    db: Client,
+    schedule: Schedule,
+    onError: (error: unknown) => void,
+  ): () => Promise<void>;
   cancelOrder(db: Client, id: string): Promise<boolean>;
   campaign(
     db: Client,

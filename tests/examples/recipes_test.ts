@@ -5,7 +5,7 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { type Client, connect, type HeldLock } from "../../client/mod.ts";
+import { type Client, connect, type HeldLock, type QueueWorker } from "../../client/mod.ts";
 import { patient } from "../client/stand_ins.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { locked } from "../support/lockfile.ts";
@@ -47,6 +47,8 @@ Deno.test(
         "stock is never oversold, even if the server crashes": checkStock,
         "the outbox delivers one event for each account": checkOutbox,
         "edits during a run are indexed by one more run": checkIndex,
+        "a schedule outlasts failed, dead and interrupted runs, and a downtime": checkSchedule,
+        "planners enqueue each occurrence once, also after an error": checkPlanners,
         "an order is either cancelled or taken": checkCancellation,
         "an election has one leader at a time": checkElection,
         "a former leader cannot write, and is elected again later": checkFormerLeader,
@@ -187,6 +189,74 @@ async function checkCancellation({ recipes, db, callers }: Setup): Promise<void>
       state: taken ? "placed" : "cancelled",
     }]);
   }
+}
+
+async function checkSchedule({ recipes, db, callers }: Setup): Promise<void> {
+  const schedule = { ...recipes.monthlyReport, attempts: 2 };
+  const queue = db.queue<string>(schedule.queue);
+  const plan = (now?: Date): Promise<Date[]> =>
+    Promise.all(callers.map((caller) => recipes.planNext(caller, schedule, now)));
+  const runs: string[] = [];
+  const ran = (run: string): Promise<unknown> =>
+    untilPasses(() => Promise.resolve(ok(runs.includes(run))));
+  const start = (): QueueWorker[] =>
+    callers.map((caller) =>
+      caller.queue<string>(schedule.queue).work(async ({ value, tries, signal }) => {
+        const run = `${value.slice(0, 7)} try ${tries}`;
+        const isRepeated = runs.includes(run);
+        runs.push(run);
+        if (/^2020-(02 try 1|03)/.test(run)) throw new Error("failed");
+        if (!run.startsWith("2020-04") || isRepeated) return;
+        await new Promise((resolve) => signal.addEventListener("abort", resolve));
+      }, { onError() {} })
+    );
+
+  const first = start();
+  for (
+    const [day, lastRun] of [["01-31", "02 try 2"], ["02-01", "03 try 2"], ["03-01", "04 try 1"]]
+  ) {
+    await plan(new Date(`2020-${day}`));
+    await ran(`2020-${lastRun}`);
+    // An instance that restarts with a slow clock.
+    await plan(new Date(`2020-${day}`));
+  }
+  await Promise.all(first.map((worker) => worker.stop({ grace: "1ms" })));
+  await plan(new Date("2020-04-01"));
+
+  const [due] = await plan(new Date(Date.now() + 86_400_000));
+  const second = start();
+  await untilPasses(async () =>
+    deepEqual((await queue.peek()).map(({ jobId }) => jobId), [due.toISOString()])
+  );
+  await Promise.all(second.map((worker) => worker.stop()));
+  deepEqual(runs.map((run) => run.slice(5)).sort(), [
+    "02 try 1",
+    "02 try 2",
+    "03 try 1",
+    "03 try 2",
+    "04 try 1",
+    "04 try 1",
+    "05 try 1",
+  ]);
+  deepEqual((await queue.dead.peek()).map(({ jobId }) => jobId), ["2020-03-01T00:00:00.000Z"]);
+  deepEqual((await queue.job(due.toISOString()))?.due, due);
+}
+
+async function checkPlanners({ recipes, db, callers }: Setup): Promise<void> {
+  const [runs, errors]: unknown[][] = [[], []];
+  const next = (after: Date): Date => {
+    if (errors.length === 0) throw new Error("failed");
+    return new Date((Math.floor(Number(after) / 100) + 1) * 100);
+  };
+  await using _ = db.queue("ticks").work(({ jobId }) => runs.push(jobId));
+  for (const [planners, runCount] of [[callers.slice(0, 1), 2], [callers, 4]] as const) {
+    const stops = planners.map((caller) =>
+      recipes.startPlanner(caller, { queue: "ticks", next }, (error) => errors.push(error))
+    );
+    await untilPasses(() => Promise.resolve(ok(runs.length >= runCount)))
+      .finally(() => Promise.all(stops.map((stop) => stop())));
+  }
+  deepEqual([runs, errors.length], [[...new Set(runs)].sort(), 1]);
 }
 
 async function checkElection({ recipes, db, callers }: Setup): Promise<void> {

@@ -36,6 +36,7 @@ import { actionPathOf, bareName, pathOf } from "./queue_paths.ts";
 
 interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly delay?: string;
+  readonly due?: string;
   readonly lease?: string;
   readonly wait?: string;
   readonly limit?: number;
@@ -73,6 +74,10 @@ export function defineQueue(group: Command, io: CliIo): void {
       "replace that job if it is waiting, or have it run once more if it is running",
     )
     .option("--delay <duration>", "time before the item becomes available", duration)
+    .addOption(
+      new Option("--due <time>", "when it becomes available, such as 2030-01-01T08:00:00Z")
+        .conflicts("delay"),
+    )
     .option("--attempts <n>", "deliveries before it is dead-lettered (default 6)", wholeNumber(1))
     .option("--backoff <durations>", "delays between attempts, such as 1s,1m; the last repeats")
     .action(async (queue: string, value: string | undefined, options: QueueOptions) => {
@@ -81,10 +86,11 @@ export function defineQueue(group: Command, io: CliIo): void {
       }
       const { body, contentType } = await givenValue(io, value, options);
       const request = { method: "POST", headers: { "content-type": contentType }, body } as const;
-      const { delay, attempts, backoff, jobId } = options;
+      const { delay, due, attempts, backoff, jobId } = options;
       const added = await clientOf(io, options).json(
         withQuery(pathOf(queue), {
           delay,
+          due,
           attempts: attempts?.toString(),
           backoff,
           job_id: jobId,

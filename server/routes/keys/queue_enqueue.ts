@@ -40,6 +40,7 @@ import {
   required,
   schemaOf,
   text,
+  textField,
   time,
   unreadable,
   type ValuesOf,
@@ -56,6 +57,7 @@ import {
   queuePauseCountMax,
 } from "../../wire/limits.ts";
 import { isDeadQueue, parseDeliveryId, termsDefault } from "../../wire/queue_item.ts";
+import { momentHint, parseTime } from "../../wire/times.ts";
 import { committedOf, refusalOf, runCommand } from "./commands.ts";
 import { explainOutage } from "./queue_outage.ts";
 import { jobIdText, prefixOf } from "./queue_requests.ts";
@@ -120,7 +122,14 @@ const jobId: Field<string> = {
   parse: (given) => checkedJobId(plainBytes.parse(given)),
 };
 
-const optionFields = { delay: time(0, queueDelayMsMax), backoff };
+const due: Field<number> = {
+  ...textField("an RFC 3339 time, such as 2030-01-01T08:00:00Z", parseTime, {
+    format: "date-time",
+  }),
+  hintOf: (given) => /[-/:]/.test(given) ? momentHint(given) : "",
+};
+
+const optionFields = { delay: time(0, queueDelayMsMax), due, backoff };
 
 /** The options of a new job, as query parameters. */
 export const itemFields = {
@@ -162,7 +171,7 @@ export const ackSchema: JsonSchema = schemaOf(ackFields);
 export function newJob(
   exchange: Exchange,
   { prefix, value }: { readonly prefix: string; readonly value: NewValue },
-  { delay: delayMs = 0, attempts, backoff, jobId, replace: isReplacing }: Omit<
+  { delay: delayMs, due: dueMicros, attempts, backoff, jobId, replace: isReplacing }: Omit<
     ValuesOf<typeof enqueueFields>,
     "op" | "queue"
   >,
@@ -175,13 +184,24 @@ export function newJob(
     attempts: attempts ?? termsDefault.pausesMs.length + 1,
     backoffMs: backoff ?? termsDefault.pausesMs,
   };
-  const delayMicros = delayMs * 1_000;
+  if (dueMicros !== undefined && delayMs !== undefined) {
+    throw new RequestError("invalid_request", "Cannot enqueue with both due and delay");
+  }
+  if (
+    dueMicros !== undefined &&
+    dueMicros > exchange.context.database.versionNow + queueDelayMsMax * 1_000
+  ) {
+    const message = `Cannot enqueue a job that is due in over ${durationText(queueDelayMsMax)}`;
+    throw new RequestError("invalid_request", message);
+  }
+  const delayMicros = (delayMs ?? 0) * 1_000;
   const job: Enqueue = {
     op: "enqueue",
     key: prefix,
     prefix,
     value,
     delayMicros,
+    dueMicros,
     retry,
     jobId,
     isReplacing,

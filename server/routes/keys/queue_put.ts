@@ -23,6 +23,7 @@ export const enqueueRoute = route({
   summary: "Enqueue an item",
   parameters: {
     delay: "Time before the item becomes available",
+    due: "When the item becomes available, instead of a delay",
     attempts: "Deliveries before the item moves to the dead-letter queue; 6 by default",
     backoff: "Delays between attempts, separated by commas; the last one repeats",
     job_id: "ID of the job; nothing is added while a job with it is waiting or running",

@@ -330,3 +330,30 @@ Deno.test("a new home runs the jobs of a lost one, and adopts the rest after the
     equal((await west(adopt)).body.adopted, 2);
     equal((await west(take)).body.value, 2);
   }));
+
+Deno.test("a link keeps results apart from jobs, and carries refusals and dates", () =>
+  withClusters(pair, async ({ all, east, west }) => {
+    const due = new Date(all.clock.wallMicros() / 1_000 + 100 * 86_400_000).toISOString();
+    await east(`${enqueue}?due=${due}&job_id=dated`, {});
+    await east(enqueue, {});
+    const { id, jobId } = (await east(take)).body;
+    await east(release, { id, refused: true, delay: "1h" });
+    await east(`PUT /v1/kv/paid/${jobId}`, {});
+    await all.link("east", "west");
+    await all.settled();
+    for (const [send, key] of [[east, `paid/${id}`], [west, `paid/${jobId}`]] as const) {
+      const mutations = [{ op: "merge", key, value: { n: 1 }, upsert: true }];
+      equal((await send("POST /v1/txn", { mutations })).status, 200);
+    }
+    await all.settled();
+    const refusedIn = async (send: Send): Promise<unknown> =>
+      (await send("GET /v1/queues")).body.queues.map((
+        { name, refused }: Reply["body"],
+      ) => [name, refused]);
+    deepEqual([await refusedIn(east), await refusedIn(west)], [[["mail", 1]], [[
+      "mail",
+      undefined,
+    ]]]);
+    await west(`${adopt}&force`);
+    deepEqual([await refusedIn(west), await countsIn(west)], [[["mail", 1]], { delayed: 2 }]);
+  }));

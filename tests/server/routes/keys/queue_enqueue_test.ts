@@ -127,7 +127,9 @@ Deno.test("an invalid enqueue names its field", async () => {
     ["value", undefined],
     ["key", "a"],
     ["ttl", "1m"],
-    ["delay", "31d"],
+    ["delay", "3651d"],
+    ["due", "2030-01-01"],
+    ["due", "5m"],
     ...[0, 100, "3"].map((given) => ["attempts", given] as const),
     ...["", [], "1,5", "2d", ["1s", null], Array(11).fill(1)].map((given) =>
       ["backoff", given] as const
@@ -212,4 +214,24 @@ Deno.test("a transaction searches no shard for the jobs of a queue that is confi
   const mutations = [{ op: "set", key, value: 1 }, enqueue(1, { queue: "{q}" })];
   equal((await json(h, "POST /v1/txn", { body: { mutations } })).ids.length, 1);
   ok(tried.size <= 2, `${tried.size}`);
+});
+
+Deno.test("a dated job waits through idle months, and a retry reports the same ID", async () => {
+  const h = harness();
+  const waitMs = 200 * 86_400_000;
+  const due = new Date(h.clock.wallMicros() / 1_000 + waitMs).toISOString();
+  const jobs = [{ op: "enqueue", queue: "jobs", value: 1, due }];
+  const requests = {
+    [`queue/jobs?due=${due}`]: 1,
+    txn: { mutations: jobs },
+    batch: { operations: jobs },
+  };
+  for (const [path, body] of Object.entries(requests)) {
+    const send = (): Promise<unknown> => json(h, `POST /v1/${path}`, { body, key: "dated-job" });
+    deepEqual(await send(), await send());
+  }
+  h.clock.advance(waitMs - 10);
+  deepEqual(await takeAll(h), []);
+  h.clock.advance(20);
+  equal((await takeAll(h)).length, 3);
 });
