@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { timeText } from "../../../server/wire/times.ts";
 import { wasAdded } from "../shards/queue_history.ts";
 import type { Job } from "../shards/queue_history_types.ts";
 import { backoffMs, type Queue, type QueueLedger } from "./queue_ledger.ts";
@@ -20,7 +21,8 @@ interface NewJob {
     readonly queue: string;
     readonly value: string;
     readonly attempts: number;
-    readonly delay: string;
+    readonly delay?: string;
+    readonly due?: string;
     readonly backoff: string;
     readonly jobId: string | undefined;
   };
@@ -67,8 +69,9 @@ export class QueueProducers {
       const others = choice === 3 ? [this.#drawJob(this.#ledger.drawQueue(), otherId)] : [];
       return await this.#transact([first, ...others]);
     }
-    const { value, attempts, delay, backoff } = first.operation;
-    const query = `attempts=${attempts}&delay=${delay}&backoff=${backoff}` +
+    const { value, attempts, delay, due, backoff } = first.operation;
+    const time = due === undefined ? `delay=${delay}` : `due=${due}`;
+    const query = `attempts=${attempts}&${time}&backoff=${backoff}` +
       (jobId === undefined ? "" : `&job_id=${encodeURIComponent(jobId)}`);
     const codes = jobId === undefined ? [] : ["upgrading"];
     this.#record(
@@ -108,7 +111,8 @@ export class QueueProducers {
     const delayMs = random.below(3) === 0 ? random.below(1_000) : 0;
     const attempts = 1 + random.below(3);
     const job = this.#ledger.addJob(queue, { attempts, delayMs, jobId });
-    const terms = { attempts, delay: `${delayMs}ms`, backoff: `${backoffMs}ms`, jobId };
+    const time = delayMs % 2 === 0 ? { delay: `${delayMs}ms` } : { due: timeText(job.notBefore) };
+    const terms = { attempts, ...time, backoff: `${backoffMs}ms`, jobId };
     const operation = { op: "enqueue", queue: queue.name, value: job.name, ...terms } as const;
     return { queue, job, operation };
   }

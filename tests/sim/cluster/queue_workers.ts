@@ -224,8 +224,10 @@ export class QueueWorkers {
     const { queue, delivery, id } = lease;
     const isDelayed = kind !== "dead" && random.below(kind === "failed" ? 2 : 4) === 0;
     const delay = isDelayed ? `${random.below(500)}ms` : undefined;
+    // For a job with several attempts, a refusal is an interruption with a delay.
+    const isRefused = lease.job.attempts > 1 && (isDelayed || lease.job.deliveries.length === 2);
     const outcome = kind === "interrupted"
-      ? { interrupted: true }
+      ? { interrupted: !isRefused, refused: isRefused }
       : { reason: "failed", dead: kind === "dead" };
     delivery.release = { kind };
     const reply = await requests.idempotent<Committed & { due: string; dead: boolean }>(

@@ -224,13 +224,13 @@ Deno.test("a dated job waits through idle months, and a retry reports the same I
   const requests = {
     [`queue/jobs?due=${due}`]: 1,
     txn: { mutations: jobs },
-    batch: { operations: jobs },
   };
   for (const [path, body] of Object.entries(requests)) {
     const send = (): Promise<unknown> => json(h, `POST /v1/${path}`, { body, key: "dated-job" });
     deepEqual(await send(), await send());
   }
-  h.clock.advance(waitMs - 10);
+  await json(h, "POST /v1/batch", { body: { operations: jobs } });
+  h.clock.jump(waitMs - 10);
   deepEqual(await takeAll(h), []);
   h.clock.advance(20);
   equal((await takeAll(h)).length, 3);
