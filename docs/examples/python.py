@@ -144,7 +144,9 @@ class Client:
                 logging.warning("An attempt has failed: %r", error)
                 if job:
                     # `refused` does not count the attempt. If this fails, the job lease expires.
-                    body = {"id": job["id"], "reason": repr(error)[:200], "refused": is_outage}
+                    body = {"id": job["id"], "reason": repr(error)[:200]}
+                    if is_outage:
+                        body["refused"] = True
                     with suppress(Refused, Unavailable):
                         self.send("POST", f"/v1/queues/{name}/release", body)
                 stop.wait(1 if job is None else 0)

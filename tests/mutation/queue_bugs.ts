@@ -40,7 +40,7 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: "queues: an enqueue does not check that its job ID is free",
     file: "server/queues/enqueue.ts",
-    find: "[...free, ...vacancyOf(prefix, jobId, null)]",
+    find: "[...free, ...vacancyOf(prefix, jobId, { plainVersion })]",
     replace: "free",
     tests: jobs,
   },
@@ -54,9 +54,16 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: "queues: an interrupted release uses an attempt",
     file: "server/queues/deliveries.ts",
-    find: "isInterrupted ? Math.max(0, usedCount - 1) : usedCount",
+    find: "isCounted ? usedCount : Math.max(0, usedCount - 1)",
     replace: "usedCount",
     tests: jobs,
+  },
+  {
+    name: "queues: a job that is overwritten beside a result becomes plain data",
+    file: "server/access/gate.ts",
+    find: "hasJobs ? options",
+    replace: "false ? options",
+    tests: ["tests/server/queues/plain_keys_test.ts"],
   },
   {
     name: "queues: a purge of waiting jobs removes running ones",

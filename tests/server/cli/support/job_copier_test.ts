@@ -115,10 +115,10 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
     await step("a job of an older release is found by its serial", async (queue) => {
       const keyOf = (due: number, tryCount: number): string =>
         `${queue.name}/${itemName({ due, serial: "0000abcd", tryCount })}`;
-      await user.batch({ op: "set", key: keyOf(1, 0), value: 1 });
+      await json(["import", "-"], JSON.stringify({ key: keyOf(1, 0), value: 1 }));
       const file = await queue.export();
       await queue.drop();
-      await user.batch({ op: "set", key: keyOf(2, 1), value: 1 });
+      await json(["import", "-"], JSON.stringify({ key: keyOf(2, 1), value: 1 }));
       equal((await json(["import", "-"], file)).existingJobs, 1);
       equal(await errorOf(user.cli(["undelete", keyOf(1, 0)])), "refused");
       deepEqual(await queue.keys(), [keyOf(2, 1)]);
