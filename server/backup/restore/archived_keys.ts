@@ -21,7 +21,7 @@ import {
   treeRange,
   userKeyOf,
 } from "../../../sharding/shard/model/key_codec.ts";
-import { decodeValue } from "../../../sharding/shard/model/value.ts";
+import { decodeValue, isPlainWriter, valueWriter } from "../../../sharding/shard/model/value.ts";
 
 /** An archive, and a place for the pieces on their way out of it. */
 export interface ArchiveReading {
@@ -99,7 +99,9 @@ export async function* archivedKeys(
       const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
       if (kind === EntryKind.tombstone || merge.isDropped) continue;
       const value = decodeValue(source.slice(valueStart, valueEnd), version);
-      if ((value.expiresAt ?? Infinity) > to) yield { key: userKeyOf(key), ...value };
+      if ((value.expiresAt ?? Infinity) <= to) continue;
+      const isPlain = isPlainWriter(valueWriter(source, valueStart, valueEnd));
+      yield { key: userKeyOf(key), ...value, ...isPlain && { isPlain } };
     }
   } finally {
     disk.removeDirectory(directory);

@@ -16,6 +16,7 @@
 import { keyDetails } from "../../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
 import { durationText, timeText } from "../../wire/times.ts";
+import { hasPlainType, withoutPlainType } from "../../wire/plain_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
@@ -168,7 +169,7 @@ async function writeDifferences(
     restoredLocks: 0,
   };
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
-  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`));
+  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`, { withPlainTypes: true }));
   const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
   const then = past.entries();
   using jobs = new JobRestore(client, {
@@ -264,18 +265,21 @@ async function writeBack(
   let length = 0;
   let checkCount = 0;
   let tookMs = 0;
+  // The label tells the node whether keys with the names of items are jobs, so a step has only one kind.
+  let stepKind: "jobs" | "plain" | undefined;
   const commit = async () => {
     if (step.length === 0) return;
     // As long as the last one took.
     if (tookMs > 0) await new Promise((resolve) => setTimeout(resolve, tookMs));
     const startMs = performance.now();
-    const done = await commitStep(client, step, label);
+    const done = await commitStep(client, step, stepKind === "plain" ? `${label}, no jobs` : label);
     tookMs = performance.now() - startMs;
     versionstamp = done.versionstamp ?? versionstamp;
     writtenCount += done.writtenCount;
     left.push(...done.left);
     progress.update(writtenCount + left.length);
     step = [];
+    stepKind = undefined;
     length = checkCount = 0;
   };
   try {
@@ -285,10 +289,13 @@ async function writeBack(
       const added = (value?.valueBase64.length ?? 0) + keyBase64.length +
         (writes === undefined ? 0 : JSON.stringify(writes).length);
       const addedChecks = 1 + (writes?.checks.length ?? 0);
+      const kind = writes ? "jobs" : value && hasPlainType(value) ? "plain" : undefined;
+      if (kind && stepKind && kind !== stepKind) await commit();
       if (checkCount + addedChecks > transactionCheckCountMax || length + added > stepLengthMax) {
         await commit();
       }
       step.push(difference);
+      stepKind ??= kind;
       length += added;
       checkCount += addedChecks;
     }
@@ -350,7 +357,7 @@ async function commitStep(
 
 function mutationOf({ keyBase64, value, expiresAt }: Difference): object {
   if (value === undefined) return { op: "delete", keyBase64 };
-  return { op: "set", keyBase64, ...value, ttl: expiresAt && ttlText(expiresAt) };
+  return { op: "set", keyBase64, ...withoutPlainType(value), ttl: expiresAt && ttlText(expiresAt) };
 }
 
 /** Returns the time that a value has left. Rounded up: it may live a moment too long, but never too short. */

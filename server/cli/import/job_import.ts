@@ -6,6 +6,7 @@
 import { isCompanion, type JobCopy } from "../../wire/job_copy.ts";
 import { transactionCheckCountMax } from "../../wire/limits.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
+import { hasPlainType } from "../../wire/plain_type.ts";
 import {
   jobCheckCountMax,
   JobCopier,
@@ -34,7 +35,8 @@ const done: OperationResult = { status: 200 };
 /** Tells whether a change writes an item, a record or a marker. */
 export function isJobChange(change: Change): change is JobChange {
   const { id, operation } = change;
-  return operation.op === "set" && (isItemKey(id) || isCompanion(id, operation.contentType));
+  return operation.op === "set" && !hasPlainType(operation) &&
+    (isItemKey(id) || isCompanion(id, operation.contentType));
 }
 
 export class JobImport {

@@ -6,6 +6,7 @@
  */
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
+import { hasPlainType, withoutPlainType } from "../../wire/plain_type.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -119,14 +120,16 @@ export class ImportSender {
   async #attempt(batch: Batch, indexes: readonly number[]): Promise<OperationResult[] | CliError> {
     const operations = indexes.map((index) => batch.operations[index]);
     const isRead = operations[0].op === "get";
+    // A node lets only keys that start with `import-` create unmarked jobs (`queue_batch.ts`).
+    const kind = operations.some(hasPlainType) ? "plain" : "import";
     const request = {
       method: "POST",
       handlesOverload: true,
       headers: {
-        "idempotency-key": `import-${batch.id}-${indexes.length}-${indexes[0]}`,
+        "idempotency-key": `${kind}-${batch.id}-${indexes.length}-${indexes[0]}`,
         "ankylo-timeout": "60s",
       },
-      json: { operations },
+      json: { operations: operations.map(withoutPlainType) },
     } as const;
     try {
       const response = isRead

@@ -8,12 +8,11 @@ import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseRecord, recordKey } from "../../wire/job_keys.ts";
 import { isMarked, isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
-import { queueItemCountMax } from "../../wire/limits.ts";
+import { hasPlainType } from "../../wire/plain_type.ts";
 import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { pathOf } from "./queue_paths.ts";
 
 /** A job as a take or a listing shows it. */
 export interface ListedJob extends EntryFields {
@@ -56,17 +55,18 @@ async function withoutPlain(
   entries: readonly EntryFields[],
 ): Promise<readonly EntryFields[]> {
   if (entries.every((entry) => isMarked(valueOf(entry)))) return entries;
-  const query = queryOf({ peek: String(Math.min(entries.length, queueItemCountMax)) });
-  const { items, ready, delayed, leased, remote = 0 } = await client.json(pathOf(queue) + query, {
-    accepted: [400, 404, 405],
+  const query = queryOf({
+    start: `${queue}/0`,
+    end: `${queue}/0g`,
+    limit: String(entries.length),
+    keys_only: "true",
   });
-  if (!Array.isArray(items)) return entries;
-  const keys = items.map(({ id }) => `${queue}/${id}`);
-  const isCut = keys.length < Number(ready) + Number(delayed) + Number(leased) + Number(remote);
-  return entries.filter((entry) => {
-    const { key = "" } = entry;
-    return isMarked(valueOf(entry)) || keys.includes(key) || (isCut && key > (keys.at(-1) ?? ""));
-  });
+  const plain = new Set<string | undefined>();
+  for await (const line of client.lines(`/v1/kv${query}`, { withPlainTypes: true })) {
+    const entry: EntryFields = JSON.parse(line);
+    if (hasPlainType(entry)) plain.add(entry.key);
+  }
+  return entries.filter(({ key }) => !plain.has(key));
 }
 
 function jobOf(entry: EntryFields, queue: string, now: number): StoredJob | undefined {

@@ -20,6 +20,7 @@ import {
   recordKeyOf,
 } from "../../wire/job_copy.ts";
 import { type JobRecord, parseRecord } from "../../wire/job_keys.ts";
+import { hasPlainType } from "../../wire/plain_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";
 import { JobLedger } from "./job_ledger.ts";
@@ -57,7 +58,7 @@ export const jobCheckCountMax = 3;
 
 /** Returns the job in an entry; undefined for any other key. */
 export function jobIn(key: string, value: EncodedValue): JobCopy | undefined {
-  const item = parseItemKey(key);
+  const item = hasPlainType(value) ? undefined : parseItemKey(key);
   return item && jobCopyOf(item, decoded(value));
 }
 
@@ -189,11 +190,11 @@ export class JobCopier {
         at,
         exact: "true",
       });
-      for await (const line of this.#client.lines(`/v1/kv${query}`)) {
+      for await (const line of this.#client.lines(`/v1/kv${query}`, { withPlainTypes: true })) {
         const entry: EntryFields = JSON.parse(line);
         const { key, keyBase64 } = entry;
         const item = parseItemKey(prefixText(key ?? keyBase64, key === undefined));
-        if (item?.queue !== queue) continue;
+        if (item?.queue !== queue || hasPlainType(entry)) continue;
         const value = { bytes: storedBytes(line, entry), contentType: entry.contentType ?? "" };
         this.#ledger.add("cluster", jobCopyOf(item, value));
       }

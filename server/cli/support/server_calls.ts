@@ -31,6 +31,7 @@ import { serverUrl } from "../../config/values.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { proxyNote } from "../../wire/proxy.ts";
 import { type Fetch, trustingFetch } from "../../wire/trusting_fetch.ts";
+import { plainTypesPreference } from "../../wire/plain_type.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -209,10 +210,17 @@ export class ServerCalls {
    *
    * @throws {CliError} if the stream breaks off. The entries before are right, but incomplete.
    */
-  lines(path: WithQuery<"/v1/kv">): AsyncGenerator<string> {
+  lines(
+    path: WithQuery<"/v1/kv">,
+    { withPlainTypes }: { readonly withPlainTypes?: boolean } = {},
+  ): AsyncGenerator<string> {
+    const headers = {
+      accept: "application/x-ndjson",
+      ...withPlainTypes && { prefer: plainTypesPreference },
+    };
     return listLines({
       urlCount: this.urls.length,
-      open: (path) => this.send(path, { headers: { accept: "application/x-ndjson" } }),
+      open: (path) => this.send(path, { headers }),
       failOver: (stream) => this.failOver(stream),
     }, path);
   }

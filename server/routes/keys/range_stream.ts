@@ -27,6 +27,7 @@ import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/time
 import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
+import { plainTypesPreference, withPlainType } from "../../wire/plain_type.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -133,7 +134,9 @@ export class RangePieces implements Pieces {
   async next(deadlineMs?: number): Promise<readonly StoredEntry[]> {
     const { clock } = this.#exchange.context;
     const { isReverse, isKeysOnly } = this.#request;
+    const hasPlainTypes = this.#exchange.header("prefer")?.includes(plainTypesPreference);
     const { entries, hasMore } = await readsOf(this.#exchange).scan(this.#rest, {
+      withOwners: hasPlainTypes,
       deadlineMs: deadlineMs ?? clock.monotonicMs() + timeoutMsDefault,
       limit: Math.min(pieceEntryCountMax, this.#leftCount),
       sizeBytesMax: pieceSizeBytesMax,
@@ -149,7 +152,7 @@ export class RangePieces implements Pieces {
     this.#leftCount -= entries.length;
     this.isOver = !hasMore || last === undefined || this.#leftCount === 0;
     this.#rest = restOf(this.#rest, { last: last?.key, isReverse });
-    return entries;
+    return hasPlainTypes ? entries.map(withPlainType) : entries;
   }
 
   end(): void {

@@ -112,6 +112,30 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
       }
     });
 
+    await step("results under job IDs come back as data, beside an unmarked job", async (queue) => {
+      const id = itemName({ due: 1, serial: "0000abcd", tryCount: 0 });
+      await json(["import", "-"], JSON.stringify({ key: `${queue.name}/${id}`, value: 1 }));
+      const values = [{ value: { n: 1 } }, { value: "é" }, { valueBase64: "AP8=" }];
+      for (const [at, value] of values.entries()) {
+        await user.batch({ op: "set", key: `${queue.name}/paid${at}/${id}`, ...value });
+      }
+      const stored = async (): Promise<unknown> =>
+        (await user.http(`GET /v1/kv?prefix=${queue.name}/`)).entries.map((entry: Json) => ({
+          ...entry,
+          versionstamp: "",
+        }));
+      const [before, file, to] = [await stored(), await queue.export(), await now()];
+      for (const args of [["import", "-"], ["restore", "--to", to, `--prefix=${queue.name}/`]]) {
+        await queue.drop();
+        await user.cli(args, file);
+        const { queues } = await user.http(`GET /v1/queues?prefix=${queue.name}/`);
+        deepEqual([queues.map(({ name }: Json) => name), await stored()], [[queue.name], before]);
+      }
+      await user.cli(["import", "-", "--verify"], file);
+      equal((await json(["queue", "list", queue.name])).items.length, 1);
+      deepEqual((await json(["queue", "list", `${queue.name}/paid0`])).items, []);
+    });
+
     await step("a job of an older release is found by its serial", async (queue) => {
       const keyOf = (due: number, tryCount: number): string =>
         `${queue.name}/${itemName({ due, serial: "0000abcd", tryCount })}`;
