@@ -19,8 +19,8 @@ export type WithQuery<Path extends string> = Path | `${Path}?${string}`;
 
 export type Method = ApiRoute["method"];
 
-/** The paths that have a route for a method. */
-export type PathFor<Given extends Method> = WithQuery<
+/** The paths that have a route for a method. If a route has lost its type, only `app.ts` reports an error. */
+export type PathFor<Given extends Method> = string extends ApiRoute["path"] ? string : WithQuery<
   Filled<Extract<ApiRoute, { method: Given }>["path"]>
 >;
 
