@@ -147,6 +147,9 @@ export class DrivenArchive {
         memory: new MemoryBudget(1_048_576),
         blockCache: new BlockCache(0),
         executor: new InlineCompactionExecutor({ disk, clock }),
+        onFatal(error) {
+          throw error;
+        },
       });
       const settled = () => Math.min(...driven.replicas.map(({ closedVersion }) => closedVersion));
       const versions = new GivenVersions(oracleOver(clock), clock, settled);
