@@ -42,15 +42,20 @@ export async function planAcknowledgement(
   };
 }
 
-/** Acknowledges an item that was patched or replaced after a plan. Returns undefined if deleting its key is enough. */
+/** Acknowledges an item, and plans again while it is being patched or replaced. A retry gets the same result. */
 export async function acknowledgeChanged(
   store: QueueStore,
   key: string,
-): Promise<CommandResult | undefined> {
+  request?: RequestIdentity,
+): Promise<CommandResult> {
   for (let count = 0; count < replanCountMax; count++) {
     const command = await planAcknowledgement(store, key, { deadlineMs: store.deadlineMs });
-    const result = command && await store.submit(command, { purpose: "write" });
-    if (result?.outcome !== "check_failed") return result;
+    const result = await store.submit(command ?? { kind: "delete", key }, {
+      // Attempt 0 is the first plan, and attempt 1 the shared acknowledgement.
+      request: attemptOf(request, 2 + count),
+      purpose: "write",
+    });
+    if (result.outcome !== "check_failed") return result;
   }
   throw contention();
 }

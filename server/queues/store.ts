@@ -65,7 +65,7 @@ export interface QueueStore {
   /** Returns whether every member can answer the retry of a bulk enqueue into one shard (`colocation.ts`). */
   mayColocateBulk(): boolean;
   mayWrite(key: string): boolean;
-  submit(transaction: Transaction, options: CommitOptions): Promise<CommandResult>;
+  submit(command: Command, options: CommitOptions): Promise<CommandResult>;
   /** Returns the error for a transaction that was not applied. */
   errorOf(result: Exclude<CommandResult, Committed>, key?: string): Error;
   /** Called when an invariant fails in work that no caller waits for. */

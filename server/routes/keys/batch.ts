@@ -195,7 +195,7 @@ export const batchRoutes = [workerRoute({
         // Others may have taken the room meanwhile.
         if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
         if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
-        const settled = await settleQueueResults(exchange, operations, results);
+        const settled = await settleQueueResults(exchange, operations, { results, request });
         const final = ackedKeys &&
           await orEarlierResults(exchange, ackedKeys, { request, results: settled });
         return answerUnlessMismatch(exchange, asked, final ?? settled, shape);

@@ -14,7 +14,6 @@ import {
   ShardError,
   traitsOf,
 } from "../../node/mod.ts";
-import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   acknowledgeChanged,
@@ -165,7 +164,10 @@ export function refusingUnread(plain: PlainKeys | undefined, refusalOf: Refusing
 export function settleQueueResults(
   exchange: Exchange,
   operations: readonly BatchOperation[],
-  results: readonly BatchOperationResult[],
+  { results, request }: {
+    readonly results: readonly BatchOperationResult[];
+    readonly request?: RequestIdentity;
+  },
 ): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
   const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
     one.kind === "write" && one.result.outcome === "check_failed";
@@ -204,8 +206,11 @@ export function settleQueueResults(
     if (!isOpen) return one;
     try {
       if (plan === undefined) {
-        const result = await acknowledgeChanged(storeOf(exchange), key) ??
-          await submit(exchange, { kind: "delete", key });
+        const result = await acknowledgeChanged(
+          storeOf(exchange),
+          key,
+          request && identityAt(request, at),
+        );
         return { kind: "write", result };
       }
       const reading = { deadlineMs: exchange.deadlineMs };

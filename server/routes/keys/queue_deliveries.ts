@@ -32,7 +32,7 @@ import { queueDelayMsMax, queueHoldMsMax } from "../../wire/limits.ts";
 import { deleted, described, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
-import { committedOf, runCommand } from "./commands.ts";
+import { committedOf } from "./commands.ts";
 import { identityOfWrite } from "./key.ts";
 import { routeAdvice, warnOfMistypedPath } from "./mistyped_queues.ts";
 import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
@@ -113,11 +113,9 @@ export function ackRoute(reclaimer: QueueReclaimer) {
       const isMove = command.kind === "transaction" && command.isMove;
       const first = await (isMove ? reclaimer.observe(queueOfKey(key), submitting) : submitting);
       const result = first.outcome === "check_failed"
-        ? await acknowledgeChanged(storeOf(exchange), key)
+        ? await acknowledgeChanged(storeOf(exchange), key, request)
         : first;
-      const committed = result === undefined
-        ? await runCommand(exchange, { kind: "delete", key }, { key })
-        : committedOf(exchange, command, result, key);
+      const committed = committedOf(exchange, command, result, key);
       const isDeleted = isAcknowledged(committed);
       if (!isDeleted) warnOfMistypedPath(exchange);
       const versionstamp = versionstampText(committed.version);

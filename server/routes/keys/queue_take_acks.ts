@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type CommandResult, ShardError } from "../../node/mod.ts";
 import {
@@ -119,7 +118,7 @@ async function acknowledgeAll(
   };
   const runOne = async (key: string): Promise<void> => {
     const result = await reclaimer.observe(prefix, acknowledgeChanged(store, key), () => false);
-    note(key, result ?? await submit(exchange, { kind: "delete", key }), false);
+    note(key, result, false);
   };
   const runGroup = async (group: readonly string[]): Promise<void> => {
     const shared = group.length > 1 && await acknowledgeTogether(store, group, undefined);

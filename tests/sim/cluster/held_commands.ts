@@ -14,26 +14,35 @@ const waitMsMax = 20_000;
 export class HeldCommands {
   readonly #scheduler: Scheduler;
   readonly #run = LocalDatabase.prototype.run;
+  readonly #batch = LocalDatabase.prototype.batch;
   readonly #arrived = Promise.withResolvers<void>();
   readonly #released = Promise.withResolvers<void>();
   readonly #results: Promise<unknown>[] = [];
   #isHolding = true;
 
-  constructor(scheduler: Scheduler, isHeld: (command: Command) => boolean = () => true) {
+  constructor(
+    scheduler: Scheduler,
+    isHeld: (command: Command) => boolean = () => true,
+    { holdsBatches = false } = {},
+  ) {
     this.#scheduler = scheduler;
     const run = this.#run;
-    const intercept = (
-      command: Command,
-      propose: () => ReturnType<typeof run>,
-    ): ReturnType<typeof run> => {
-      if (!this.#isHolding || !isHeld(command)) return propose();
+    const batch = this.#batch;
+    const intercept = <Result>(
+      isChosen: () => boolean,
+      propose: () => Promise<Result>,
+    ): Promise<Result> => {
+      if (!this.#isHolding || !isChosen()) return propose();
       const result = this.#released.promise.then(propose);
       this.#results.push(result);
       this.#arrived.resolve();
       return result;
     };
     LocalDatabase.prototype.run = function (command, options) {
-      return intercept(command, () => run.call(this, command, options));
+      return intercept(() => isHeld(command), () => run.call(this, command, options));
+    };
+    LocalDatabase.prototype.batch = function (operations, options) {
+      return intercept(() => holdsBatches, () => batch.call(this, operations, options));
     };
   }
 
@@ -53,5 +62,6 @@ export class HeldCommands {
 
   [Symbol.dispose](): void {
     LocalDatabase.prototype.run = this.#run;
+    LocalDatabase.prototype.batch = this.#batch;
   }
 }

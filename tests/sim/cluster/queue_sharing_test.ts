@@ -174,3 +174,31 @@ Deno.test("a shared acknowledgement is one commit, which only its own retries re
   const twice = await scheduler.until(send("twice", [single, single]));
   deepEqual(twice.map(({ deleted }) => deleted), [true, false]);
 });
+
+// Guarantee: REQ-2
+Deno.test("an acknowledgement that races with a replacement gives its retry the same result", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  const { scheduler } = cluster;
+  for (const jobId of ["route", "batch"]) {
+    const put = (value: number): Promise<unknown> =>
+      cluster.ok("POST txn", {
+        mutations: [{ op: "enqueue", queue: "q", jobId, value, replace: true }],
+      });
+    await put(1);
+    const [item] = await scheduler.until(take(cluster, "limit=1"));
+    const sending = { headers: { "idempotency-key": jobId } };
+    const send = async (): Promise<{ deleted: boolean }> =>
+      jobId === "batch"
+        ? (await acknowledge(cluster, [item], sending))[0]
+        : (await cluster.send(`DELETE queue/q/${item.id}`, sending)).body;
+    using held = new HeldCommands(scheduler, () => true, { holdsBatches: true });
+    const first = send();
+    await held.untilHeld();
+    await put(2);
+    await held.release();
+    const result = await scheduler.until(first);
+    equal(result.deleted, true);
+    deepEqual(await scheduler.until(send()), result);
+    deepEqual(valuesOf(await scheduler.until(take(cluster, "limit=2&wait=1s"))), [2]);
+  }
+});
