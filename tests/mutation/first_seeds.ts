@@ -7,7 +7,7 @@
  * @module
  */
 import { SeededRandom } from "../../storage/env/mod.ts";
-import { drawFounderCount, drawRunKind, isIdleSeed } from "../sim/cluster/run_kind.ts";
+import { drawRunKind, isIdleSeed } from "../sim/cluster/run_kind.ts";
 import { simulateCluster } from "../sim/cluster/simulate_cluster.ts";
 import { drawSwarm } from "../sim/cluster/swarm.ts";
 import { numbersTo } from "../support/share.ts";
@@ -17,7 +17,7 @@ for (const seed of numbersTo(100).filter((seed) => !isIdleSeed(seed))) {
   const kind = drawRunKind(random);
   const shards = kind.shardCount > 1 ? "several shards" : "one shard";
   const { workloads } = drawSwarm(random.fork("swarm"), kind);
-  const voters = `${drawFounderCount(random, kind)} voters`;
+  const voters = `${kind.nodeCount} voters`;
   Deno.test(`seed ${seed} (${voters}, ${shards}; ${workloads.join(", ")})`, async () => {
     await simulateCluster(seed);
   });

@@ -62,6 +62,7 @@ import { queueBugs } from "./queue_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
+import { swarmBugs } from "./swarm_bugs.ts";
 import { switchoverBugs } from "./switchover_bugs.ts";
 
 const crashPoints = ["tests/sim/crash_points_test.ts"];
@@ -713,4 +714,5 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...mistakeBugs,
   ...simulatedBugs,
   ...simBugs,
+  ...swarmBugs,
 ];

@@ -14,7 +14,10 @@ export const gateSeedCounts = { cluster: 48, switchover: 50 } as const;
 export const sweepPercentages = {
   cluster: 42,
   switchover: 13,
-  dense: 33,
+  dense: 21,
+  workload: 6,
+  engine: 4,
+  membership: 2,
   lone: 5,
   links: 4,
   tokens: 3,

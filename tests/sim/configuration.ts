@@ -64,7 +64,12 @@ type Options = Partial<NodeOptions>;
 /** Each knob draws a group of options, and returns the fields that it replaces. */
 const knobs = {
   "tree shape": (random, { tree }) => ({
-    tree: drawTreeOptions(random, tree?.memtableSizeBytesMax),
+    // The final check of disk use needs autovacuum at full speed.
+    tree: {
+      ...drawTreeOptions(random, tree?.memtableSizeBytesMax),
+      isAutovacuumOn: true,
+      vacuumIoBytesPerSecond: 0,
+    },
   }),
   "log writes": (random, { log }) => ({
     log: {
@@ -175,7 +180,7 @@ export function drawTreeOptions(
     slowdownMsMax: one([0, 2]),
     isAutovacuumOn: one([true, true, true, false]),
     autovacuumDeadRatio: one([0.05, 0.25, 0.55]),
-    vacuumIoBytesPerSecond: one([0, 1_000_000]),
+    vacuumIoBytesPerSecond: one([0, 50_000, 1_000_000]),
   };
 }
 

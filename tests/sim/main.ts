@@ -19,6 +19,9 @@ import { type Simulator, simulatorNamed, simulators } from "./simulators.ts";
 const { values } = parseArgs({
   options: {
     lone: { type: "boolean" },
+    engine: { type: "boolean" },
+    workload: { type: "boolean" },
+    membership: { type: "boolean" },
     links: { type: "boolean" },
     tokens: { type: "boolean" },
     switchover: { type: "boolean" },

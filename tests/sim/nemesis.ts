@@ -4,9 +4,10 @@
  * @module
  */
 import type { Random } from "../../storage/env/mod.ts";
+import { drawOne } from "./configuration.ts";
 import type { Damage } from "./disk_damage.ts";
 import { damages, processKill } from "./disk_damage.ts";
-import type { OperationKind } from "./disk_faults.ts";
+import type { FaultRule, OperationKind } from "./disk_faults.ts";
 import { quiet } from "./script.ts";
 import type { SimNode } from "./single_node.ts";
 
@@ -14,6 +15,10 @@ import type { SimNode } from "./single_node.ts";
 export type Ending = { readonly kind: "close" } | {
   readonly kind: "crash";
   readonly damage: Damage;
+  /** The disk operation that the crash waits for. */
+  readonly during?: FaultRule;
+  /** Set if that operation fails, and the crash follows it. */
+  readonly isFailing: boolean;
 };
 
 /** Counts what was done, by name. */
@@ -55,6 +60,25 @@ const failingKinds: readonly OperationKind[] = [
   "read",
 ];
 
+/** The faults that can strike during a life. */
+export const strikeNames: readonly string[] = [
+  "disk full",
+  "slow disk",
+  "clock jump",
+  "flipped read",
+  "failed operation",
+];
+
+/** Settings of the nemesis of one life. */
+export interface NemesisOptions {
+  readonly random: Random;
+  readonly pace: Pace;
+  readonly table: FaultTable;
+  readonly durationMs: number;
+  /** Some of `strikeNames`. */
+  readonly strikes: readonly string[];
+}
+
 /** The shared state through which a nemesis slows a disk, and says how long its work is felt. */
 export interface Pace {
   latencyMs: number;
@@ -76,19 +100,36 @@ export function note(table: FaultTable, name: string): void {
 
 /** Draws how a life ends. */
 export function drawEnding(random: Random, table: FaultTable): Ending {
-  if (random.below(4) === 0) {
+  const cause = drawOne(random, [
+    "close",
+    "kill",
+    "failure",
+    "failure",
+    "power loss",
+    "power loss",
+  ]);
+  if (cause === "close") {
     note(table, "close");
     return { kind: "close" };
   }
-  const damage = random.below(3) === 0 ? processKill : damages[random.below(damages.length)];
+  const damage = cause === "power loss" ? drawOne(random, damages) : processKill;
   note(table, `crash ${damage.bytes}`);
-  return { kind: "crash", damage };
+  const isFailing = cause === "failure";
+  const during = isFailing || random.below(2) === 0 ? drawDiskOperation(random) : undefined;
+  return { kind: "crash", damage, during, isFailing };
+}
+
+/** Draws one of the next disk operations of some kind. Most are syncs, which decide what a crash leaves. */
+export function drawDiskOperation(random: Random): FaultRule {
+  const skipCount = drawOne(random, [0, 0, 1, 2, 5]);
+  if (random.below(3) === 0) return { kinds: [drawOne(random, failingKinds)], skipCount };
+  return { kinds: ["sync"], path: drawOne(random, [/\.log$/, undefined]), skipCount };
 }
 
 /** Sets faults off during one life of a node, until the clock of its process stops. */
 export async function runNemesis(
   node: SimNode,
-  options: { random: Random; pace: Pace; table: FaultTable; durationMs: number },
+  options: NemesisOptions,
 ): Promise<void> {
   const { random, durationMs } = options;
   const faultCount = random.below(4);
@@ -100,29 +141,29 @@ export async function runNemesis(
 
 async function strike(
   node: SimNode,
-  options: { random: Random; pace: Pace; table: FaultTable; durationMs: number },
+  options: NemesisOptions,
 ): Promise<void> {
   const { random, pace, table, durationMs } = options;
   const { disk, clock } = node;
-  const choice = random.below(10);
+  const name = drawOne(random, options.strikes);
   // A fault that was set before may still lie in wait.
   const isDoomed = pace.troubledUntilMs === Infinity;
   pace.troubledUntilMs = Infinity;
-  if (choice < 3) {
+  if (name === "disk full") {
     note(table, "disk full");
     disk.capacityBytes = disk.usedBytes() + random.below(6_000);
     disk.isFullLate = random.below(2) === 0;
     await clock.sleep(random.below(durationMs));
     disk.capacityBytes = Infinity;
-  } else if (choice < 5) {
+  } else if (name === "slow disk") {
     note(table, "slow disk");
     pace.latencyMs = 5 + random.below(2_000);
     await clock.sleep(random.below(durationMs));
     pace.latencyMs = 0.2;
-  } else if (choice < 6) {
+  } else if (name === "clock jump") {
     note(table, "clock jump");
     clock.jump(random.below(7_200_000) - 3_600_000);
-  } else if (choice < 7) {
+  } else if (name === "flipped read") {
     note(table, "flipped read");
     // Nobody knows when it is met.
     return disk.faults.add({ effect: "flip", skipCount: random.below(20) });

@@ -59,6 +59,7 @@ export class SimDisk implements Disk {
   readonly truncatedFiles: Set<number> = new Set();
   readonly #options: SimDiskOptions;
   readonly #locks = new Set<string>();
+  #awaited: { readonly plan: FaultPlan; readonly resolve: () => void } | undefined;
   #operationCount = 0;
   #openFileCount = 0;
   #isFrozen = false;
@@ -91,6 +92,11 @@ export class SimDisk implements Disk {
   /** The power goes: synchronous calls throw {@linkcode PowerLossError}, others never end. */
   freeze(): void {
     this.#isFrozen = true;
+  }
+
+  /** Resolves when a matching operation begins, so that a crash can interrupt it. Replaces an earlier wait. */
+  nextOperation(rule: Pick<FaultRule, "kinds" | "path" | "skipCount">): Promise<void> {
+    return new Promise((resolve) => this.#awaited = { plan: new FaultPlan([rule]), resolve });
   }
 
   /** Returns the size of all files, in whole pages. */
@@ -260,6 +266,7 @@ export class SimDisk implements Disk {
     if (this.#options.keepTrace) this.trace.push(`${operation.number} ${kind} ${path}`);
     this.#options.onOperation?.(operation);
     if (this.#isFrozen) throw new PowerLossError();
+    if (this.#awaited?.plan.meet(operation) !== undefined) this.#awaited.resolve();
     const rule = this.faults.meet(operation);
     if (rule !== undefined && !options.isDeferred) throw failure(operation, rule);
     return { operation, rule };

@@ -12,14 +12,25 @@ import { ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import type { Random } from "../../storage/env/mod.ts";
+import {
+  type Configuration,
+  drawConfiguration,
+  drawNodeOptions,
+  drawOne,
+  drawSize,
+  drawSubset,
+  drawTreeOptions,
+  type Limits,
+} from "./configuration.ts";
 import { runClient } from "./clients.ts";
 import type { ClientStage } from "./stage.ts";
 import { crashed, processKill } from "./disk_damage.ts";
 import { DiskImage } from "./disk_image.ts";
 import { History, timeErrorMicros } from "./history.ts";
+import { KeyRange } from "./key_range.ts";
 import { judgeLife, noCounts } from "./judge.ts";
 import type { Life, LifeCounts, LifeTruth, SettledTime } from "./judge.ts";
-import { drawEnding, runNemesis, runVacuums } from "./nemesis.ts";
+import { drawEnding, runNemesis, runVacuums, strikeNames } from "./nemesis.ts";
 import type { Ending, FaultTable, Pace } from "./nemesis.ts";
 import { worldsFailure } from "./recovered.ts";
 import { RetentionBounds } from "./retention_bounds.ts";
@@ -27,7 +38,7 @@ import { Scheduler } from "./scheduler.ts";
 import { quiet } from "./script.ts";
 import { SimClock } from "./sim_clock.ts";
 import { SimDisk } from "./sim_disk.ts";
-import { SimNode, tinyTree } from "./single_node.ts";
+import { SimNode } from "./single_node.ts";
 import { checkSpace } from "./space_invariant.ts";
 import { Timeline } from "./timeline.ts";
 import { drawWatcher, runWatcher } from "./watchers.ts";
@@ -47,6 +58,7 @@ export interface SimulationReport extends Readonly<LifeCounts> {
 interface World extends LifeTruth {
   readonly scheduler: Scheduler;
   readonly random: Random;
+  readonly configuration: Configuration;
   readonly workload: Workload;
   readonly faults: FaultTable;
   readonly watchers: Watcher[];
@@ -59,7 +71,18 @@ interface World extends LifeTruth {
   life: Life | undefined;
 }
 
-const lifeCountMax = 5;
+/** A client reads all keys in one page, and some versions must leave the retention. */
+const limits: Limits = {
+  keyCount: { max: 400 },
+  valueSizeBytesMax: { min: 1 },
+  retentionMs: { max: 15_000 },
+};
+/** The values of one transaction fit the smallest log segment. */
+const transactionSizeBytesMax = 3_600;
+
+/** Most lives are short, so that a crash meets what the last recovery has left. */
+const lifeDurationsMsMax = [5, 5, 50, 50, 1_000, 1_000, 20_000];
+const lifeCountMax = 24;
 const openTriesMax = 5;
 const watcherCountMax = 5;
 
@@ -68,9 +91,6 @@ const aheadMicros = 5_000;
 
 /** Time for a watch to deliver a commit, on a healthy node. */
 const watchMsMax = 60_000;
-
-/** Queues so small that a slow consumer reads the tree. */
-const tinyWatch = { queueEventCountMax: 4, queueSizeBytesMax: 600, pieceEventCountMax: 5 };
 
 /** Longest pauses of clients. Some are so long that the node is idle. */
 const thinks = [60, 60, 60, 3_000];
@@ -88,12 +108,19 @@ const startMs = 1_500;
 /** Runs one seed. Rejects where anything is not as it should be. */
 export async function simulate(seed: number): Promise<SimulationReport> {
   const random = new SeededRandom(seed);
+  const configuration = drawConfiguration(random, limits);
+  const { keysPerTransactionMax, valueSizeBytesMax } = configuration;
   const world: World = {
+    configuration,
     scheduler: new Scheduler(),
     random,
     workload: new Workload(random.fork("workload"), {
-      keyCount: 10 + random.below(80),
-      valueSizeBytesMax: 20 + random.below(300),
+      ...configuration,
+      range: new KeyRange(random.fork("keys"), configuration),
+      valueSizeBytesMax: Math.min(
+        valueSizeBytesMax,
+        transactionSizeBytesMax / keysPerTransactionMax,
+      ),
     }),
     faults: new Map(),
     watchers: [],
@@ -111,7 +138,7 @@ export async function simulate(seed: number): Promise<SimulationReport> {
   for (let index = 0; index < watcherCount; index++) {
     world.watchers.push(drawWatcher(random, world.workload));
   }
-  const lifeCount = 2 + random.below(lifeCountMax - 1);
+  const lifeCount = drawSize(random, lifeCountMax / 3, lifeCountMax);
   for (let life = 0; life < lifeCount; life++) await runLife(world);
   await judgeLast(world);
   checkVacuity(world.counts);
@@ -133,8 +160,9 @@ async function runLife(world: World): Promise<void> {
   const { node, retentionMs, watchLagMsMax } = await openNode(world, pace);
   await scheduler.until(judgeLife(node, world, { life: world.life, retentionMs }));
   const stage = stageOf(world, node, pace);
-  const durationMs = 100 + random.below(20_000);
-  const nemesis = { random: random.fork(`nemesis ${scheduler.nowMs}`), pace, durationMs };
+  const durationMs = 1 + random.below(drawOne(random, lifeDurationsMsMax));
+  const strikes = drawSubset(random.fork("faults"), strikeNames, { countMin: 2 });
+  const nemesis = { random: random.fork(`nemesis ${scheduler.nowMs}`), pace, durationMs, strikes };
   const ending = drawEnding(random, world.faults);
   const vacuums = {
     random: random.fork(`vacuums ${scheduler.nowMs}`),
@@ -149,6 +177,14 @@ async function runLife(world: World): Promise<void> {
   ];
   let settled: SettledTime | undefined;
   await scheduler.run(durationMs);
+  if (ending.kind === "crash" && ending.during !== undefined) {
+    pace.troubledUntilMs = Infinity;
+    if (ending.isFailing) node.disk.faults.add(ending.during);
+    await scheduler.until(
+      Promise.race([node.disk.nextOperation(ending.during), node.clock.sleep(500)]),
+    );
+    if (ending.isFailing) await scheduler.run(2 * pace.latencyMs);
+  }
   stage.isOver = true;
   if (ending.kind === "close" && node.fatal === undefined) {
     node.disk.faults.clear();
@@ -234,19 +270,19 @@ async function openNode(
       disk.faults.add({ skipCount: random.below(60) });
     }
     const clockJumpMs = random.below(4) === 0 ? random.below(7_200_000) - 3_600_000 : 0;
-    const retentionMs = random.below(500);
+    const { retentionMs = 0, log, watch, blockCacheBytes = 0 } = drawNodeOptions(
+      random,
+      world.configuration,
+    );
     const options = {
+      log,
+      watch,
+      blockCacheBytes,
       upkeepMs: 100 + random.below(5_000),
       watchLagMsMax: random.below(3) === 0 ? 200 + random.below(2_000) : 600_000,
-      watch: random.below(3) === 0 ? {} : tinyWatch,
     };
     const workMs = [0, 0.3, 1.5][random.below(3)];
-    const tree = {
-      ...tinyTree,
-      isAutovacuumOn: random.below(4) > 0,
-      autovacuumDeadRatio: 0.05 + random.fraction() / 2,
-      vacuumIoBytesPerSecond: [0, 1_000_000, 50_000][random.below(3)],
-    };
+    const tree = drawTreeOptions(random);
     try {
       const given = { clockJumpMs, retentionMs, workMs, tree, options };
       const node = await scheduler.until(SimNode.open({ disk, scheduler, random, ...given }));

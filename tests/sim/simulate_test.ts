@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { fewOf, numbersTo, withShare } from "../support/share.ts";
+import { fewOf, isLongRun, numbersTo, withShare } from "../support/share.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import type { LifeCounts } from "./judge.ts";
 import { faultNames } from "./nemesis.ts";
@@ -24,7 +24,7 @@ const least: Partial<Record<keyof LifeCounts, number>> = {
 // Guarantee: DUR-2, CON-1
 Deno.test(
   "one node keeps its word under faults by chance",
-  withShare({ few: 2, sweep: Infinity }, async (share) => {
+  withShare({ few: isLongRun ? 12 : 2, sweep: Infinity }, async (share) => {
     const faults = new Set<string>();
     const counts = noCounts();
     for (const seed of share.of(numbersTo(120))) {

@@ -8,11 +8,14 @@ import type { ClusterReport } from "./cluster/cluster_report.ts";
 import { denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
+import { simulateMembership } from "./cluster/simulate_membership.ts";
+import { simulateWorkload } from "./cluster/simulate_workload.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
 import { faultNames } from "./nemesis.ts";
 import { simulate } from "./simulate.ts";
+import { simulateEngine } from "./simulate_engine.ts";
 import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
 
 /** What one seed has done. */
@@ -60,6 +63,27 @@ export const simulators: readonly Simulator[] = [
       const possible = faultNames.map((name): [string, number] => [name, 0]);
       return { counts: new Map([...possible, ...report.faults, ...Object.entries(checked)]) };
     },
+  },
+  {
+    name: "engine",
+    flags: ["--engine"],
+    weight: sweepPercentages.engine,
+    run: async (seed) => ({ counts: await simulateEngine(seed) }),
+  },
+  {
+    name: "workload",
+    flags: ["--workload"],
+    weight: sweepPercentages.workload,
+    async run(seed) {
+      const counts = Object.entries(await simulateWorkload(seed));
+      return { counts: new Map(counts.filter(([, count]) => count > 0)) };
+    },
+  },
+  {
+    name: "membership",
+    flags: ["--membership"],
+    weight: sweepPercentages.membership,
+    run: async (seed, tell) => ({ counts: await simulateMembership(seed, tell) }),
   },
   {
     name: "links",

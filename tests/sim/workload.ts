@@ -14,6 +14,7 @@ import type {
   NewValue,
 } from "../../sharding/shard/api/database.ts";
 import type { RequestIdentity, RetentionTerm } from "../../sharding/shard/api/database.ts";
+import type { KeyRange } from "./key_range.ts";
 import type { Model } from "./model.ts";
 
 /** Rules that overlap, and one that no key is under. */
@@ -29,6 +30,10 @@ export interface WorkloadOptions {
   readonly keyCount: number;
   /** The longest value, in bytes. */
   readonly valueSizeBytesMax: number;
+  /** 4 by default. */
+  readonly keysPerTransactionMax?: number;
+  /** The source of key numbers. They are uniform by default. */
+  readonly range?: KeyRange;
 }
 
 /** Makes commands, the same for the same seed. */
@@ -44,7 +49,7 @@ export class Workload {
 
   /** Returns a key by chance. */
   key(): string {
-    const number = this.#random.below(this.#options.keyCount);
+    const number = this.#options.range?.next() ?? this.#random.below(this.#options.keyCount);
     // A third holds arithmetic's numbers, so that `add` mostly meets what it can work on.
     const prefix = number % 3 === 0 ? "count" : "key";
     return `${prefix}/${String(number).padStart(4, "0")}`;
@@ -117,7 +122,9 @@ export class Workload {
   }
 
   #transaction(seen: Model): Command {
-    const many = <T>(make: () => T) => Array.from({ length: this.#random.below(4) }, make);
+    const { keysPerTransactionMax = 4 } = this.#options;
+    const many = <T>(make: () => T) =>
+      Array.from({ length: this.#random.below(keysPerTransactionMax) }, make);
     const checks = many((): Check => {
       const key = this.key();
       return { key, version: seen.get(key)?.version ?? null };

@@ -16,106 +16,12 @@ import {
   directory,
   drain,
   EngineModel,
-  expectSame,
   memoryDisk,
   openEngine,
   textAt,
   tinyOptions,
 } from "../support/storage/engine_fixture.ts";
-import * as fc from "../support/fast_check.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
-
-const keyArbitrary = fc.integer({ min: 0, max: 30 }).map((n) => `k${String(n).padStart(2, "0")}`);
-const writeArbitrary = fc.record({
-  key: keyArbitrary,
-  value: fc.option(fc.string({ unit: "binary-ascii", maxLength: 200 }), { nil: undefined }),
-});
-const stepArbitrary = fc.oneof(
-  {
-    weight: 12,
-    arbitrary: fc.array(writeArbitrary, { minLength: 1, maxLength: 8 })
-      .map((writes) => ({ kind: "apply" as const, writes })),
-  },
-  {
-    weight: 1,
-    arbitrary: fc.array(writeArbitrary, { minLength: 1, maxLength: 4 })
-      .map((writes) => ({ kind: "retract" as const, writes })),
-  },
-  { weight: 2, arbitrary: fc.constant({ kind: "hold" as const }) },
-  { weight: 1, arbitrary: fc.constant({ kind: "vacuum" as const }) },
-  { weight: 1, arbitrary: fc.constant({ kind: "flush" as const }) },
-  { weight: 1, arbitrary: fc.constant({ kind: "settle" as const }) },
-  { weight: 1, arbitrary: fc.constant({ kind: "cursor" as const }) },
-  { weight: 1, arbitrary: fc.constant({ kind: "reopen" as const }) },
-);
-
-Deno.test("Engine agrees with a sorted map over writes, snapshots, flushes, compactions and reopens", async () => {
-  await fc.assert(
-    fc.asyncProperty(fc.array(stepArbitrary, { minLength: 20, maxLength: 120 }), async (steps) => {
-      const disk = memoryDisk();
-      const model = new EngineModel();
-      let engine = await openEngine({ disk });
-      let held: number[] = [];
-      let open: { cursor: ReturnType<typeof engine.cursor>; wanted: string[] }[] = [];
-      const closeCursors = () => {
-        for (const { cursor, wanted } of open) {
-          equal(drain(cursor).join("\n"), wanted.join("\n"), "a cursor sees its snapshot");
-        }
-        open = [];
-      };
-      for (const step of steps) {
-        const { lastVersion } = engine.applied;
-        if (step.kind === "apply") {
-          await engine.admission();
-          model.write(applyEntry(engine, step.writes), step.writes);
-        } else if (step.kind === "retract") {
-          for (const { key, value = "" } of step.writes) {
-            const bytes = latin1Bytes(value);
-            engine.write(key, lastVersion + 1, EntryKind.value, bytes, 0, bytes.length);
-          }
-          engine.retract();
-        } else if (step.kind === "hold") {
-          engine.hold({ version: lastVersion, kind: "test", owner: "test" });
-          held.push(lastVersion);
-        } else if (step.kind === "vacuum") {
-          applyEntry(engine, [], Math.min(engine.oldestHeldVersion() ?? lastVersion, lastVersion));
-        } else if (step.kind === "flush") {
-          await engine.flush();
-          equal(engine.durableIndex, engine.applied.index);
-        } else if (step.kind === "settle") {
-          for (let turn = 0; turn < 20; turn++) {
-            await new Promise((resolve) => setImmediate(resolve));
-          }
-        } else if (step.kind === "cursor") {
-          const range = { start: "k05", end: "k25", version: lastVersion };
-          open.push({
-            cursor: engine.cursor({ ...range, reverse: open.length % 2 === 1 }),
-            wanted: open.length % 2 === 1
-              ? model.range(range.start, range.end, lastVersion).reverse()
-              : model.range(range.start, range.end, lastVersion),
-          });
-        } else {
-          closeCursors();
-          await engine.close();
-          equal(disk.openFileCount, 0);
-          engine = await openEngine({ disk });
-          equal(engine.durableIndex, engine.applied.index);
-          model.cutBack(engine.applied.lastVersion);
-          held = held.filter((version) => version <= engine.applied.lastVersion);
-        }
-        const watermark = engine.applied.horizons.userVersion;
-        for (const version of [engine.applied.lastVersion, ...held.slice(-2)]) {
-          if (version >= watermark) expectSame(engine, model, version);
-        }
-      }
-      closeCursors();
-      deepEqual((await engine.check()).problems, []);
-      await engine.close();
-      equal(disk.openFileCount, 0);
-    }),
-    { numRuns: 60 },
-  );
-});
 
 async function settled(): Promise<void> {
   for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));

@@ -15,23 +15,39 @@ const breakShare = 15;
 /** A stream notices this soon that its node has died. */
 const resetMs = 500;
 
+/** How a process reaches the cluster. */
+export interface NetworkOptions {
+  /** The position of the only node that it knows. It knows all by default. */
+  readonly nodeAt?: number;
+  /** The fraction of complete responses that is lost, beside the connections that break. */
+  readonly lossRate?: number;
+}
+
 /** Carries the requests of one process. */
 export class ClientNetwork {
   /** One for each member at the start. Like DNS names, they follow changes of the membership. */
   readonly urls: readonly string[];
   readonly #stage: ClusterStage;
   readonly #clock: MemberClock;
+  readonly #lossRate: number;
   readonly #connections: HttpConnections;
   /** Closes each open stream at its node. */
   readonly #streams = new Set<() => void>();
   #cut: (PromiseWithResolvers<void> & { readonly passesRequests: boolean }) | undefined;
 
-  constructor(stage: ClusterStage, clock: MemberClock) {
+  constructor(
+    stage: ClusterStage,
+    clock: MemberClock,
+    { nodeAt, lossRate = 0 }: NetworkOptions = {},
+  ) {
     const { scheduler, random, members } = this.#stage = stage;
     this.#clock = clock;
+    this.#lossRate = lossRate;
     this.#connections = new HttpConnections(scheduler, random, breakShare);
     const first = random.below(members().length);
-    this.urls = members().map((_, at, { length }) => `http://node:${1 + (first + at) % length}`);
+    this.urls = nodeAt !== undefined
+      ? [`http://node:${1 + nodeAt}`]
+      : members().map((_, at, { length }) => `http://node:${1 + (first + at) % length}`);
   }
 
   /** Holds back all responses, and optionally lets requests through, until `heal`. */
@@ -82,6 +98,8 @@ export class ClientNetwork {
     if (member.door === undefined) return undefined;
     if (url.pathname === "/v1/watch") return await this.#openStream(member, request);
     const answer = await this.#connections.send(member.door, request);
+    const mayLose = this.#lossRate > 0 && !this.#stage.isOver;
+    if (mayLose && random.fraction() < this.#lossRate) return undefined;
     return typeof answer === "object" ? new Response(answer.text || null, answer) : undefined;
   }
 

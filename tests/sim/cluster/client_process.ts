@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Client, connect } from "../../../client/mod.ts";
-import { ClientNetwork } from "./client_network.ts";
+import { AnkyloError, type Client, connect } from "../../../client/mod.ts";
+import { ClientNetwork, type NetworkOptions } from "./client_network.ts";
 import { type ClusterStage, sleep } from "./cluster_clients.ts";
 import { MemberClock } from "./member_clock.ts";
 import { type EnterProcess, virtualHost } from "./virtual_host.ts";
@@ -30,14 +30,14 @@ export class ClientProcess {
   readonly #death = Promise.withResolvers<undefined>();
   #isAlive = true;
 
-  constructor(stage: ClusterStage) {
+  constructor(stage: ClusterStage, network: NetworkOptions = {}) {
     const { scheduler, random } = this.#stage = stage;
     this.clock = new MemberClock(scheduler, {
       rate: drawItem(stage, [1, 0.98, 1.02]),
       jumpMicros: 0,
     });
     this.#enter = virtualHost(this.clock, random);
-    const { urls, fetch } = this.#network = new ClientNetwork(stage, this.clock);
+    const { urls, fetch } = this.#network = new ClientNetwork(stage, this.clock, network);
     const options = { fetch, routing: random.below(4) === 0, onWarning: () => {} };
     this.db = this.enter(() => connect(urls, options));
   }
@@ -75,4 +75,16 @@ export class ClientProcess {
     this.#network.close();
     this.#death.resolve(undefined);
   }
+}
+
+/** Returns what the failure of a call says about its write. One that no fault explains fails the run. */
+export function failedOutcome({ notes }: ClusterStage, error: unknown): "refused" | "unknown" {
+  const { code, problem } = error instanceof AnkyloError ? error : {};
+  if (code === "unavailable" || code === "conflict" || problem?.code === "version_vacuumed") {
+    return "refused";
+  }
+  if (code !== "unknown" && problem?.code !== "storage_failed") {
+    notes.wrongs.push(`A call fails with ${JSON.stringify(problem)}: ${(error as Error).stack}`);
+  }
+  return "unknown";
 }

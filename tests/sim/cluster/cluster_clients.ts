@@ -10,6 +10,7 @@ import type { Random } from "../../../storage/env/mod.ts";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { AppendEvent } from "../shards/list_append.ts";
+import { drawSize } from "../configuration.ts";
 import { hasOneShard, type RunKind } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 
@@ -48,6 +49,8 @@ export interface ClusterStage {
   readonly retentionMs: number;
   readonly members: () => readonly SimMember[];
   readonly notes: ClusterNotes;
+  /** Multiplies the pauses of the clients. Views of the stage share it. */
+  readonly pace?: { slowdown: number };
   isOver: boolean;
 }
 
@@ -85,7 +88,7 @@ export const accountKeys = ["account/a", "account/b"] as const;
 export const versionsAheadMsMax = 2_500;
 const requestMs = 3_000;
 const attemptCountMax = 12;
-const thinkStepMs = 10_000;
+const thinkStepMs = 1_000;
 /** About as long as a transaction takes. */
 const beatDelayMsMax = 4;
 const encoder = new TextEncoder();
@@ -111,7 +114,11 @@ interface Client {
 export async function runClusterClient(stage: ClusterStage, id: number): Promise<void> {
   const client: Client = { id, count: 0, session: 0, tried: 0, least: 0 };
   while (!stage.isOver) {
-    await think(stage, stage.random.below(stage.kind.thinkMsMax));
+    // These requests are cheap and feed the main checks, so they slow down less.
+    await think(
+      stage,
+      stage.random.below(stage.kind.thinkMsMax) / Math.sqrt(stage.pace?.slowdown ?? 1),
+    );
     const member = memberOf(stage);
     if (member === undefined) continue;
     client.count++;
@@ -127,7 +134,7 @@ export async function runClusterClient(stage: ClusterStage, id: number): Promise
 
 /** Draws a key that all clients read and write. */
 export function drawRegister({ random, kind }: ClusterStage): string {
-  return `${registerPrefix}${random.below(kind.registerCount)}`;
+  return `${registerPrefix}${random.below(kind.keyCount)}`;
 }
 
 async function useRegister(stage: ClusterStage, member: SimMember, client: Client): Promise<void> {
@@ -212,7 +219,7 @@ async function change(
 
 async function addToSet(stage: ClusterStage, member: SimMember, client: Client): Promise<void> {
   const key = `${setPrefix}${client.id}.${client.count}`;
-  const value = text("x".repeat(stage.random.below(200)));
+  const value = text("x".repeat(drawSize(stage.random, 0, stage.kind.valueSizeBytesMax)));
   const outcome = await write(
     stage,
     member,
@@ -456,14 +463,14 @@ export function memberOf(stage: ClusterStage): SimMember | undefined {
  */
 export function sleepToBeat(stage: ClusterStage): Promise<void> {
   const { random, scheduler: { nowMs }, kind: { thinkMsMax } } = stage;
-  const beatMs = thinkMsMax / 2;
+  const beatMs = thinkMsMax / 2 * (stage.pace?.slowdown ?? 1);
   const leftMs = beatMs - nowMs % beatMs;
   return sleep(stage, leftMs + random.below(beatDelayMsMax));
 }
 
 /** Waits between two requests, but not long past the end of the stage: clients have a limited time to finish. */
 export async function think(stage: ClusterStage, durationMs: number): Promise<void> {
-  let leftMs = durationMs;
+  let leftMs = durationMs * (stage.pace?.slowdown ?? 1);
   for (; leftMs > thinkStepMs; leftMs -= thinkStepMs) {
     await sleep(stage, thinkStepMs);
     if (stage.isOver) return;

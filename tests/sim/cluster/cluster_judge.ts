@@ -44,6 +44,8 @@ export interface ClusterCounts {
   readonly leaderlessCount: number;
   /** Deliveries of jobs that fit the history of their queue. */
   readonly queueCount: number;
+  /** Jobs that workers of the real client handled. */
+  readonly handledCount: number;
   /** Checks of the clients of leases, locks and elections. */
   readonly leaseCount: number;
   readonly lockCount: number;
@@ -93,6 +95,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     rangeCheckCount: 0,
     contendedCount: 0,
     queueCount: 0,
+    handledCount: 0,
     leaseCount: 0,
     lockCount: 0,
     electionCount: 0,

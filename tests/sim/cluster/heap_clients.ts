@@ -18,7 +18,6 @@ import {
 import type { SimMember } from "./sim_member.ts";
 
 const heapCount = 3;
-const keyCount = 6;
 const ttlMsMax = 2_000;
 const requestMs = 3_000;
 const decoder = new TextDecoder();
@@ -38,6 +37,11 @@ export async function runHeapClient(stage: ClusterStage, id: number): Promise<vo
   }
 }
 
+/** One key alone could not be torn. */
+function heapSizeOf({ kind }: ClusterStage): number {
+  return 1 + kind.keysPerTransactionMax;
+}
+
 async function fill(
   stage: ClusterStage,
   member: SimMember,
@@ -45,7 +49,7 @@ async function fill(
 ): Promise<void> {
   const { random } = stage;
   const ttlMicros = random.below(2) === 0 ? undefined : 1_000 * (1 + random.below(ttlMsMax));
-  const mutations = Array.from({ length: keyCount }, (_, place) => {
+  const mutations = Array.from({ length: heapSizeOf(stage) }, (_, place) => {
     return { op: "set" as const, key: `${heap}${place}`, value: { ...text(value), ttlMicros } };
   });
   await write(stage, member, (node) =>
@@ -56,6 +60,7 @@ async function fill(
 }
 
 async function clear(stage: ClusterStage, member: SimMember, heap: string): Promise<void> {
+  const keyCount = heapSizeOf(stage);
   let deletedCount = 0;
   await write(stage, member, async (node) => {
     const result = await node.database.run(
@@ -74,6 +79,7 @@ async function look(
   member: SimMember,
   { heap, client }: { readonly heap: string; readonly client: { session: number } },
 ): Promise<void> {
+  const keyCount = heapSizeOf(stage);
   const freshness = drawFreshness(stage, client);
   const options = { ...member.deadline(requestMs), freshness, limit: keyCount + 1 };
   const page = await ask(

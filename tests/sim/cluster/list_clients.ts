@@ -7,6 +7,7 @@
 import type { Check, CommandResult, StoredValue } from "../../../server/node/mod.ts";
 import { prefixRange } from "../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../shards/list_append.ts";
+import { drawSize, drawSome } from "../configuration.ts";
 import {
   ask,
   askInTime,
@@ -22,8 +23,7 @@ import type { SimMember } from "./sim_member.ts";
 
 export const listPrefix = "list/";
 
-/** Lists that are in use at one time. After so many transactions others take their place: none gets long. */
-const listCount = 5;
+/** After so many transactions, other lists take the place of those in use: none gets long. */
 const listEventCount = 80;
 const requestMs = 3_000;
 const attemptCountMax = 5;
@@ -54,18 +54,23 @@ export async function runListClient(stage: ClusterStage, id: number): Promise<vo
 }
 
 /** Common beginning of the keys that are in use now. */
-function roundOf({ notes }: ClusterStage): string {
+export function roundOf({ notes }: ClusterStage): string {
   return `${listPrefix}${Math.floor(notes.appends.length / listEventCount)}/`;
 }
 
-const listsOf = (round: string) =>
-  Array.from({ length: listCount }, (_, index) => `${round}${index}`);
+/** Returns the lists of a round. */
+export function listsOf({ kind }: ClusterStage, round: string): string[] {
+  return Array.from({ length: kind.keyCount }, (_, index) => `${round}${index}`);
+}
 
-/** Draws one list or more. */
-function drawLists(stage: ClusterStage): readonly string[] {
-  const lists = listsOf(roundOf(stage));
-  const some = lists.filter(() => stage.random.below(3) === 0);
-  return some.length > 0 ? some : [lists[stage.random.below(lists.length)]];
+/** Draws one list or more, in any order. */
+export function drawLists(stage: ClusterStage): readonly string[] {
+  const { random, kind } = stage;
+  return drawSome(
+    random,
+    listsOf(stage, roundOf(stage)),
+    drawSize(random, 1, kind.keysPerTransactionMax),
+  );
 }
 
 const textOf = (value: StoredValue | undefined) =>
@@ -189,7 +194,7 @@ async function readMany(stage: ClusterStage, member: SimMember, client: ListClie
 async function readAll(stage: ClusterStage, member: SimMember, client: ListClient): Promise<void> {
   const round = roundOf(stage);
   const startMs = stage.scheduler.nowMs;
-  const options = { ...member.deadline(requestMs), limit: listCount };
+  const options = { ...member.deadline(requestMs), limit: stage.kind.keyCount };
   const read = await askInTime(
     stage,
     member,
@@ -198,7 +203,7 @@ async function readAll(stage: ClusterStage, member: SimMember, client: ListClien
   if (read === undefined) return;
   const { entries, version } = read;
   const reads = {
-    ...textsOf(listsOf(round), []),
+    ...textsOf(listsOf(stage, round), []),
     ...textsOf(entries.map(({ key }) => key), entries),
   };
   noteRead(stage, client, { reads, startMs, version });

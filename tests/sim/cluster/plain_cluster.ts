@@ -27,6 +27,8 @@ export interface PlainLayout extends
   > {
   /** Set by `settle`. Without it the leaders gather. */
   readonly leaderLayout?: LeaderLayout;
+  /** What the drawn options of the members have in common. */
+  readonly common?: MemberWorld["common"];
   /** Of the founders. */
   readonly roles: readonly MemberRole[];
   /** Of members that join them. */

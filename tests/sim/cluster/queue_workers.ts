@@ -6,6 +6,7 @@
 import { deadFolder } from "../../../server/wire/queue_item.ts";
 import { isAcknowledged, leaseMsMin, mayBeAdded, mayHaveEffect } from "../shards/queue_history.ts";
 import type { Commit, Delivery, Done, Job } from "../shards/queue_history_types.ts";
+import { drawSize } from "../configuration.ts";
 import { memberOf, sleep } from "./cluster_clients.ts";
 import type { Item, Queue, QueueLedger } from "./queue_ledger.ts";
 import type { QueueOperator } from "./queue_operator.ts";
@@ -56,7 +57,7 @@ export class QueueWorkers {
     await Promise.all(Array.from({ length: random.below(3) === 0 ? 2 : 1 }, async () => {
       const leases = await this.take(queue, {
         durationMs: leasesMs[random.below(leasesMs.length)],
-        limit: 1 + random.below(2),
+        limit: this.#drawLimit(),
         waitMs: random.below(2) * 500,
       });
       await Promise.all(leases.map((lease) => this.#handle(lease)));
@@ -73,7 +74,7 @@ export class QueueWorkers {
       () =>
         this.take(queue, {
           durationMs: leasesMs[1 + random.below(2)],
-          limit: 1 + random.below(2),
+          limit: this.#drawLimit(),
           waitMs: 500,
           via,
         }),
@@ -282,6 +283,11 @@ export class QueueWorkers {
     if (lease.delivery.acknowledgement?.result?.isDeleted === true) {
       this.#ledger.fail(`${lease.id} was reported as lost, and is then acknowledged`);
     }
+  }
+
+  #drawLimit(): number {
+    const { random, kind } = this.#ledger.stage;
+    return drawSize(random, 1, Math.ceil(kind.batchSizeMax / 3));
   }
 
   #done(body: Committed): Done {

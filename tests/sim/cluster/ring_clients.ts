@@ -13,6 +13,7 @@ import {
   turnRing,
   whyNoRing,
 } from "../shards/ring.ts";
+import { drawSize } from "../configuration.ts";
 import {
   ask,
   type ClusterStage,
@@ -27,7 +28,6 @@ import {
 import type { SimMember } from "./sim_member.ts";
 
 const requestMs = 3_000;
-const pageSizeMax = 8;
 const decoder = new TextDecoder();
 
 /** A page with the version of each of its entries. */
@@ -80,7 +80,7 @@ async function listRing(
   client: { session: number },
 ): Promise<ReadPage[] | undefined> {
   const freshness = drawFreshness(stage, client);
-  const limit = 1 + stage.random.below(pageSizeMax);
+  const limit = drawSize(stage.random, 1, stage.kind.batchSizeMax);
   const { start, end } = prefixRange(ringPrefix);
   const pages: ReadPage[] = [];
   for (let from = start;;) {

@@ -3,31 +3,30 @@
  *
  * @module
  */
-import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
+import type { Random } from "../../../storage/env/mod.ts";
+import { type Configuration, drawConfiguration, drawOne, type Limits } from "../configuration.ts";
 
 /** Settings of a run. */
-export interface RunKind {
+export interface RunKind extends Configuration {
   readonly name: string;
   /** Of 1,000 runs so many are of this kind. */
   readonly share: number;
   /** Time for which faults strike. */
   readonly durationMs: number;
+  /** Multiplies the durations of the main faults; 1 by default. */
+  readonly durationScale?: number;
   readonly clientCountMin: number;
   readonly clientCountMax: number;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   /** Longest pause between two main faults, or two of a lane; `Infinity` for a run without any. */
   readonly quietMsMax: number;
-  /** Number of keys that clients use as registers. */
-  readonly registerCount: number;
   /** Bytes that are written, and members started anew, before the run begins. */
   readonly earlierSizeBytes: number;
   /** Set if the bounds of queues are so small that they fill. */
   readonly isNarrow: boolean;
   /** Latency of sound disks. */
   readonly latencyMs: number;
-  /** At the start. */
-  readonly shardCount: number;
   /** Set if shards are split and merged all the time. */
   readonly isResharded: boolean;
   /** Set if shards are placed, with so many replicas, and moved all the time. */
@@ -36,11 +35,29 @@ export interface RunKind {
   readonly isDeclaring?: boolean;
 }
 
-/**
- * Five of eight runs begin with several shards, which makes half of all seeds even without the idle ones. Few shards
- * are the most frequent: they cost less, and their transactions meet more often.
- */
-const shardCounts = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8];
+/** Requests must meet on the registers, and a read must outlast an election. */
+export const clusterLimits: Limits = { keyCount: { min: 2, max: 12 }, retentionMs: { min: 500 } };
+/** Hundreds of clients need as many registers, and values that fit the small queues. */
+const overloadLimits: Limits = {
+  ...clusterLimits,
+  keyCount: { min: 400, max: 400 },
+  valueSizeBytesMax: { max: 100 },
+};
+
+/** The configuration of directed tests, which draw none. */
+export const plainConfiguration: Configuration = {
+  nodeCount: 3,
+  shardCount: 1,
+  retentionMs: 120_000,
+  memoryLimitBytes: Infinity,
+  keysPerTransactionMax: 4,
+  valueSizeBytesMax: 200,
+  batchSizeMax: 8,
+  keyCount: 4,
+  keyWindowFraction: 1,
+  knobs: [],
+};
+
 /** Of so many runs with one shard at the start, and with several, one splits and merges them. */
 const reshardedShares = { one: 8, several: 3 };
 /** The same for runs with indexes and drops. */
@@ -50,33 +67,37 @@ const declaringShares = { one: 4, several: 3 };
 const replicaCounts = [3, 3, 3, 3, 2, 1];
 
 const usual: RunKind = {
+  ...plainConfiguration,
   name: "run of a new cluster",
-  share: 740,
+  share: 140,
   durationMs: 12_000,
   clientCountMin: 2,
   clientCountMax: 6,
   thinkMsMax: 200,
   quietMsMax: 1_000,
-  registerCount: 4,
   earlierSizeBytes: 0,
   isNarrow: false,
   latencyMs: 0.2,
-  shardCount: 1,
   isResharded: false,
 };
+
+/** Most runs are short, because another configuration finds more than further faults in the same one. */
+const short = { durationMs: 4_000, durationScale: 0.4 };
 
 /** All kinds. */
 export const runKinds: readonly RunKind[] = [
   usual,
+  { ...usual, name: "short run of a new cluster", share: 620, ...short },
   {
     ...usual,
     name: "long run of a new cluster",
-    share: 50,
+    share: 30,
     durationMs: 45_000,
   },
   {
     ...usual,
     name: "run of a cluster that has lived",
+    ...short,
     share: 160,
     // Several times the size of the log.
     earlierSizeBytes: 150_000,
@@ -89,7 +110,6 @@ export const runKinds: readonly RunKind[] = [
     clientCountMin: 150,
     clientCountMax: 300,
     thinkMsMax: 800,
-    registerCount: 200,
     isNarrow: true,
     latencyMs: 15,
   },
@@ -124,32 +144,21 @@ export function isIdleSeed(seed: number): boolean {
   return seed % 5 === 3;
 }
 
-/** Draws a kind, each as often as its share says, and for some runs several shards. */
+/** Draws a kind, each as often as its share says, and its configuration. */
 export function drawRunKind(random: Random): RunKind {
   const shards = random.fork("shards");
-  const shardCount = shardCounts[shards.below(shardCounts.length)];
+  const { shardCount, nodeCount } = drawConfiguration(random, clusterLimits);
   const isResharded = shards.below(reshardedShares[shardCount === 1 ? "one" : "several"]) === 0;
   const isPlaced = (shardCount > 1 || isResharded) && shards.below(2) === 0;
-  const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;
+  const replicaCount = isPlaced ? Math.min(nodeCount, drawOne(shards, replicaCounts)) : undefined;
   const isDeclaring = shards.below(declaringShares[shardCount === 1 ? "one" : "several"]) === 0;
   const drawn = drawListed(random);
-  // With several shards, a long or overloaded run costs as much as five others. Two fifths of them remain.
-  const isCostly = shardCount > 1 && (drawn.isNarrow || drawn.durationMs > usual.durationMs);
-  const listed = isCostly && random.fork("costly").below(5) >= 2 ? usual : drawn;
-  return { ...listed, shardCount, isResharded, replicaCount, isDeclaring };
-}
-
-/** Draws the number of voters at the start: five in a third of the runs, and otherwise three. */
-export function drawFounderCount(random: Random, { replicaCount }: RunKind): number {
-  // Three replicas move only among more nodes.
-  return random.fork("voters").below(3) < (replicaCount === 3 ? 2 : 1) ? 5 : 3;
-}
-
-/** Returns seeds with the longest runs first. One of those at the end of a sweep would leave the other cores idle. */
-export function longestFirst(seeds: readonly number[]): number[] {
-  const isLong = (seed: number) =>
-    !isIdleSeed(seed) && drawRunKind(new SeededRandom(seed)).durationMs >= 600_000;
-  return [...seeds.filter(isLong), ...seeds.filter((seed) => !isLong(seed))];
+  // With many replicas, a long or overloaded run costs as much as ten others.
+  const isCostly = nodeCount * shardCount > 9 &&
+    (drawn.isNarrow || drawn.durationMs > usual.durationMs);
+  const listed = isCostly ? usual : drawn;
+  const configuration = drawConfiguration(random, listed.isNarrow ? overloadLimits : clusterLimits);
+  return { ...listed, ...configuration, isResharded, replicaCount, isDeclaring };
 }
 
 /** Returns true if a run has one shard from its start to its end. */

@@ -72,18 +72,13 @@ import {
   runMovingOperator,
   runReshardingOperator,
 } from "./resharding_operator.ts";
-import {
-  drawFounderCount,
-  drawRunKind,
-  hasOneShard,
-  isIdleSeed,
-  type RunKind,
-} from "./run_kind.ts";
+import { drawRunKind, hasOneShard, isIdleSeed, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
 import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
-import { completeSwarm, drawSwarm, type Swarm } from "./swarm.ts";
+import { completeSwarm, drawSwarm, slowdownOf, type Swarm } from "./swarm.ts";
+import { waitUntil } from "./workload_tools.ts";
 import { type RunningWorkload, workloadNames, workloads } from "./workloads.ts";
 import { type ClusterFeatures, featuresOf } from "./feature_pairs.ts";
 import { drawZones, outlastZoneLoss, removeZones } from "./zone_loss.ts";
@@ -225,7 +220,10 @@ async function simulateBusy(
   } catch (error) {
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
+  await scheduler.until(waitUntil(stage, () => stage.notes.outcomes.has("committed"), mendedMsMax));
   easing.cancel();
+  // The remaining phases are long, and send requests of their own.
+  if (stage.pace !== undefined) stage.pace.slowdown *= 5;
   await outlastPartialFault(run, rareWays);
   await outlastStrandedOracle(run, rareWays);
   if (kind.quietMsMax < Infinity && nemesis.members.some(({ zone }) => zone !== "")) {
@@ -332,7 +330,7 @@ function begin(
   const scheduler = new Scheduler();
   const trace = new Trace(scheduler, tell);
   const kind = givenKind ?? drawRunKind(random);
-  trace.note("run", kind.name, kind.shardCount > 1 ? { shardCount: kind.shardCount } : undefined);
+  trace.note("run", kind.name, kind);
   if (kind.isResharded) trace.note("run", "splits and merges shards");
   if (kind.isDeclaring === true) trace.note("run", "has indexes and drops");
   if (kind.replicaCount !== undefined) trace.note("run", `places ${kind.replicaCount} replicas`);
@@ -348,7 +346,7 @@ function begin(
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
   const rates = notes.isTimeKept ? usualRates : wildRates;
-  const founderCount = drawFounderCount(random, kind);
+  const founderCount = kind.nodeCount;
   const founders = Array.from({ length: founderCount }, (_, index) => ({
     name: `n${index + 1}`,
     address: `n${index + 1}:4513`,
@@ -368,9 +366,11 @@ function begin(
     founders,
     addressOf: (name) => members.find((member) => member.name === name)?.address,
     common: {
-      retentionMs: [500, 15_000, 120_000][random.below(3)],
-      isNarrow: kind.isNarrow,
+      ...kind,
       isSampled: kind.isDeclaring,
+      // A short run may write too little to fill larger memtables.
+      isTiny: kind.durationScale !== undefined && kind.earlierSizeBytes === 0 &&
+        random.fork("tiny").below(3) === 0,
     },
     latencyMs: kind.latencyMs,
     shardCount: kind.shardCount,
@@ -424,6 +424,7 @@ function begin(
     random: random.fork("nemesis"),
     network,
     kind,
+    durationScale: kind.durationScale,
     table: new Map(),
     note: trace.note,
     wrong: (what) => notes.wrongs.push(what),
@@ -439,6 +440,10 @@ function begin(
     retentionMs: world.common.retentionMs,
     members: () => members,
     notes,
+    // A given kind has its own pace, and the clients of the longest run are slow already.
+    pace: givenKind === undefined && kind.thinkMsMax < 1_000
+      ? { slowdown: slowdownOf(kind, swarm) }
+      : undefined,
     isOver: false,
   };
   const observer = new ClusterObserver(scheduler, () => members, notes);

@@ -19,12 +19,14 @@ import { runHeldVersions } from "./held_versions.ts";
 import { judgeHttp, runHttpClient } from "./http_clients.ts";
 import { LeaseClients } from "./leases/lease_clients.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
+import { runListProgram } from "./list_programs.ts";
 import { ElectionClients } from "./locks/election_clients.ts";
 import { LockClients } from "./locks/lock_clients.ts";
 import { QueueClients } from "./queue_clients.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
 import { hasOneShard } from "./run_kind.ts";
 import { runWaitingRequests } from "./waiting_requests.ts";
+import { WorkerPrograms } from "./worker_programs.ts";
 
 /** A workload that has started. */
 export interface RunningWorkload {
@@ -80,6 +82,8 @@ const table = {
   },
   "range checks": { start: (stage) => judged(new CheckingClients(stage), "rangeCheckCount") },
   "queues": { start: (stage) => judged(new QueueClients(stage), "queueCount") },
+  "queue workers": { start: (stage) => judged(new WorkerPrograms(stage), "handledCount") },
+  "client calls": { start: (stage) => together([1, 2].map((id) => runListProgram(stage, id))) },
   "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },
   "locks": { start: (stage) => judged(new LockClients(stage), "lockCount") },
   "elections": { start: (stage) => judged(new ElectionClients(stage), "electionCount") },

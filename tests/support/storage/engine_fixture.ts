@@ -138,8 +138,8 @@ export class EngineModel {
   }
 
   range(start: string, end: string | undefined, version: number): string[] {
-    return [...this.keys.keys()].sort()
-      .filter((key) => key >= start && (end === undefined || key < end))
+    return [...this.keys.keys()]
+      .filter((key) => key >= start && (end === undefined || key < end)).sort()
       .flatMap((key) => {
         const value = this.get(key, version);
         return value === undefined ? [] : [`${key}=${value}`];

@@ -21,7 +21,7 @@ export interface DenseKind {
   readonly lanes: readonly { readonly faults: readonly FaultName[]; readonly quietMsMax: number }[];
   /** Time within which a node that stays up has to answer. */
   readonly requestMs: number;
-  /** Set for three machines or four, with one to four threads each. */
+  /** Set for machines with one to four threads each. */
   readonly hasThreads?: boolean;
 }
 
@@ -124,6 +124,13 @@ export const denseKinds = {
       { faults: ["hand the oracle over"], quietMsMax: 500 },
       { faults: ["hand a shard over"], quietMsMax: 30 },
     ],
+  },
+  "values that expire in transactions": {
+    ...usual,
+    durationMs: 800,
+    burstCount: 2,
+    requests: ["brief"],
+    lanes: [slowness],
   },
   "expiry beside locks": {
     ...usual,

@@ -14,6 +14,7 @@ import { type Check, type Database, prefixRange, ShardError } from "../../../../
 import type { AppendEvent, Lists } from "../../shards/list_append.ts";
 import { identityOf, text } from "../cluster_clients.ts";
 import { listPrefix, textsOf } from "../list_clients.ts";
+import { drawSize, drawSome } from "../../configuration.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 
 /** Makes a request, and those that follow from it. @param id No other call has the same. */
@@ -53,7 +54,7 @@ export const requests = {
   scan: (stage, id) => scan(stage, id, roundOf(id).tagged),
   /** Lists the keys of all shards. */
   list: (stage, id) => scan(stage, id, roundOf(id).prefix),
-  brief: readBriefValue,
+  brief: readBriefValues,
   lasting: followValues,
 } satisfies Record<string, Request>;
 
@@ -65,9 +66,13 @@ function roundOf(id: number): Round {
   return { prefix, tagged, keys };
 }
 
-/** Draws one list to three, in any order. */
+function drawKeyCount({ random, configuration }: DenseStage): number {
+  return drawSize(random, 1, configuration.keysPerTransactionMax);
+}
+
+/** Draws one list or more, in any order. */
 function drawLists(stage: DenseStage, id: number): readonly string[] {
-  const length = 1 + stage.random.below(3);
+  const length = drawKeyCount(stage);
   return [...new Set(Array.from({ length }, () => oneOf(stage, roundOf(id).keys)))];
 }
 
@@ -160,16 +165,21 @@ async function set(
   return isAnswer(result) && result.outcome === "committed" ? result : undefined;
 }
 
-/** Writes a value that lives about as long as a few transactions take. They read it until it is gone. */
-async function readBriefValue(stage: DenseStage, id: number): Promise<void> {
-  const key = `brief/${id}`;
-  await set(stage, [key], { ttlMs: 1 + stage.random.below(20) });
+/** Writes values that live about as long as a few transactions take. Those read them until they are gone. */
+async function readBriefValues(stage: DenseStage, id: number): Promise<void> {
+  const { random, notes } = stage;
+  const drawKeys = (prefix: string): string[] =>
+    Array.from({ length: drawKeyCount(stage) }, (_, place) => `${prefix}/${id}/${place}`);
+  const [brief, written] = [drawKeys("brief"), drawKeys("beside")];
+  await Promise.all(brief.map((key) => set(stage, [key], { ttlMs: 1 + random.below(20) })));
   for (;;) {
-    const result = await set(stage, [`beside/${id}`], { reads: [key] });
-    const expiresAt = result?.reads[0]?.expiresAt;
-    if (result === undefined || expiresAt === undefined) return;
+    const reads = drawSome(random, brief, brief.length);
+    const result = await set(stage, written, { reads });
+    if (result === undefined) return;
+    const expiresAt = Math.min(...result.reads.map((value) => value?.expiresAt ?? Infinity));
+    if (expiresAt === Infinity) return;
     if (result.version < expiresAt) continue;
-    stage.notes.wrongs.push(`${key} expires at ${expiresAt}, and is read at ${result.version}`);
+    notes.wrongs.push(`One of ${reads} expires at ${expiresAt}, and is read at ${result.version}`);
     return;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * One seed of a dense run: three whole nodes with four shards or five, for a second or two. Requests come in
+ * One seed of a dense run: a few whole nodes with several shards, for a second or two. Requests come in
  * bursts on a few keys, and faults are aimed at their messages. So a mistake in the protocol of shards shows within a
  * few seeds, for which `simulate_cluster.ts` would need thousands.
  *
@@ -18,6 +18,7 @@ import { isResharded, reshardedCountOf } from "../resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
 import { type TellLine, Trace } from "../trace.ts";
+import { drawConfiguration, drawSubset, type Limits } from "../../configuration.ts";
 import { aimedFaults, spreadLeaders } from "./aimed_faults.ts";
 import type { DenseKind } from "./dense_kinds.ts";
 import { watchVotes } from "./machine_faults.ts";
@@ -37,6 +38,14 @@ export interface DenseReport {
   /** Splits and merges that were done. */
   readonly reshardedCount: number;
 }
+
+/** Transactions must span shards and nodes, and some node must lead two shards. */
+const limits: Limits = {
+  nodeCount: { min: 3, max: 4 },
+  shardCount: { min: 4, max: 6 },
+  keysPerTransactionMax: { min: 2, max: 6 },
+  retentionMs: { min: 15_000 },
+};
 
 /** About as long as a transaction takes. */
 const burstMs = 6;
@@ -84,7 +93,9 @@ function begin(
   // So rounds continue while a node is down.
   network.remembersProtocols = true;
   const notes = noClusterNotes();
-  const names = ["n1", "n2", "n3", ...kind.hasThreads && random.below(3) === 0 ? ["n4"] : []];
+  const configuration = drawConfiguration(random, limits);
+  note("run", "has the configuration", configuration);
+  const names = Array.from({ length: configuration.nodeCount }, (_, index) => `n${index + 1}`);
   const founders = names.map((name) => ({ name, address: `${name}:4513` }));
   const world: MemberWorld = {
     over,
@@ -93,11 +104,12 @@ function begin(
     network,
     founders,
     addressOf: () => undefined,
-    common: { retentionMs: 15_000, isNarrow: false },
+    common: configuration,
     latencyMs: 0.2,
-    shardCount: 4 + random.below(2),
+    shardCount: configuration.shardCount,
     replicaCount: kind.hasThreads ? 3 : undefined,
     isUpgraded: true,
+    isHeadless: true,
     // Without rounds, contended transactions wait for locks one by one.
     protocolVersion: seed % 2 === 0 ? protocolSince.rounds - 1 : undefined,
     note,
@@ -114,7 +126,16 @@ function begin(
   }
   for (const member of members) member.start();
   const { requestMs } = kind;
-  return { scheduler, random: random.fork("stage"), members, traffic, notes, requestMs, note };
+  return {
+    scheduler,
+    random: random.fork("stage"),
+    configuration,
+    members,
+    traffic,
+    notes,
+    requestMs,
+    note,
+  };
 }
 
 /** Lets time pass until some work is done. @throws as soon as anything is wrong. */
@@ -158,10 +179,11 @@ async function strike(
   stage: DenseStage,
   { faults, quietMsMax, endMs }: DenseKind["lanes"][number] & { readonly endMs: number },
 ): Promise<void> {
+  const enabled = drawSubset(stage.random.fork(faults[0]), faults, { countMin: 3 });
   for (;;) {
     await pause(stage, 1, quietMsMax);
     if (stage.scheduler.nowMs >= endMs) return;
-    const name = oneOf(stage, faults);
+    const name = oneOf(stage, enabled);
     stage.note("nemesis", name);
     await aimedFaults[name](stage);
   }

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Random } from "../../../../storage/env/mod.ts";
+import type { Configuration } from "../../configuration.ts";
 import type { Scheduler } from "../../scheduler.ts";
 import type { ClusterNotes } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
@@ -13,6 +14,7 @@ import type { Traffic } from "./traffic.ts";
 export interface DenseStage {
   readonly scheduler: Scheduler;
   readonly random: Random;
+  readonly configuration: Configuration;
   readonly members: readonly SimMember[];
   readonly traffic: Traffic;
   readonly notes: ClusterNotes;

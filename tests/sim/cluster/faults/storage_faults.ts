@@ -3,8 +3,10 @@
  *
  * @module
  */
-import { damages } from "../../disk_damage.ts";
-import { anyOf, type Faults, leaderOf, sleep } from "./fault.ts";
+import { damages, processKill } from "../../disk_damage.ts";
+import { drawDiskOperation } from "../../nemesis.ts";
+import { drawOne, drawSize } from "../../configuration.ts";
+import { anyOf, type Faults, leaderOf, sleep, sleepExactly } from "./fault.ts";
 
 export const storageFaults: Faults = {
   "power loss of one": async (nemesis) => {
@@ -19,6 +21,22 @@ export const storageFaults: Faults = {
     }
     await sleep(nemesis, 500);
     for (const member of nemesis.members) member.start();
+  },
+  "crashes during disk operations": async (nemesis) => {
+    const { random } = nemesis;
+    const some = random.below(3) === 0 ? nemesis.members : [leaderOf(nemesis)];
+    await Promise.all(some.map(async (member) => {
+      // The later crashes interrupt a recovery, or follow it closely.
+      for (let leftCount = drawSize(random, 1, 4); leftCount > 0; leftCount--) {
+        await Promise.race([
+          member.disk?.nextOperation(drawDiskOperation(random)),
+          sleep(nemesis, 1_000),
+        ]);
+        await sleepExactly(nemesis, 0);
+        member.kill(random.below(2) === 0 ? processKill : drawOne(random, damages));
+        member.start();
+      }
+    }));
   },
   "slow disk": async (nemesis) => {
     const member = anyOf(nemesis);
@@ -61,10 +79,11 @@ export const storageFaults: Faults = {
     if (disk !== undefined) disk.capacityBytes = Infinity;
     away.start();
   },
-  "failed sync": async (nemesis) => {
+  "failed disk operation": async (nemesis) => {
     const member = anyOf(nemesis);
-    member.disk?.faults.add({ kinds: ["sync"], skipCount: nemesis.random.below(4) });
+    member.disk?.faults.add(drawDiskOperation(nemesis.random));
     await sleep(nemesis, 3_000);
+    member.disk?.faults.clear();
     member.start();
   },
 };

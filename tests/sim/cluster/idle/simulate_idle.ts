@@ -27,6 +27,7 @@ import { drawPreviousProtocol, type MemberWorld, SimMember } from "../sim_member
 import { SimNetwork } from "../sim_network.ts";
 import type { ClusterReport } from "../cluster_report.ts";
 import { type TellLine, Trace } from "../trace.ts";
+import { drawConfiguration } from "../../configuration.ts";
 import { IdleClients, idleKeys } from "./idle_clients.ts";
 import { idleFaults } from "./idle_faults.ts";
 import { holdersOf, type IdleCluster, IdleRound, oneOf, until } from "./idle_round.ts";
@@ -48,7 +49,7 @@ const layouts: readonly Layout[] = [
   { founders: five, replicaCount: 3 },
 ];
 /** Buggify points lower the thresholds of many shards. A few runs cross the first one for real. */
-const shardCounts = [1, 2, 2, 3, 3, 3, 3, 4, 4, 4, 4, 5, 6, 8, 8, 34];
+const manyShards = { count: 34, oneIn: 24 };
 const roundCount = 10;
 /** Each run has these. They expose bugs only together with certain layouts, options and buggify points. */
 const certainFaults = [
@@ -134,7 +135,14 @@ function begin(
 ): IdleCluster {
   const { scheduler, random, trace, notes, running } = given;
   const layout = oneOf(random, layouts);
-  const shardCount = oneOf(random, shardCounts);
+  // Sleeping groups share heartbeats, so most runs have several.
+  const configuration = drawConfiguration(random, {
+    shardCount: { min: oneOf(random, [1, 2, 3, 3]) },
+    retentionMs: { min: 15_000 },
+  });
+  const shardCount = random.below(manyShards.oneIn) === 0
+    ? manyShards.count
+    : configuration.shardCount;
   const previousProtocol = drawPreviousProtocol(random);
   trace.note("run", idleKind.name, { ...layout, shardCount, previousProtocol });
   const network = new SimNetwork(scheduler, random.fork("network"));
@@ -143,11 +151,11 @@ function begin(
     address: `n${index + 1}:4513`,
   }));
   const over = running.adopt(new AbortController(), (over) => over.abort());
-  const retentionMs = 15_000;
+  const { retentionMs } = configuration;
   const world: MemberWorld = {
     ...{ scheduler, random, network, founders, shardCount, previousProtocol, over: over.signal },
     addressOf: (name) => `${name}:4513`,
-    common: { retentionMs, isNarrow: false, isRoomy: true, isIdle: true },
+    common: { ...configuration, isRoomy: true, isIdle: true },
     latencyMs: idleKind.latencyMs,
     replicaCount: layout.replicaCount ?? layout.founders.length,
     isHeadless: true,

@@ -14,10 +14,11 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Random } from "../../../../storage/env/mod.ts";
+import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";
 import { damages } from "../../disk_damage.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { TellLine } from "../trace.ts";
+import { drawConfiguration } from "../../configuration.ts";
 import { root, TokenCluster, tokensPath } from "./token_cluster.ts";
 
 interface Secret {
@@ -82,11 +83,16 @@ const faults: Readonly<Record<string, Fault>> = {
 
 /** Runs one seed. Rejects where anything is not as it should be. @returns Counts of answers. */
 export async function simulateTokens(seed: number, tell?: TellLine): Promise<Map<string, number>> {
-  const cluster = new TokenCluster(seed, tell);
+  const configuration = drawConfiguration(new SeededRandom(seed), {
+    nodeCount: { min: 3 },
+    shardCount: { max: 3 },
+    retentionMs: { min: 500 },
+  });
+  const cluster = new TokenCluster(seed, { tell, configuration });
   const random = cluster.world.random.fork("stage");
   const stage: Stage = { cluster, random, secrets: [], counts: new Map(), isOver: false };
   await cluster.run(async () => {
-    cluster.join("n4", oneOf(stage, ["router", "learner"] as const));
+    cluster.join("joiner", oneOf(stage, ["router", "learner"] as const));
     await cluster.settled();
     equal((await cluster.create(cluster.members[0], "first")).status, 200);
     await Promise.all([
@@ -119,7 +125,9 @@ async function strike(stage: Stage): Promise<void> {
     const [name] = names.splice(random.below(names.length), 1);
     const { leader = cluster.members[0] } = cluster;
     cluster.world.note("nemesis", name);
-    const others = cluster.members.slice(0, 3).filter((member) => member !== leader);
+    const others = cluster.members.slice(0, cluster.world.founders.length).filter((member) =>
+      member !== leader
+    );
     await faults[name](stage, leader, oneOf(stage, others));
     cluster.world.network.heal();
     for (const member of cluster.members) member.start();
@@ -131,7 +139,7 @@ async function strike(stage: Stage): Promise<void> {
 /** Makes token after token, rotates each, and revokes most. */
 async function operate(stage: Stage, operator: string): Promise<void> {
   const { cluster, random } = stage;
-  const someone = () => oneOf(stage, cluster.members.slice(0, 3));
+  const someone = () => oneOf(stage, cluster.members.slice(0, cluster.world.founders.length));
   for (let count = 1; !stage.isOver; count++, await pause(stage, 200)) {
     const name = `${operator}${count}`;
     const made = await cluster.create(someone(), name);

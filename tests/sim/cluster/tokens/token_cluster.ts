@@ -1,5 +1,5 @@
 /**
- * Whole nodes with access tokens in virtual time: three founders, and whoever joins.
+ * Whole nodes with access tokens in virtual time: the founders, and whoever joins.
  *
  * @module
  */
@@ -7,6 +7,8 @@ import { ok } from "node:assert/strict";
 import type { MemberRole } from "../../../../server/node/mod.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { PowerLossError, Scheduler } from "../../scheduler.ts";
+import type { Configuration } from "../../configuration.ts";
+import { plainConfiguration } from "../run_kind.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
 import { type TellLine, Trace } from "../trace.ts";
@@ -48,10 +50,17 @@ export class TokenCluster {
   readonly #over = new AbortController();
   readonly #fatal: string[] = [];
 
-  constructor(seed: number, tell?: TellLine) {
+  constructor(
+    seed: number,
+    { tell, configuration = plainConfiguration }: {
+      readonly tell?: TellLine;
+      readonly configuration?: Configuration;
+    } = {},
+  ) {
     const { scheduler } = this;
     const random = new SeededRandom(seed);
-    const founders = ["n1", "n2", "n3"].map((name) => ({ name, address: `${name}:4513` }));
+    const founders = Array.from({ length: configuration.nodeCount }, (_, index) => `n${index + 1}`)
+      .map((name) => ({ name, address: `${name}:4513` }));
     this.world = {
       over: this.#over.signal,
       scheduler,
@@ -59,9 +68,9 @@ export class TokenCluster {
       network: new SimNetwork(scheduler, random.fork("network")),
       founders,
       addressOf: () => undefined,
-      common: { retentionMs: 15_000, isNarrow: false },
+      common: configuration,
       latencyMs: 0.5,
-      shardCount: 1,
+      shardCount: configuration.shardCount,
       isUpgraded: true,
       tokensOf: (name) => this.rootless.has(name) ? [] : [{ name: "root", token: root }],
       note: new Trace(scheduler, tell).note,
