@@ -120,6 +120,7 @@ export async function openParts(
     hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
     isChecking: () => fencing.isChecking,
     refusal: () => fencing.refusal,
+    confirmApplied: (options) => fencing.confirmApplied(options),
   });
   const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,

@@ -1,7 +1,7 @@
 /**
  * Pauses the writes that enter through this node while another node completes the archives (`clean_stop.ts`).
  *
- * Writes also wait while the node checks whether the cluster has a successor (`fencing/fencing.ts`).
+ * Writes and their results also wait while the node checks whether the cluster has a successor (`fencing/fencing.ts`).
  *
  * A node asks for a hold only if its stop ends a majority, so the writes would soon wait for a leader anyway. A hold
  * outlasts the nodes that it names: until they are gone, their votes could commit a write that nobody archives.
@@ -35,6 +35,8 @@ export interface WriteHoldConfig {
   isChecking?(): boolean;
   /** Returns the error for all writes of a fenced cluster. */
   refusal?(): ShardError | undefined;
+  /** Returns a promise if a result must wait for such a check. It rejects if the cluster is fenced. */
+  confirmApplied?(options: { readonly deadlineMs: number }): Promise<void> | undefined;
 }
 
 interface Hold {
@@ -108,7 +110,9 @@ export class WriteHold {
       if (!this.#config.hasArchives()) return result;
       this.#runningCount++;
       result.then(this.#onResult, this.#onFailure);
-      return result;
+      return result.then((applied) =>
+        this.#config.confirmApplied?.(options)?.then(() => applied) ?? applied
+      );
     };
     return {
       run: (offer, options) =>

@@ -22,6 +22,8 @@ export interface LeaseGatewayConfig {
   checkMembers(): void;
   /** Returns a promise while the cluster may have a successor. It rejects if there is one. */
   confirmPrimary?(deadlineMs: number): Promise<void> | undefined;
+  /** The same after a write. It rejects with `outcome_unknown`. */
+  confirmApplied?(deadlineMs: number): Promise<void> | undefined;
 }
 
 /** Proposes a command that is ready for the log. */
@@ -37,8 +39,8 @@ export class LeaseGateway {
 
   /** Runs a request. @throws {ShardError} */
   async call(question: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
-    const { calls, groupOf, enable, checkMembers } = this.#config;
-    const confirming = this.#config.confirmPrimary?.(deadlineMs);
+    const { calls, groupOf, enable, checkMembers, confirmPrimary, confirmApplied } = this.#config;
+    const confirming = confirmPrimary?.(deadlineMs);
     if (confirming !== undefined) await confirming;
     if (question.op !== "grant") checkMembers();
     else {
@@ -49,11 +51,14 @@ export class LeaseGateway {
     const options = { deadlineMs, effect: effectOf(question) };
     const isUrgent = question.op === "renew";
     // A split may change the group between two attempts.
-    return await calls.retry(
+    const result = await calls.retry(
       () =>
         calls.atLeaderOnce({ kind: leaseCall, group: groupOf(key), question, isUrgent }, options),
       options,
     );
+    // The request may have waited for a leader throughout a failover.
+    await (options.effect === "read" ? confirmPrimary : confirmApplied)?.(deadlineMs);
+    return result;
   }
 
   /** Runs a command that attaches keys or changes leases. */

@@ -305,6 +305,36 @@ scenario(
   },
 );
 
+// Guarantee: BAK-11
+scenario(
+  "a write or renewal that has waited for a majority is not acknowledged after the promotion",
+  {
+    east: { nodeCount: 3 },
+  },
+  async ({ sites, east, west }) => {
+    const [lease, request] = ["0000000a", { id: "11".repeat(16), fingerprint: "00".repeat(16) }];
+    const granted = await east.insist(({ database }, options) =>
+      database.lease({ op: "grant", lease, token: "", ttlMs: 3e6, request }, options)
+    );
+    ok(granted.outcome === "done");
+    for (const name of east.names) east.hub.isolate(name);
+    await sites.clock.sleep(5_000);
+    const writes = [...east.members.values()].flatMap(({ node: { database }, soon }) => [
+      database.run(putText("k", "2"), soon),
+      database.lease({ op: "renew", lease: granted.id, token: "" }, soon),
+    ]).map((call) => call.then(({ outcome }) => outcome, ({ code }) => code));
+    await promote(west);
+    await sites.clock.sleep(3_000);
+    east.hub.heal();
+    for (const outcome of await Promise.all(writes)) {
+      ok(
+        ["outcome_unknown", "read_only"].includes(outcome),
+        outcome,
+      );
+    }
+  },
+);
+
 scenario("a returning primary renews no lease", {}, async ({ sites, east, west }) => {
   const clients = new SiteClients(sites);
   const headers = { "content-type": "application/json" };

@@ -1,6 +1,11 @@
 import { deepEqual, equal, fail, ok } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
-import type { Site, SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
+import {
+  archiveUrl,
+  type Site,
+  type SiteOptions,
+  type Sites,
+} from "../../../sim/switchover/sites.ts";
 import {
   createIndex,
   identity,
@@ -175,4 +180,27 @@ scenario("a replica that has missed the switch back serves no session older data
   isCut = false;
   ok(lagging !== undefined);
   for (const { value } of await Promise.all(reads)) ok((value?.version ?? 0) >= sessionVersion);
+});
+
+scenario("a node that has missed the switchover does not call a valid read invalid", {
+  east: { nodeCount: 4, shardCount: 2, replicaCount: 3 },
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  const findPartial = () =>
+    east.members.values().find(({ node }) =>
+      node.shardProgress().length < 2 && !node.archives.status(archiveUrl)
+    );
+  await sites.until(() => findPartial() !== undefined);
+  const lagging = findPartial() ?? fail();
+  east.hub.isolate(lagging.name);
+  await sites.clock.sleep(3_000);
+  // The operator avoids it.
+  east.members.delete(lagging.name);
+  await pair.switchOver();
+  east.members.set(lagging.name, lagging);
+  await commit(west, putText("later", ""));
+  await sites.clock.sleep(3_000);
+  const reading = lagging.node.database.scan({}, { ...lagging.soon, limit: 10 });
+  east.hub.heal();
+  await reading.catch(({ code }) => equal(code, "standby"));
 });
