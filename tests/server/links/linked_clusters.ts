@@ -20,6 +20,7 @@ import type { NodeOptions } from "../../../server/node/options.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { type Clock, SeededRandom } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
+import { flushingOptions } from "../../sim/cluster_shapes.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { dataDirectory } from "../../support/sharding/test_node.ts";
@@ -35,6 +36,7 @@ export interface SiteShape {
   readonly protocol?: number;
   /** Its clock less the true one. */
   readonly aheadMs?: number;
+  /** By default, memtables are tiny. */
   readonly options?: Partial<NodeOptions>;
   readonly limits?: Partial<Omit<LinksConfig, "caller">>;
 }
@@ -280,7 +282,8 @@ export class Site {
 
   async #open(name: string): Promise<void> {
     const all = this.#all;
-    const { options, limits, shardCount, replicaCount } = this.#shape;
+    const { options = flushingOptions(name, this.#shape), limits, shardCount, replicaCount } =
+      this.#shape;
     const clock: Clock = {
       wallMicros: () => all.clock.wallMicros() + 1_000 * this.aheadMs,
       monotonicMs: () => all.clock.monotonicMs(),

@@ -9,6 +9,7 @@ import type {
   SwitchoverPeer,
   SwitchoverStep,
 } from "../../../../server/backup/switchover/switchover_steps.ts";
+import { flushingOptions } from "../../../sim/cluster_shapes.ts";
 import { type Site, type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { type identity, putText } from "../../../support/sharding/entry_building.ts";
 import { isLongRun } from "../../../support/share.ts";
@@ -61,17 +62,24 @@ export function scenario(
   Deno.test(name, { ignore: options.isLong === true && !isLongRun }, () => withPair(options, test));
 }
 
-/** Runs a test on a primary that has the key `k`, and its standby. */
+/** Runs a test on a primary that has the key `k`, and its standby. Without `options`, they have tiny memtables. */
 export async function withPair(
   options: { east?: SiteOptions; west?: SiteOptions },
   test: (pair: Pair) => Promise<void>,
 ): Promise<void> {
   const sites = new Sites(1);
   await sites.run(async () => {
-    const east = await sites.open("east", options.east);
+    const east = await sites.open("east", {
+      options: flushingOptions("east", options),
+      ...options.east,
+    });
     await east.insist(({ database }, given) => database.run(putText("k", "1"), given));
     await east.backedUp();
-    const west = await sites.open("west", { delayMs: 0, ...options.west });
+    const west = await sites.open("west", {
+      delayMs: 0,
+      options: flushingOptions("west", options),
+      ...options.west,
+    });
     await sites.clock.sleep(3_000);
     await test(new Pair(sites, east, west));
   });
