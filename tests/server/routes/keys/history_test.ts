@@ -240,7 +240,7 @@ Deno.test("a set and an expiry have the expected bytes", () => {
 });
 
 Deno.test("keyVersionObject() is what keyVersionJson() says, with raw bytes", () => {
-  const { value, ...shown } = keyVersionObject(set, {});
+  const { value, ...shown }: Record<string, unknown> = keyVersionObject(set, {});
   deepEqual(value, Uint8Array.of(0xff));
   deepEqual(shown, JSON.parse(keyVersionJson(set, { isKeysOnly: true })));
   deepEqual(keyVersionObject(expired, {}), JSON.parse(keyVersionJson(expired, {})));
