@@ -49,11 +49,14 @@ export interface PlantOptions {
   readonly recorded?: Kill;
   /** The cases that the search tries; all by default. */
   readonly tier?: RunSettings["tier"];
-  /** The time limit of the search, and of each replay. */
+  /** The time limit of the search, and of the replay. */
   readonly timeoutMs?: number;
 }
 
 type Verdict = Omit<MutantResult, "bug" | "seconds">;
+
+/** A case takes longer to pass than to fail, so the run without the mutant has its own limit, against a hang. */
+const controlMsMax = 1_800_000;
 
 /** The part of the tree that tests need. */
 const copied = [
@@ -124,7 +127,11 @@ async function attempt(root: string, bug: PlantedBug, options: PlantOptions): Pr
   const kill = options.recorded ?? firstKill(run);
   if (kill !== undefined && kill.caseNumber > 0) {
     // The gate may never run this case, so it is not known to pass.
-    const control = await runTestsOf(root, bug, { ...options, recorded: kill });
+    const control = await runTestsOf(root, bug, {
+      ...options,
+      recorded: kill,
+      timeoutMs: controlMsMax,
+    });
     if (!control.succeeded) return { outcome: "broken", kill, detail: "fails without the mutant" };
   }
   return { outcome: "caught", kill, detail: options.recorded ? "replayed" : "searched" };
