@@ -27,3 +27,19 @@ jobs:
           init-shell: none
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+
+  compat:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: node:20-bookworm
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The tests of earlier releases
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get -qq update
+      - run: apt-get -qq install -y --no-install-recommends chromium etcd-server etcd-client redis-server postgresql
+      - run: npx -y deno@2.9.6 task compat

@@ -1,0 +1,98 @@
+/**
+ * `deno task compat [--release VERSION] [TEXT...]`: runs the client and CLI tests of earlier releases, unchanged,
+ * against the working tree. `TEXT` selects files by path.
+ *
+ * Each test in `known_failures.ts` runs in a process of its own, because a failure can leave timers and replaced
+ * globals behind. The others share a process with those of neighboring files.
+ *
+ * @module
+ */
+import { parseArgs } from "node:util";
+import { mapOnAllCores, print, stopChildrenOnSignal } from "../../gate/processes.ts";
+import { runTests, type TestRun } from "../../gate/test_run.ts";
+import { defaultSeed } from "../../support/run_settings.ts";
+import type { Batch } from "./batch.ts";
+import { currentTests } from "./bridges.ts";
+import { knownFailures } from "./known_failures.ts";
+import { earlierReleases, type Release } from "./releases.ts";
+import { buildTree, type Tree } from "./tree.ts";
+import { problemsOfBatch, problemsOfListed, titleOf } from "./verdict.ts";
+
+const batchFileCount = 12;
+const batchMsMax = 1_800_000;
+const testMsMax = 180_000;
+const listedTestMsMax = 60_000;
+
+const { values, positionals: texts } = parseArgs({
+  options: { release: { type: "string" } },
+  allowPositionals: true,
+});
+
+function isSelected(path: string): boolean {
+  return texts.length === 0 || texts.some((text) => path.includes(text));
+}
+
+function runBatch({ folder }: Tree, batch: Batch): Promise<TestRun> {
+  const flags = ["--lock=deno.lock", "--frozen", "-A", "--no-check", "--no-prompt"];
+  return runTests(["test", ...flags, `${currentTests}/compat/old_tests/batch.ts`], {
+    cwd: folder,
+    env: { ANKYLO_TEST_BATCH: JSON.stringify(batch), ANKYLO_FRONTS: "0" },
+    settings: { tier: "long", seed: defaultSeed, caseNumber: 0 },
+    signal: AbortSignal.timeout(batch.only ? 2 * listedTestMsMax : batchMsMax),
+  });
+}
+
+/** Runs the selected tests of a release, and returns the problems. */
+async function check(release: Release): Promise<string[]> {
+  const { version } = release;
+  const tree = buildTree(release);
+  const listed = knownFailures.filter(({ releases }) => releases.includes(version))
+    .flatMap(({ tests }) => Object.entries(tests)).filter(([path]) => isSelected(path))
+    .flatMap(([path, names]) => names.map((name) => ({ path, name })));
+  const isLoadable = (path: string): boolean =>
+    !listed.some((test) => test.path === path && test.name === "the file loads");
+  const batches = Map.groupBy(
+    tree.testPaths.filter(isSelected).filter(isLoadable),
+    (_, at) => Math.floor(at / batchFileCount),
+  );
+  const counts = { passed: 0, failed: 0, ignored: 0 };
+  const problems: string[] = [];
+  await mapOnAllCores([...batches.values()], async (paths) => {
+    const run = await runBatch(tree, { paths, except: listed.map(titleOf), testMsMax });
+    for (const { outcome, isStep } of run.results) if (!isStep) counts[outcome]++;
+    const unlisted = paths.filter((path) => !listed.some((test) => test.path === path));
+    const found = problemsOfBatch(run, unlisted);
+    if (found.length > 0) print(run.output.replaceAll(/^.* \.\.\. (ok|ignored) .*\n/gm, ""));
+    print(`${version}: ran ${paths.length} files from ${paths[0]} (${Math.round(run.seconds)} s)`);
+    problems.push(...found);
+  });
+  await mapOnAllCores(listed, async (test) => {
+    const only = titleOf(test);
+    const paths = tree.testPaths.filter((path) => path === test.path);
+    const run = await runBatch(tree, { paths, only, testMsMax: listedTestMsMax });
+    problems.push(...problemsOfListed(run, only));
+  });
+  const { passed, failed, ignored } = counts;
+  if (passed === 0) problems.push("no test passed");
+  print(
+    `${version}: ${passed} passed, ${failed} failed, ${ignored} ignored, ${listed.length} listed`,
+  );
+  return problems.map((problem) => `${version}: ${problem}`);
+}
+
+stopChildrenOnSignal();
+const changelog = Deno.readTextFileSync(new URL("../../../CHANGELOG.md", import.meta.url));
+const releases = earlierReleases(changelog);
+const named = [values.release ?? [], ...knownFailures.map(({ releases }) => releases)].flat();
+const problems = named.filter((name) => !releases.some(({ version }) => version === name))
+  .map((name) => `${name}: not an earlier release in the changelog`);
+for (const release of releases) {
+  if ((values.release ?? release.version) !== release.version) continue;
+  problems.push(...await check(release));
+}
+for (const problem of problems) print(problem);
+if (problems.length > 0) {
+  print("FAILED. Fix each failure, or update tests/compat/old_tests/known_failures.ts.");
+  print("To run one file again: deno task compat --release VERSION PATH");
+  Deno.exit(1);
+}

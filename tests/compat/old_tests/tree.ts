@@ -1,0 +1,70 @@
+/**
+ * Builds a copy of the working tree that has the tests and the manual of a release.
+ *
+ * @module
+ */
+import { execFileSync } from "node:child_process";
+import { existsSync, readdirSync, rmSync } from "node:fs";
+import { dirname } from "node:path";
+import { fileURLToPath } from "node:url";
+import project from "../../../deno.json" with { type: "json" };
+import { bridgesOf, currentTests } from "./bridges.ts";
+import type { Release } from "./releases.ts";
+
+/** A folder in which the tests of a release run. */
+export interface Tree {
+  readonly folder: string;
+  /** The client and CLI test files. */
+  readonly testPaths: readonly string[];
+}
+
+const root: string = fileURLToPath(new URL("../../../", import.meta.url));
+
+/** Replaces `.tmp/compat/VERSION`. The path is fixed, so that Deno reuses its compiled code. */
+export function buildTree({ version, revision }: Release): Tree {
+  const folder = `${root}.tmp/compat/${version}`;
+  let archive: Uint8Array;
+  try {
+    // Tests run the manual's examples.
+    archive = git("archive", revision, "tests", "docs");
+  } catch (cause) {
+    const advice = "In a shallow clone, run git fetch --unshallow --tags";
+    throw new Error(`Cannot read release ${version} at ${revision}. ${advice}`, { cause });
+  }
+  rmSync(folder, { recursive: true, force: true });
+  const listed = git("ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!docs");
+  for (const path of new TextDecoder().decode(listed).split("\0").slice(0, -1)) {
+    if (!existsSync(root + path)) continue;
+    const target = `${folder}/${path.replace(/^tests\b/, currentTests)}`;
+    Deno.mkdirSync(dirname(target), { recursive: true });
+    Deno.copyFileSync(root + path, target);
+  }
+  execFileSync("tar", ["-x", "-C", folder], { input: archive });
+  const paths = readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .filter((path) => /\.[jt]s$/.test(path)).sort();
+  writeBridges(folder, paths);
+  const testPaths = paths.filter((path) => /^tests\/(client|server\/cli)\/.*_test\.ts$/.test(path));
+  return { folder, testPaths };
+}
+
+function writeBridges(folder: string, paths: readonly string[]): void {
+  const sources = new Map(paths.map((path) => [path, Deno.readTextFileSync(`${folder}/${path}`)]));
+  const redirects: Record<string, string> = {};
+  Deno.mkdirSync(`${folder}/bridges`);
+  for (const [path, code] of bridgesOf(sources)) {
+    const bridge = `bridges/${path.replaceAll("/", ".")}`;
+    Deno.writeTextFileSync(`${folder}/${bridge}`, code);
+    redirects[`./${path}`] = `./${bridge}`;
+  }
+  const { imports } = JSON.parse(Deno.readTextFileSync(`${folder}/${project.importMap}`));
+  const importMap = "./bridges.json";
+  Deno.writeTextFileSync(
+    `${folder}/${importMap}`,
+    JSON.stringify({ imports, scopes: { "./tests/": redirects } }),
+  );
+  Deno.writeTextFileSync(`${folder}/deno.json`, JSON.stringify({ ...project, importMap }));
+}
+
+function git(...args: string[]): Uint8Array {
+  return execFileSync("git", args, { cwd: root, maxBuffer: 2 ** 30 });
+}
