@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { isWorkerd } from "./host.ts";
 import type { WarningReporter } from "./warning_reporter.ts";
 
 const connectionCountMax = 6;
@@ -12,8 +13,10 @@ const streamCounts = new Map<string, number>();
 
 /** Counts an open watch. Returns the function to call when it has ended. */
 export function countStream({ url }: Response, warnings: WarningReporter): () => void {
-  // Only a browser's pages and workers have an origin.
-  if (!url || (globalThis as { origin?: string }).origin === undefined) return () => {};
+  // Apart from workerd, only a browser's pages and workers have an origin.
+  if (!url || isWorkerd || (globalThis as { origin?: string }).origin === undefined) {
+    return () => {};
+  }
   const { origin } = new URL(url);
   const count = (streamCounts.get(origin) ?? 0) + 1;
   streamCounts.set(origin, count);

@@ -8,7 +8,7 @@
 import { settingsOf, timeoutMsOf, tokenOf } from "./connection_settings.ts";
 import { type AnkyloError, attemptError, errorOf, isClusterProblem, withField } from "./errors.ts";
 import { classified, type Endpoints, type FailureKind, failureOf } from "./failures.ts";
-import { host } from "./host.ts";
+import { host, isWorkerd } from "./host.ts";
 import { Liveness, SilenceError, type SilenceWatch } from "./liveness.ts";
 import {
   alarm,
@@ -87,29 +87,33 @@ const streamLimits = { probeAfterMs: 6_000, probeMs: 2_000 };
 /** The session of a client that has seen nothing. */
 const noSession = "0".repeat(20);
 
+/** What a connection shares with its forks. It holds no promise and no timer. */
+interface SharedState {
+  session: string;
+  /** Number of failures: each moves on to the next URL. */
+  failureCount: number;
+  readonly json: JsonCodec;
+  readonly warnings: WarningReporter;
+  readonly endpoints: Endpoints;
+  readonly scopes: RetryScopes;
+}
+
 /** The nodes, and all that a client knows of them. Tools call any route through it. */
 export class Connection {
-  /** Highest version seen. */
-  session: string;
   /** Aborted when the client is closed. */
   readonly closing = new AbortController();
   /** The cached shard map. */
   readonly routing: Routing;
   /** Number of calls that run in `during`. */
   callCount = 0;
-  /** Reads and writes values without rounding them silently. */
-  readonly json: JsonCodec;
-  readonly warnings: WarningReporter;
-  /** Identifies the cluster in the classification of this client's failures. */
-  readonly endpoints: Endpoints;
+  /** The latest deadline of all calls so far. */
+  lastEndsAt = 0;
+  #shared: SharedState;
   readonly #options: ConnectOptions;
   readonly #urls: readonly string[];
-  /** Number of failures: each moves on to the next URL. */
-  #failureCount = 0;
-  /** Beginning of the idempotency keys. */
-  readonly #name = host.randomWords(4).join("-");
+  /** Beginning of the idempotency keys. In workerd, the global scope cannot draw it. */
+  #name = isWorkerd ? undefined : randomName();
   #writeCount = 0;
-  readonly #scopes: RetryScopes;
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
   /** Undefined with a single URL: there is no other node to turn to. */
@@ -123,13 +127,17 @@ export class Connection {
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
   constructor(given: readonly string[], givenOptions: ConnectOptions, reportsEveryWarning = false) {
     const { urls, options } = settingsOf(given, givenOptions);
-    this.endpoints = { urls, fetch: givenOptions.fetch };
     this.#urls = urls;
     this.#options = options;
-    this.json = new JsonCodec(options.bigint);
-    this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
-    this.#scopes = new RetryScopes(urls.length, this.warnings);
-    this.session = options.session ?? noSession;
+    const warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
+    this.#shared = {
+      session: options.session ?? noSession,
+      failureCount: 0,
+      json: new JsonCodec(options.bigint),
+      warnings,
+      endpoints: { urls, fetch: givenOptions.fetch },
+      scopes: new RetryScopes(urls.length, warnings),
+    };
     this.routing = new Routing(this.#urls, options, this.closing.signal);
     this.#primary = urls.length > 1
       ? new PrimarySearch(this.#urls, options, this.closing.signal)
@@ -139,18 +147,51 @@ export class Connection {
       : undefined;
   }
 
+  /** Highest version seen. */
+  get session(): string {
+    return this.#shared.session;
+  }
+
+  set session(version: string) {
+    this.#shared.session = version;
+  }
+
+  /** Reads and writes values without rounding them silently. */
+  get json(): JsonCodec {
+    return this.#shared.json;
+  }
+
+  get warnings(): WarningReporter {
+    return this.#shared.warnings;
+  }
+
+  /** Identifies the cluster in the classification of this client's failures. */
+  get endpoints(): Endpoints {
+    return this.#shared.endpoints;
+  }
+
   /** The refresh of the shard map in progress. Only closing the client waits for it. */
   get search(): Promise<void> | undefined {
     return this.routing.refreshing ?? this.#primary?.running;
   }
 
   get #nextUrl(): string {
-    return this.#urls[this.#failureCount % this.#urls.length];
+    return this.#urls[this.#shared.failureCount % this.#urls.length];
+  }
+
+  /** Returns a connection with the same session and current node, whose requests never wait for those of this one. */
+  fork(): Connection {
+    const fork = new Connection(this.#urls, this.#options);
+    fork.#shared = this.#shared;
+    if (this.closing.signal.aborted) fork.closing.abort(this.closing.signal.reason);
+    return fork;
   }
 
   /** Returns the time at which a call ends. */
   endOf(options: Timed): number {
-    return options.endsAt ?? now() + this.timeoutMsOf(options);
+    const endsAt = options.endsAt ?? now() + this.timeoutMsOf(options);
+    this.lastEndsAt = Math.max(this.lastEndsAt, endsAt);
+    return endsAt;
   }
 
   /** Returns the timeout of a call, or that of the client. */
@@ -171,7 +212,7 @@ export class Connection {
 
   /** Moves on to the next URL after the stream of a watch has ended: its node may be partitioned. */
   failOver(stream: Response): void {
-    if (this.#senders.get(stream) === this.#nextUrl) this.#failureCount++;
+    if (this.#senders.get(stream) === this.#nextUrl) this.#shared.failureCount++;
   }
 
   /** Calls `onSilent` if the node that sends a watch stops responding, until the result is cleared. */
@@ -200,9 +241,11 @@ export class Connection {
     const secret = token instanceof Promise ? await token : token;
     if (secret) headers.authorization = `Bearer ${secret}`;
     const write = isWrite
-      ? this.#scopes.begin(secret, isLast && headers["idempotency-key"])
+      ? this.#shared.scopes.begin(secret, isLast && headers["idempotency-key"])
       : undefined;
-    if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
+    if (isWrite) {
+      headers["idempotency-key"] ??= `${this.#name ??= randomName()}-${this.#writeCount++}`;
+    }
     const leader = isStale || request.url ? undefined : this.routing.routes()?.urlOf(request.key);
     let doubt: AnkyloError | undefined;
     /** The time that each kind of failure has cost. */
@@ -266,7 +309,7 @@ export class Connection {
           role === "former-primary" && /consistency=/.test(path) && url === this.#nextUrl
         ) {
           // Its data no longer changes.
-          this.#failureCount++;
+          this.#shared.failureCount++;
         }
         write?.received(answer);
         this.saw(answer.headers.get("ankylo-session"));
@@ -310,7 +353,7 @@ export class Connection {
         // One address may refuse what another accepts, for example if it expects a proxy's headers.
         const isAddressRefused = remedy === "access" && !error.problem?.needs;
         if (remedy !== "retry" && !(isAddressRefused && isRouted && url !== this.#nextUrl)) {
-          if (kind === "blocked" && url === this.#nextUrl) this.#failureCount++;
+          if (kind === "blocked" && url === this.#nextUrl) this.#shared.failureCount++;
           // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
           throw remedy !== "none" && doubt || error;
         }
@@ -325,7 +368,7 @@ export class Connection {
         // The line may be slow, and the node gives up a little before the client does.
         if (options.attemptMsMax && now() - triedAt >= attemptMsMax * 0.8) attemptMsMax *= 2;
         // Several requests may have failed at the same node.
-        if (url === this.#nextUrl) this.#failureCount++;
+        if (url === this.#nextUrl) this.#shared.failureCount++;
         // Forwarding through another node would not relieve an overloaded leader.
         if (isRouted && kind !== "overloaded") this.routing.suspend(url);
         // What it sends goes to the next node.
@@ -416,6 +459,10 @@ export class Connection {
       retryable: true,
     });
   }
+}
+
+function randomName(): string {
+  return host.randomWords(4).join("-");
 }
 
 function preferringPrimary(headers: Record<string, string>): Record<string, string> {

@@ -26,6 +26,9 @@ export interface Host {
   clearInterval(timer: Timer): void;
 }
 
+/** True in workerd, the runtime of Cloudflare Workers. It has a `navigator` only with later compatibility dates. */
+export const isWorkerd: boolean = "WebSocketPair" in globalThis;
+
 let sequence = 0;
 
 /** Looks up the globals at each call, so that a program's fake timers apply. */

@@ -20,7 +20,8 @@ export function* pathWarningsOf(patch: unknown, target: unknown): Generator<Warn
     const stored = find(target, [name]);
     const quoted = JSON.stringify(name.slice(0, 60));
     const [head] = name.split(/[.[]/, 1);
-    const isPath = head !== name && find(target, [head]) instanceof Object
+    const parent = find(target, [head]);
+    const isPath = head !== name && typeof parent === "object" && parent !== null
       ? change !== null || stored === undefined
       : !hasDottedNames && pathPattern.test(name);
     if (isPath) {

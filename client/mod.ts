@@ -1,5 +1,5 @@
 /**
- * The client of Ankylo. It needs no package, and runs in Deno, Node 20, Bun and browsers.
+ * The client of Ankylo. It needs no package, and runs in Deno, Node 20, Bun, workerd and browsers.
  *
  * ```
  * get set delete add ─▶ CallQueue ─▶ /v1/batch ─┐
@@ -22,8 +22,10 @@ import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { historyOf, revert } from "./history.ts";
+import { isWorkerd } from "./host.ts";
 import { createIndex, dropIndex, indexesOf } from "./indexes.ts";
 import { keyCallsOver } from "./key_calls.ts";
+import { perRequestClient } from "./per_request.ts";
 import { queueOf } from "./queue.ts";
 import { holdLease } from "./lease.ts";
 import { holdLock } from "./lock.ts";
@@ -158,7 +160,12 @@ const totaling = [...filtering, "sum", "avg", "min", "max"];
 export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
   checkOnly("connect", options, connectOptions);
   const connection = new Connection([urls].flat(), options, true);
-  const queue = new CallQueue(connection);
+  return isWorkerd
+    ? perRequestClient(connection, clientOver)
+    : clientOver(connection, new CallQueue(connection));
+}
+
+function clientOver(connection: Connection, queue: CallQueue): Client {
   const db: Client = {
     get session() {
       return connection.session;

@@ -20,10 +20,15 @@ export class JsonCodec {
   readonly #usesBigint: boolean;
   /** The most recent fields that `parse` has rounded. */
   readonly #rounded = new Set<string>();
-  readonly #mark = `${crypto.getRandomValues(new Uint32Array(4)).join("-")}:`;
+  #drawnMark: string | undefined;
 
   constructor(usesBigint = false) {
     this.#usesBigint = usesBigint;
+  }
+
+  /** Drawn at its first use, because workerd provides no random numbers while modules load. */
+  get #mark(): string {
+    return this.#drawnMark ??= `${crypto.getRandomValues(new Uint32Array(4)).join("-")}:`;
   }
 
   /** As `Response.json`. */

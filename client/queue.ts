@@ -172,7 +172,8 @@ export function ackOf(target: object, item?: Named): Delivery {
 function deliveryOf(requests: QueueCalls, item: Named): Delivery {
   if (typeof item !== "object" || item === null) return new Delivery(requests, { id: item });
   const known = deliveries.get(item);
-  const isOwn = known?.calls.connection === requests.connection &&
+  // The forks of one connection have the same object.
+  const isOwn = known?.calls.connection.endpoints === requests.connection.endpoints &&
     known.calls.name === requests.name;
   if (isOwn) return known;
   const delivery = new Delivery(requests, item);

@@ -74,7 +74,8 @@ export function isSameValue(left: unknown, right: unknown): boolean {
   }
   const { toString } = Object.prototype;
   if (toString.call(left) !== toString.call(right)) return false;
-  if (left instanceof Date) return +left === +(right as Date);
+  // Under Jest, a cloned date is not an instance of the global `Date`.
+  if (toString.call(left) === "[object Date]") return +left === +(right as Date);
   if (left instanceof Uint8Array) {
     const bytes = right as Uint8Array;
     return left.length === bytes.length && left.every((byte, at) => byte === bytes[at]);

@@ -110,10 +110,11 @@ export function withNamedExports(code: string, chunks: ReadonlyMap<string, strin
   );
 }
 
-/** Writes the client's ES modules and type declarations into `lib/client` of a directory. */
+/** Writes the client in both module formats, with type declarations, into `lib/client` of a directory. */
 export async function buildClient(stage: string): Promise<void> {
   const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
     .filter((path) => path.endsWith(".ts"));
+  rmSync(`${stage}/lib/client`, { recursive: true, force: true });
   const flags = ["--quiet", "--declaration", "--outdir", `${stage}/lib`];
   await run(Deno.execPath(), ["transpile", ...flags, ...sources]);
   for (const { name } of Deno.readDirSync(`${stage}/lib/client`)) {
@@ -124,6 +125,34 @@ export async function buildClient(stage: string): Promise<void> {
     const head = name.endsWith(".d.ts") ? '/// <reference lib="esnext.disposable" />\n' : "";
     Deno.writeTextFileSync(path, head + code);
   }
+  await buildCommonJs(`${stage}/lib/client`);
+}
+
+/**
+ * Converts the ES modules of a directory into its subdirectory `cjs`.
+ *
+ * `package.json` gives these to Node.js for `import` too. Otherwise, a program that both imports and requires the
+ * client would have two copies, which do not recognize each other's errors, queues and jobs.
+ */
+async function buildCommonJs(folder: string): Promise<void> {
+  const modules = readdirSync(folder).filter((name) => name.endsWith(".js"));
+  await run(Deno.execPath(), [
+    ...bundleArguments,
+    ...["--format=cjs", "--inline-imports=false", "--outdir", `${folder}/cjs`],
+    ...modules.map((name) => `${folder}/${name}`),
+  ]);
+  for (const name of modules) {
+    const path = `${folder}/cjs/${name}`;
+    const url = `require("node:url").pathToFileURL(__dirname + "/../${name}").href`;
+    const code = Deno.readTextFileSync(path)
+      .replace("import_meta = {}", `import_meta = { url: ${url} }`);
+    // Node.js finds named exports by scanning the text for this form.
+    const names = /^__export\(.*?^\}/ms.exec(code)?.[0].match(/\w+(?=: \(\) =>)/g) ?? [];
+    Deno.writeTextFileSync(path, `"use strict";\n${code}0 && (module.exports = { ${names} });\n`);
+    const types = name.replace(/js$/, "d.ts");
+    Deno.copyFileSync(`${folder}/${types}`, `${folder}/cjs/${types}`);
+  }
+  Deno.writeTextFileSync(`${folder}/cjs/package.json`, '{ "type": "commonjs" }\n');
 }
 
 /**

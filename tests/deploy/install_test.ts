@@ -14,6 +14,8 @@ import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
+import { useCommonJs, useJest } from "./runtimes/common_js.ts";
+import { useWorkerd } from "./runtimes/workerd.ts";
 import { pasteExamples } from "./pasted_examples.ts";
 import { freePorts } from "../support/free_ports.ts";
 
@@ -60,19 +62,22 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
       equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
       await checkCommonJsTypes(cwd, "ankylo", "ankylo/client");
+      await t.step("under Jest", () => useJest(cwd));
       await t.step("with the manual's examples", () => pasteExamples(cwd));
     });
-    await t.step("the client alone, with types", async () => {
+    await t.step("the client alone, with types", async (t) => {
       const cwd = await install(packages["ankylo-client"], { home });
       equal(await sh("ls node_modules/ankylo-client/lib", { cwd }), "client\n");
       deepEqual(await sh("ls node_modules", { cwd }), "ankylo-client\n");
       await useClient(cwd, "ankylo-client", '"http://127.0.0.1", { fetch: memory() }');
       Deno.copyFileSync(`${cwd}/app.js`, `${cwd}/typed.ts`);
       const wrong = 'import { connect } from "ankylo-client"; connect(7);';
-      Deno.writeTextFileSync(`${cwd}/wrong.ts`, wrong);
-      const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module nodenext -t es2022";
-      const errors = await sh(`${tsc} typed.ts wrong.ts || true`, { cwd });
-      match(errors, /^wrong\.ts.* TS2345: .*\n$/);
+      for (const name of ["wrong.ts", "wrong.cts"]) Deno.writeTextFileSync(`${cwd}/${name}`, wrong);
+      const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module node16 -t es2022";
+      const errors = await sh(`${tsc} typed.ts wrong.cts wrong.ts || true`, { cwd });
+      match(errors, /^wrong\.cts.* TS2345: .*\nwrong\.ts.* TS2345: .*\n$/);
+      await t.step("from CommonJS", () => useCommonJs(cwd));
+      await t.step("in workerd", () => useWorkerd(cwd));
     });
   } finally {
     Deno.removeSync(home, { recursive: true });

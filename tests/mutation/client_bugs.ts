@@ -24,8 +24,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's calls that fail together come back to the same node",
     file: "client/connection.ts",
-    find: "if (url === this.#nextUrl) this.#failureCount++;",
-    replace: "this.#failureCount++;",
+    find: "if (url === this.#nextUrl) this.#shared.failureCount++;",
+    replace: "this.#shared.failureCount++;",
     tests: ["tests/client/connection_test.ts"],
   },
   {
