@@ -7,9 +7,6 @@
 import type { StoredEntry } from "../node/mod.ts";
 import { isItem, isItemKey } from "./queue_item.ts";
 
-/** The `Prefer` header with which a streamed list has the parameter. Older releases ignore it. */
-export const plainTypesPreference = "plain-types";
-
 /** In exported files: never change. */
 const parameter = ";ankylo-plain";
 

@@ -27,7 +27,8 @@ import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/time
 import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
-import { plainTypesPreference, withPlainType } from "../../wire/plain_type.ts";
+import { withPlainType } from "../../wire/plain_type.ts";
+import { plainTypesPreference } from "../../wire/preferences.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
