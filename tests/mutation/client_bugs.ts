@@ -10,8 +10,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's writes have no name by which a node knows them again",
     file: "client/connection.ts",
-    find: 'if (isWrite) headers["idempotency-key"] ??=',
-    replace: 'if (isWrite) headers["x-request-id"] =',
+    find: 'headers["idempotency-key"] ??=',
+    replace: 'headers["x-request-id"] =',
     tests: ["tests/client/mod_test.ts"],
   },
   {
