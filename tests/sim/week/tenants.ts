@@ -18,7 +18,8 @@ export async function serveTenants(
   { operator, clock }: { readonly operator: Operator; readonly clock: Clock },
 ): Promise<void> {
   const queue = db.queue<{ tenant: string; addedAt: number }>("reports", { attempts: 2 });
-  const add = (tenant: string) => queue.add({ tenant, addedAt: clock.monotonicMs() });
+  const add = (tenant: string, jobId?: string) =>
+    queue.add({ tenant, addedAt: clock.monotonicMs() }, { jobId });
   const runCounts: Record<string, number> = { full: 0, poison: 0, other: 0 };
   const delaysMs: number[] = [];
   await using _worker = queue.work(async (job) => {
@@ -39,7 +40,7 @@ export async function serveTenants(
       );
     for (let at = 0; !await isFull(at); at++) await clock.sleep(1_000).then(() => ok(at < 60));
     await Promise.all([
-      add("poison"),
+      add("poison", "poison"),
       ...Array.from({ length: refusedJobCount }, () => add("full")),
     ]);
     for (let count = 0; count < 10; count++) await add("other").then(() => clock.sleep(delayMsMax));
@@ -55,6 +56,6 @@ export async function serveTenants(
   }
   deepEqual((await results()).map(({ value }) => value), Array(refusedJobCount).fill(1));
   equal(runCounts.poison, 2);
-  deepEqual((await queue.dead.peek()).map(({ value }) => value.tenant), ["poison"]);
+  deepEqual((await queue.dead.peek()).map(({ jobId }) => jobId), ["poison"]);
   await Promise.all([queue.purge(), db.deleteAll({ prefix: "tenant/" })]);
 }
