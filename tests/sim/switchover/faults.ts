@@ -6,6 +6,7 @@
 import { ArchiveError } from "../../../storage/mod.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
 import { drawOne } from "../configuration.ts";
+import { documentPrefix } from "./documents.ts";
 import type { StrikeName } from "./plan.ts";
 import { archiveUrl, type Site } from "./sites.ts";
 import { type Stage, unlessCoded } from "./stage.ts";
@@ -21,6 +22,10 @@ interface Target {
 const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unknown>> = {
   "crash of a node": (_, { site, node, forMs }) => site.restart(forMs, [node]),
   "crash of a cluster": (_, { site, forMs }) => site.restart(forMs),
+  "restart of a node": async (_, { site, node, forMs }) => {
+    await site.members.get(node)?.node.close();
+    await site.restart(forMs, [node]);
+  },
   "pause of a node": async ({ sites }, { site, node, forMs }) => {
     site.clockOf(node)?.pause();
     await sites.clock.sleep(forMs);
@@ -60,6 +65,18 @@ const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unkn
   "leadership transfer": (_, { site }) =>
     site.call(({ cluster }, options) => cluster.run({ kind: "transfer" }, options))
       .catch(unlessCoded),
+  "index change": ({ primary, sites: { random } }) => {
+    const action = drawOne(random, ["create_index", "create_index", "drop_index"] as const);
+    const declaration = {
+      action,
+      prefix: `${documentPrefix}0`,
+      fields: "n",
+      isUnique: random.below(2) === 0,
+    };
+    return primary.call(({ database }, options) =>
+      database.run({ kind: "declare", declaration }, options)
+    ).catch(unlessCoded);
+  },
   "vacuum": (_, { site }) => site.call((node) => node.vacuum()).catch(unlessCoded),
   "backup": ({ primary, sites: { random } }) => {
     const job = drawOne(random, ["full", "incremental", "gather"] as const);

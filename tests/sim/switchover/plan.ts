@@ -24,6 +24,7 @@ export const workloadNames = [
 export const strikeNames = [
   "crash of a node",
   "crash of a cluster",
+  "restart of a node",
   "pause of a node",
   "isolation",
   "one-way cut",
@@ -32,6 +33,7 @@ export const strikeNames = [
   "unreliable archive",
   "split or merge",
   "leadership transfer",
+  "index change",
   "vacuum",
   "backup",
 ] as const;

@@ -31,6 +31,8 @@ import { SwitchoverClients } from "./switchover_clients.ts";
 const harmlessPaths =
   /^(round_|home_nearby|read_slow|block_forgotten|memtable_|merge_|walk_|apply_)/;
 
+const tickKey = "tick";
+
 /** Runs a seed. Returns what has happened, and how often. */
 export async function simulateSwitchover(
   seed: number,
@@ -71,16 +73,25 @@ async function setUp(primary: Site): Promise<string> {
   for (const index of [createIndex("user/", "id", true), createIndex(documentPrefix, "n")]) {
     await primary.insist(({ database }, options) => database.run(index, options));
   }
-  const request = { id: "11".repeat(16), fingerprint: "00".repeat(16) };
+  const lease = await putLeased(primary, { number: 0, ttlMs: 3e6 });
+  await primary.backedUp();
+  return lease;
+}
+
+/** Attaches the key `leased/NUMBER` to a new lease, and returns the lease's ID. */
+async function putLeased(
+  primary: Site,
+  { number, ttlMs }: { number: number; ttlMs: number },
+): Promise<string> {
+  const request = { id: `1${number}`.repeat(16), fingerprint: "00".repeat(16) };
   const granted = await primary.insist(({ database }, options) =>
-    database.lease({ op: "grant", lease: "0000000a", token: "", ttlMs: 3e6, request }, options)
+    database.lease({ op: "grant", lease: `000000a${number}`, token: "", ttlMs, request }, options)
   );
   ok(granted.outcome === "done");
   const value = { bytes: new Uint8Array(1), contentType: "text/plain", lease: granted.id };
   await primary.insist(({ database }, options) =>
-    database.run({ kind: "put", key: "leased/key", value }, options)
+    database.run({ kind: "put", key: `leased/${number}`, value }, options)
   );
-  await primary.backedUp();
   return granted.id;
 }
 
@@ -90,7 +101,8 @@ async function play(stage: Stage, lease: string): Promise<void> {
   await clients.start(stage.primary);
   for (const [at, change] of plan.changes.entries()) {
     if (plan.changes[at - 1] === "failover") await rebuildStandby(stage);
-    for (let left = drawOne(sites.random, [0, 1, 2, 4]); left > 0; left--) {
+    await putLeased(stage.primary, { number: at + 1, ttlMs: 5_000 });
+    for (let left = drawOne(sites.random, at === 0 ? [1, 2, 4] : [0, 1, 2]); left > 0; left--) {
       if (sites.random.below(2) === 0) faults.strike();
       clients.burst();
       await sites.clock.sleep(sites.random.below(1_500));
@@ -101,12 +113,20 @@ async function play(stage: Stage, lease: string): Promise<void> {
   stage.trace("final checks");
   const { primary, standby } = stage;
   await clients.finish(primary);
+  // The short leases must expire, whichever primary has granted them.
+  await sites.until(async () => {
+    const keys = plan.changes.map((_, at) => `leased/${at + 1}`);
+    const { values } = await primary.insist(({ database }, options) =>
+      database.getMany(keys, options)
+    );
+    return values.every((value) => value === undefined);
+  });
   if (plan.changes.at(-1) === "switchover") {
     await sites.until(async () => {
       // An idle primary would tell the standby only after a minute that time has passed, and keys have expired.
-      await primary.insist(({ database }, options) => database.run(putText("tick", ""), options));
+      await primary.insist(({ database }, options) => database.run(putText(tickKey, ""), options));
       await sites.clock.sleep(1_000);
-      return isDeepStrictEqual(await standby.contents(), await primary.contents());
+      return isDeepStrictEqual(await entriesOf(standby), await entriesOf(primary));
     });
     await checkIndexes(standby);
   }
@@ -140,7 +160,7 @@ async function checkPrimary({ sites, primary }: Stage, lease: string): Promise<v
   const inspected = await primary.insist(({ database }, options) =>
     database.lease({ op: "inspect", lease, token: "" }, options)
   );
-  equal(inspected.outcome === "done" && inspected.keys?.join(), "leased/key");
+  equal(inspected.outcome === "done" && inspected.keys?.join(), "leased/0");
   const outcomes = [];
   for (const key of ["user/x", "user/y", ..."abcdefgh"]) {
     const request = { id: sites.random.bytes(16), fingerprint: new Uint8Array(16) };
@@ -152,6 +172,13 @@ async function checkPrimary({ sites, primary }: Stage, lease: string): Promise<v
   equal(outcomes.indexOf(false), 1, "The unique index holds");
   equal(outcomes.lastIndexOf(false), 1, "All shards accept writes");
   await checkIndexes(primary);
+}
+
+async function entriesOf(site: Site): Promise<string[]> {
+  const { entries } = await site.scan();
+  return entries.filter(({ key }) => key !== tickKey).map((
+    { key, version, expiresAt, lease, contentType, bytes },
+  ) => `${key} ${version} ${expiresAt} ${lease} ${contentType} ${bytes.toHex()}`);
 }
 
 async function checkIndexes(site: Site): Promise<void> {
