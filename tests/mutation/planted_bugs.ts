@@ -58,6 +58,7 @@ import { leaderlessShardBugs, lockExpiryBugs } from "./leaderless_shard_bugs.ts"
 import { combinedBugs, simulatedCombinedBugs } from "./combined_bugs.ts";
 import { handoverBugs } from "./handover_bugs.ts";
 import { lockClientBugs } from "./lock_client_bugs.ts";
+import { cornerCaseBugs } from "./corner_case_bugs.ts";
 import { queueBugs } from "./queue_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
@@ -693,6 +694,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...lockExpiryBugs,
   ...handoverBugs,
   ...lockClientBugs,
+  ...cornerCaseBugs,
   ...queueBugs,
   ...boundaryBugs,
   ...combinedBugs,

@@ -1,0 +1,69 @@
+import { deepEqual } from "node:assert/strict";
+import { assessPromotion } from "../../../../server/backup/standby/promotion_check.ts";
+import { declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";
+import { pieceName } from "../../../../storage/archive/piece.ts";
+import { writeLogPiece } from "../../../../storage/archive/piece_table.ts";
+import {
+  type CatalogChanges,
+  changesWithin,
+  type PieceWrite,
+  putPast,
+} from "../../../../storage/mod.ts";
+import { folder, note, TestArchive, write } from "../../../storage/archive/archive_fixture.ts";
+import { combinations } from "../../../support/share.ts";
+
+type Content = Partial<CatalogChanges> & { readonly writes?: readonly PieceWrite[] };
+
+/** A new field of `CatalogChanges` does not compile without a row here. */
+const kinds: Record<keyof CatalogChanges | "values" | "deletions", (version: number) => Content> = {
+  values: (version) => ({ writes: [write("ka", version, "new")] }),
+  deletions: (version) => ({ writes: [write("ka", version)] }),
+  drops: (version) => ({ drops: [{ prefix: "ka", version }] }),
+  declarations: (version) => ({
+    declarations: [declaredAt({ action: "create_index", prefix: "", fields: "mail" }, version)],
+  }),
+};
+
+const past = folder.slice(0, -1);
+/** The versions of two segments, which follow a full backup at 10. */
+const versions = [11, 12, 13, 14];
+
+async function archiveOf({ writes = [], ...catalog }: Content): Promise<TestArchive> {
+  const archive = new TestArchive();
+  const { store, scratch, clock } = archive;
+  await putPast(store, { name: past, beganAt: 1, clusterId: note.clusterId, reason: "new" });
+  await archive.backup({ from: 0, to: 10 }, [{ level: 1, writes: [write("ka", 5, "old")] }]);
+  for (const [from, to] of [[10, 12], [12, 14]]) {
+    const piece = { folder, from, to, job: undefined };
+    const changes = changesWithin(catalog, { after: from, to });
+    const inside = writes.filter(({ version }) => version > from && version <= to);
+    const options = { scratch, clock, note: { ...note, changes }, compression: "none" } as const;
+    await store.put(pieceName(piece), await writeLogPiece(piece, inside, options));
+  }
+  return archive;
+}
+
+// Guarantee: BAK-7
+Deno.test("a promotion reports a single change of any kind exactly if it stops before it", async () => {
+  for (const [kind, contentAt] of Object.entries(kinds)) {
+    for (const version of versions) {
+      const { store, scratch, clock } = await archiveOf(contentAt(version));
+      const promotions = combinations({ stop: [10, ...versions], isStated: [false, true] });
+      for (const { stop, isStated } of promotions) {
+        const position = isStated ? 10 : stop;
+        const { reaches, losses, skipped } = await assessPromotion({
+          ...{ store, scratch, clock, readsPendingLog: true },
+          standby: { past, isPaused: true, pendingLog: undefined, until: undefined },
+          place: { position, target: position },
+          target: isStated ? stop : "current",
+        });
+        const isLeft = stop < version;
+        deepEqual(
+          [reaches, losses.map(({ code }) => code), skipped.length],
+          [stop, isLeft && !isStated ? ["writes_left_behind"] : [], isLeft && isStated ? 1 : 0],
+          JSON.stringify({ kind, version, stop, isStated, losses, skipped }),
+        );
+      }
+    }
+  }
+});
