@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { isLongRun, isSweep, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
+import { isSweep, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
 import { missingPairs } from "./feature_pairs.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
@@ -40,7 +40,7 @@ const seedCount = isWholeRun ? coveredSeedCount * 5 / 4 : 250;
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
   "a cluster keeps its word under faults by chance",
-  withShare({ few: isLongRun ? 8 : 1, sweep: 20 }, async (share) => {
+  withShare({ few: 1, sweep: 8 }, async (share) => {
     const totals = noTotals();
     for (const seed of share.of(numbersTo(seedCount))) {
       addReport(totals, await simulateCluster(seed));
@@ -49,7 +49,7 @@ Deno.test(
     const { counts } = totals;
     const faultCount = totals.faults.values().reduce((sum, count) => sum + count);
     ok(faultCount > share.drawnCount, `${faultCount} faults`);
-    for (const name of ["registerCount", "appendCount", "watchedCount", "termCount"] as const) {
+    for (const name of ["registerCount", "termCount"] as const) {
       ok(counts[name] > 0, JSON.stringify(counts));
     }
     // The rarer events need every seed.

@@ -1,12 +1,32 @@
-import { ok } from "node:assert/strict";
+import { deepEqual, ok } from "node:assert/strict";
 import { numbersTo, withShare } from "../../support/share.ts";
+import type { ClusterCounts } from "./cluster_judge.ts";
 import { simulateWorkload } from "./simulate_workload.ts";
 import { workloadNames, workloads } from "./workloads.ts";
+
+const wantedCounts: readonly (keyof ClusterCounts)[] = [
+  "httpAnswerCount",
+  "appendCount",
+  "watchedCount",
+  "wholeReadCount",
+  "contendedCount",
+  "rangeCheckCount",
+  "queueCount",
+  "leaseCount",
+  "lockCount",
+  "etcdCount",
+];
 
 Deno.test(
   "each workload passes its checks alone, under short faults",
   withShare(workloadNames.length, async (share) => {
-    for (const seed of share.of(numbersTo(workloadNames.length))) await simulateWorkload(seed);
+    const checked = new Set<string>();
+    for (const seed of share.of(numbersTo(workloadNames.length))) {
+      for (const [name, count] of Object.entries(await simulateWorkload(seed))) {
+        if (count > 0) checked.add(name);
+      }
+    }
+    if (share.isWhole) deepEqual(wantedCounts.filter((name) => !checked.has(name)), []);
   }),
 );
 
