@@ -71,6 +71,10 @@ const knobs = {
       vacuumIoBytesPerSecond: 0,
     },
   }),
+  "large caches": () => ({
+    blockCacheBytes: 1_024 * kibibyte,
+    metadataCacheBytes: 1_024 * kibibyte,
+  }),
   "log writes": (random, { log }) => ({
     log: {
       ...log,

@@ -18,8 +18,8 @@ export interface Swarm extends FaultPlan {
 /** Each lane is off in one run in this many, because some bugs need a long-lived leader or process. */
 const laneOffShare = 5;
 
-/** Three nodes with several shards run eight workloads at full speed. */
-const fullSpeedLoadMax = 60;
+/** Three nodes with two shards run six workloads at full speed. */
+const fullSpeedLoadMax = 40;
 
 /** Returns every workload that a kind of run can have, and every fault. */
 export function completeSwarm(kind: RunKind): Swarm {
@@ -30,9 +30,10 @@ export function completeSwarm(kind: RunKind): Swarm {
 
 /** Returns the factor that keeps the clients of many workloads, on many nodes, about as cheap as those of few. */
 export function slowdownOf(kind: RunKind, { workloads }: Swarm): number {
-  // Indexes cost as much as several workloads, and commits across shards twice as much as others.
-  const weight = 2 + workloads.length + (kind.isDeclaring === true ? 6 : 0);
-  return Math.max(1, kind.nodeCount * weight * (hasOneShard(kind) ? 1 : 2) / fullSpeedLoadMax);
+  // Indexes cost as much as all workloads together. Each node applies a write, and each shard serves a scan.
+  const weight = 2 + workloads.length + (kind.isDeclaring === true ? 16 : 0);
+  const size = kind.nodeCount + kind.shardCount + (kind.isResharded ? 2 : 0);
+  return Math.max(1, size * weight / fullSpeedLoadMax);
 }
 
 /** Draws the subsets of one run. */

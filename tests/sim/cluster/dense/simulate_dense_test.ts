@@ -13,7 +13,7 @@ for (const [name, kind] of Object.entries(denseKinds)) {
   Deno.test(
     `shards keep their word in dense runs with ${name}`,
     { ignore: !isLongRun && !everyday.includes(name) },
-    withShare({ few: 1, sweep: 4 }, async (share) => {
+    withShare({ few: kind.durationMs < 1_000 ? 3 : 1, sweep: 4 }, async (share) => {
       for (const seed of share.of(numbersTo(seedCount))) await simulateDense(seed, { kind });
     }),
   );
