@@ -150,4 +150,47 @@ export const knownFailures: readonly KnownFailure[] = [
       ],
     },
   },
+  {
+    kind: "internals",
+    reason:
+      "Its clock stands still, and its server responds only once. The client now retries a partly " +
+      "applied batch until the timeout, and then reports the same results.",
+    releases: ["0.3.0"],
+    tests: {
+      "tests/client/call_queue_test.ts": [
+        "a write of a batch that may have been applied is never called unavailable",
+      ],
+    },
+  },
+  {
+    kind: "internals",
+    reason:
+      "It counts the errors of one outage, which depend on the order of the worker's requests. " +
+      "A worker now settles its jobs before it takes others.",
+    releases: ["0.3.0"],
+    tests: {
+      "tests/client/queue_worker_test.ts": [
+        "a partitioned worker's signal aborts before the redelivery, and it resumes after the outage",
+      ],
+    },
+  },
+  {
+    kind: "internals",
+    reason: "It compares all console output, and its TTL without a unit now gets a warning too.",
+    releases: ["0.3.0"],
+    tests: {
+      "tests/client/warnings_test.ts": ["every method warns once of an unknown option"],
+    },
+  },
+  {
+    kind: "wrong_result",
+    reason:
+      "A resumed watch repeated changes that it had delivered. It now delivers only the others.",
+    releases: ["0.3.0"],
+    tests: {
+      "tests/client/watch_cursor_test.ts": [
+        "a commit whose events come in another order is repeated, so that none is lost",
+      ],
+    },
+  },
 ];

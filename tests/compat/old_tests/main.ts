@@ -20,7 +20,8 @@ import { problemsOfBatch, problemsOfListed, titleOf } from "./verdict.ts";
 
 const batchFileCount = 12;
 const batchMsMax = 1_800_000;
-const testMsMax = 180_000;
+/** One test type-checks the whole server, which takes minutes on a busy machine. */
+const testMsMax = 600_000;
 const listedTestMsMax = 60_000;
 
 const { values, positionals: texts } = parseArgs({
