@@ -46,7 +46,10 @@ function drawCommand(random: Random, valueSizeBytesMax: number): Command {
     transaction({ mutations: mutations.slice(1), reads: [key] }),
     transaction({ mutations, checks: [{ key, version: 1 }] }),
     { kind: "declare", declaration: { action: "drop", prefix: other } },
-    { kind: "declare", declaration: { action: "create_index", prefix: other, fields: "mail" } },
+    {
+      kind: "declare",
+      declaration: { action: "create_index", prefix: other, fields: "mail", isUnique: false },
+    },
   ]);
 }
 

@@ -20,7 +20,9 @@ const kinds: Record<keyof CatalogChanges | "values" | "deletions", (version: num
   deletions: (version) => ({ writes: [write("ka", version)] }),
   drops: (version) => ({ drops: [{ prefix: "ka", version }] }),
   declarations: (version) => ({
-    declarations: [declaredAt({ action: "create_index", prefix: "", fields: "mail" }, version)],
+    declarations: [
+      declaredAt({ action: "create_index", prefix: "", fields: "mail", isUnique: false }, version),
+    ],
   }),
 };
 
