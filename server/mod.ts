@@ -365,7 +365,8 @@ class NodeServer implements Server {
   async #closeAssembly(assembly: Assembly): Promise<void> {
     const { logger, clock, close } = assembly;
     logger.log("info", "server_stopping");
-    const timeoutMs = this.#options.config.number("stopTimeout");
+    // A node that has failed must not go on serving while it waits for a slow request.
+    const timeoutMs = this.#isFatal ? 0 : this.#options.config.number("stopTimeout");
     const deadlineMs = clock.monotonicMs() + timeoutMs;
     const reserveMs = assembly.hasArchives() ? Math.min(archiveReserveMs, timeoutMs / 2) : 0;
     await this.#drain(assembly, timeoutMs - reserveMs);
@@ -409,6 +410,7 @@ class NodeServer implements Server {
   #fail(error: unknown): void {
     if (this.#isFatal) return;
     this.#isFatal = true;
+    this.#handle = () => unavailable("stopping", "Cannot serve the request: the node has failed");
     const message = error instanceof Error ? `${error.name}: ${error.message}` : String(error);
     const stack = error instanceof Error ? error.stack : undefined;
     this.#assembly?.logger.log("error", "fatal", { error: message, stack });
@@ -420,11 +422,14 @@ class NodeServer implements Server {
 function answerStarting({ method, url }: Request, why: string): Response {
   const isProbe = method === "GET" || method === "HEAD";
   if (isProbe && splitUrl(url).path === "/livez") return Response.json({ live: true });
-  const detail = `Not ready: the node is starting: ${why}`;
+  return unavailable("no_leader", `Not ready: the node is starting: ${why}`);
+}
+
+function unavailable(code: "no_leader" | "stopping", detail: string): Response {
   const headers = {
     "content-type": "application/problem+json",
     "retry-after": "1",
     "cache-control": "no-cache",
   };
-  return new Response(JSON.stringify(problemBody("no_leader", detail)), { status: 503, headers });
+  return new Response(JSON.stringify(problemBody(code, detail)), { status: 503, headers });
 }

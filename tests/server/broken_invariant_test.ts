@@ -41,6 +41,21 @@ Deno.test("a swallowed invariant stops the running servers of its thread", async
   for (const server of running) notEqual(await put(server, "later"), 200);
 });
 
+Deno.test("a request in progress never keeps a broken server running", async () => {
+  using _allowed = allowInvariants(/planted/);
+  await using stack = new AsyncDisposableStack();
+  const server = await startServer(stack, { flags: { stopTimeout: "10m" }, onFatal: () => {} });
+  const connection = stack.use(await Deno.connect({ port: Number(new URL(server.url).port) }));
+  const head = "PUT /v1/kv/slow HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 2\r\n\r\n1";
+  await connection.write(new TextEncoder().encode(head));
+  equal(await put(server, "sound"), 200);
+  brokenInvariant("planted");
+  const write = (): Promise<Response> =>
+    server.fetch(new Request(`${server.url}/v1/kv/later`, { method: "PUT", body: "1" }));
+  equal((await write()).status, 503);
+  await server.stop();
+});
+
 Deno.test("a swallowed invariant in a data thread is fatal", async () => {
   await using stack = new AsyncDisposableStack();
   const { breakInvariant } = interceptWorkers(stack);
