@@ -18,6 +18,7 @@ import { submit } from "../access/gate.ts";
 import type { Rights } from "../access/rights.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/keys/commands.ts";
+import { RequestError } from "../wire/errors.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../wire/queue_item.ts";
 import {
   kvDelayMsMax,
@@ -138,7 +139,11 @@ async function commit(
       if (!(error instanceof ShardError)) throw error;
       // A cluster that follows an archive takes no writes, and need not take any for weeks.
       if (error.code === "standby" || error.code === "read_only") {
-        return writeAnswer({ status: WriteStatus.disabled });
+        if (!isInDoubt) return writeAnswer({ status: WriteStatus.disabled });
+        // After a 5xx, the client would send the commit again, possibly to the successor.
+        const message = "Cannot confirm the commit: it may have been applied " +
+          "before the cluster stopped accepting writes";
+        throw new RequestError("refused", message);
       }
       // The refusal of a later attempt says nothing of an earlier one.
       isInDoubt ||= error.code === "outcome_unknown";

@@ -213,6 +213,23 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
   deepEqual(asked, Array(4).fill(asked[0]));
 });
 
+Deno.test("atomic_write never reports a commit in doubt as refused", async () => {
+  for (const refusal of ["read_only", "standby"] as const) {
+    const { app, clock, database } = harness();
+    let count = 0;
+    database.run = () =>
+      Promise.reject(new ShardError(count++ === 0 ? "outcome_unknown" : refusal, "Fenced"));
+    const answering = app.request("/v2/atomic_write", { method: "POST" });
+    while (count < 2) {
+      await new Promise((resolve) => setImmediate(resolve));
+      clock.advance(50);
+    }
+    const response = await answering;
+    equal(Math.floor(response.status / 100), 4);
+    equal((await response.text()).includes("may have been applied"), true);
+  }
+});
+
 Deno.test("atomic_write says that a standby takes no writes, and any other trouble is 5xx", async () => {
   const { app, database } = harness();
   const write = async (code: ShardErrorCode) => {
