@@ -21,13 +21,16 @@ import {
   type Span,
 } from "../../../storage/mod.ts";
 import { treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import { decodeValue, type StoredValue } from "../../../sharding/shard/model/value.ts";
+import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
+import { decodeValue, isPlainWriter, valueWriter } from "../../../sharding/shard/model/value.ts";
 import { type LogPart, type LogReading, type LogSpan, readLog } from "../archiving/log_reader.ts";
 
 /** A write that the successor lacks. The key of a drop is its prefix. */
 export type DivergedWrite =
   & { readonly key: string; readonly version: number }
-  & ({ readonly op: "put"; readonly value: StoredValue } | { readonly op: "delete" | "drop" });
+  & ({ readonly op: "put"; readonly value: Omit<StoredEntry, "key"> } | {
+    readonly op: "delete" | "drop";
+  });
 
 /** Complete commits, oldest first. */
 export interface DivergedPage {
@@ -113,7 +116,7 @@ function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedP
     .map(({ key, version, kind, value }): DivergedWrite =>
       kind === EntryKind.tombstone
         ? { op: "delete", key: userKeyOf(key), version }
-        : { op: "put", key: userKeyOf(key), version, value: decodeValue(value, version) }
+        : { op: "put", key: userKeyOf(key), version, value: valueOf(value, version) }
     );
   const dropped = (changes?.drops ?? []).filter(({ prefix }) => isUserKey(prefix))
     .map(({ prefix, version }): DivergedWrite => ({ op: "drop", key: userKeyOf(prefix), version }));
@@ -123,6 +126,11 @@ function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedP
     gap: undefined,
     next: through < span.through ? through : undefined,
   };
+}
+
+function valueOf(envelope: Uint8Array, version: number): Omit<StoredEntry, "key"> {
+  const isPlain = isPlainWriter(valueWriter(envelope, 0, envelope.length));
+  return { ...decodeValue(envelope, version), ...isPlain && { isPlain } };
 }
 
 function sizeOf({ key, value }: PieceWrite): number {

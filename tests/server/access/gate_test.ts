@@ -436,6 +436,24 @@ Deno.test("a commit of Deno KV gets 400 if a key that the node derives from it i
   }
 });
 
+Deno.test("an export of several readable prefixes never turns results into jobs", () =>
+  withNode(async (real) => {
+    const rights = { "a/": "write", "b/": "write", "c/": "write", "d/": "write" } as const;
+    const { h, send } = await tenancy(rights, harnessOver(real));
+    const keys = ["a/", "c/"].map((prefix) => `${prefix}0000000000000001-0000abcd-00`);
+    for (const key of keys) await send("PUT", `/v1/kv/${key}`, "paid");
+    const headers = { accept: "application/x-ndjson", prefer: "plain-types" };
+    for (const reverse of [false, true]) {
+      const response = await send("GET", `/v1/kv?reverse=${reverse}`, undefined, headers);
+      const entries = (await response.text()).trim().split("\n").map((line) => JSON.parse(line));
+      deepEqual(
+        entries.map(({ key, contentType }) => [key, contentType]),
+        (reverse ? keys.toReversed() : keys).map((key) => [key, "text/plain;ankylo-plain"]),
+      );
+    }
+    h.closing.abort();
+  }));
+
 Deno.test("GET /v1/hot is cut to the keys and prefixes that may be read", async () => {
   const { send, asRoot } = await tenancy({ "shop/": "read", "news/1": "read" });
   for (const key of ["shop/1", "news/1", "secret/1", "secret/1"]) {

@@ -5,16 +5,36 @@ import {
 } from "../../../../server/backup/fencing/diverged_writes.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
+import { encodeHead, plainWriter } from "../../../../sharding/shard/model/value.ts";
 import { FolderStore } from "../../../../storage/archive/folder_store.ts";
-import { SystemClock } from "../../../../storage/env/mod.ts";
-import { EntryKind, openScratch, pieceName, writeLogPiece } from "../../../../storage/mod.ts";
+import { ByteWriter, SystemClock } from "../../../../storage/env/mod.ts";
+import {
+  EntryKind,
+  openScratch,
+  pieceName,
+  type PieceWrite,
+  writeLogPiece,
+} from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
-Deno.test("a large segment is exported in pages of whole commits", async () => {
+/** Returns sources whose archive alone has some writes. */
+async function archived(writes: PieceWrite[]): Promise<DivergedSources> {
   const [disk, clock] = [new MemoryDisk(), new SystemClock()];
   const store = new FolderStore(disk, "archive");
   const scratch = openScratch({ disk, directory: "scratch" });
   const piece = { folder: "t/", from: 1, to: 100, job: undefined };
+  const note = { clusterId: "c", rules: [] };
+  await store.put(pieceName(piece), await writeLogPiece(piece, writes, { scratch, clock, note }));
+  const hold = (): never => {
+    throw new ShardError("version_vacuumed", "Gone");
+  };
+  return {
+    ...{ store, clock, owner: "test", timeline: "t", position: 100, scratch: () => scratch },
+    replica: { hold } as unknown as DivergedSources["replica"],
+  };
+}
+
+Deno.test("a large segment is exported in pages of whole commits", async () => {
   const value = new Uint8Array(200_000);
   const commits = Array.from(
     { length: 60 },
@@ -26,15 +46,7 @@ Deno.test("a large segment is exported in pages of whole commits", async () => {
     kind: EntryKind.value,
     value,
   }));
-  const note = { clusterId: "c", rules: [] };
-  await store.put(pieceName(piece), await writeLogPiece(piece, writes, { scratch, clock, note }));
-  const hold = (): never => {
-    throw new ShardError("version_vacuumed", "Gone");
-  };
-  const sources: DivergedSources = {
-    ...{ store, clock, owner: "test", timeline: "t", position: 100, scratch: () => scratch },
-    replica: { hold } as unknown as DivergedSources["replica"],
-  };
+  const sources = await archived(writes);
   const first = await readDiverged(sources, { after: 1, through: 100 });
   ok(first.next !== undefined);
   const second = await readDiverged(sources, { after: first.next, through: 100 });
@@ -42,4 +54,18 @@ Deno.test("a large segment is exported in pages of whole commits", async () => {
   const read = [...first.writes, ...second.writes];
   deepEqual(read.map(({ version }) => version), commits.map(({ version }) => version));
   deepEqual(new Set(read.map(({ key }) => key)), new Set(commits.map(({ key }) => key)));
+});
+
+Deno.test("an export of diverged writes never turns results into jobs", async () => {
+  const writes = ["node1/", plainWriter("node1/")].map((writer, at) => {
+    const out = new ByteWriter();
+    encodeHead(out, { contentType: "text/plain", expiry: undefined, writer });
+    const key = treeKeyOf(`q${at}/0000000000000001-0000abcd-00`);
+    return { key, version: 2 + at, kind: EntryKind.value, value: out.copy() };
+  });
+  const page = await readDiverged(await archived(writes), { after: 1, through: 100 });
+  deepEqual(page.writes.map((write) => write.op === "put" && write.value.isPlain), [
+    undefined,
+    true,
+  ]);
 });
