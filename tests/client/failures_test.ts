@@ -234,7 +234,7 @@ for (const [kind, row] of Object.entries(rows) as [FailureKind, Row][]) {
           ]
         ) {
           Object.assign(scene, { target: "", faultCount: 0 });
-          const error = await call().catch((error) => error);
+          const error = await call().catch((error) => error) as AnkyloError;
           equal(failureOf(error).kind, kind);
           equal(!!failureOf(error).isInDoubt, error.code === "unknown");
           equal(scene.faultCount > 1, !!row.isRetried);

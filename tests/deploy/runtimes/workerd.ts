@@ -17,7 +17,10 @@ const requestCount = 6;
 
 /** Bundles `workerd_program.mjs` as Wrangler does, in a project that has `ankylo-client`, and runs its scenarios. */
 export async function useWorkerd(cwd: string): Promise<void> {
-  Deno.copyFileSync(new URL("workerd_program.mjs", import.meta.url), `${cwd}/program.mjs`);
+  const source = Deno.readTextFileSync(new URL("workerd_program.mjs", import.meta.url))
+    .replace("../../../client/mod.ts", "ankylo-client")
+    .replace("../../../client/memory.ts", "ankylo-client/memory");
+  Deno.writeTextFileSync(`${cwd}/program.mjs`, source);
   await sh(
     `npm install --no-audit --prefer-offline workerd@1.20261217.1 esbuild@0.28.2 &&
     node_modules/.bin/esbuild program.mjs --bundle --format=esm --conditions=workerd,worker,browser --outfile=worker.js`,

@@ -1,7 +1,7 @@
 // A Cloudflare Worker. The path `/shared/NAME` or `/own/NAME` runs a scenario with one client for all requests, or with
-// a new one.
-import { connect } from "ankylo-client";
-import { memory } from "ankylo-client/memory";
+// a new one. The test points the imports at the installed package.
+import { connect } from "../../../client/mod.ts";
+import { memory } from "../../../client/memory.ts";
 
 /** Writes that had to ask for their retry scope. */
 let scopeRequestCount = 0;

@@ -48,8 +48,13 @@ export class MemberClock implements Clock {
     return this.#isPaused;
   }
 
+  /** The true time, without the jumps of the wall clock. */
+  get steadyMicros(): number {
+    return wallStartMicros + Math.floor(this.#scheduler.nowMs * 1_000);
+  }
+
   wallMicros(): number {
-    return wallStartMicros + Math.floor(this.#scheduler.nowMs * 1_000) + this.#jumpMicros;
+    return this.steadyMicros + this.#jumpMicros;
   }
 
   monotonicMs(): number {

@@ -79,7 +79,7 @@ const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unkn
   },
   "vacuum": (_, { site }) => site.call((node) => node.vacuum()).catch(unlessCoded),
   "backup": ({ primary, sites: { random } }) => {
-    const job = drawOne(random, ["full", "incremental", "gather"] as const);
+    const job = drawOne(random, ["full", "incremental", "differential"] as const);
     const archiver = primary.members.values().find(({ node }) => node.archives.status(archiveUrl));
     return primary.call(async () => await archiver?.node.archives.run(archiveUrl, job))
       .catch(unlessCoded);
