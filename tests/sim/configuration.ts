@@ -94,7 +94,7 @@ const knobs = {
   }),
   "snapshot chunks": (random) => ({
     snapshots: {
-      chunkSizeBytes: drawOne(random, [1_000, 4 * kibibyte]),
+      chunkSizeBytes: drawOne(random, [5_000, 32 * kibibyte]),
       sourceCountMax: drawOne(random, [2, 8]),
     },
   }),

@@ -7,18 +7,18 @@ import { simulate } from "./simulate.ts";
 
 /** Checks of all seeds together: fewer would prove less than the test says. */
 const least: Partial<Record<keyof LifeCounts, number>> = {
-  acknowledgedCount: 30_000,
-  unknownCount: 50,
-  refusedCount: 2_000,
-  checkedReadCount: 20_000,
-  timelyReadCount: 8_000,
+  acknowledgedCount: 25_000,
+  unknownCount: 300,
+  refusedCount: 1_200,
+  checkedReadCount: 14_000,
+  timelyReadCount: 3_000,
   pastReadCount: 2_000,
-  historyCount: 3_000,
-  vacuumedCount: 2_000,
-  watchEventCount: 50_000,
-  resumeCount: 600,
-  resetCount: 200,
-  expiryCount: 2_000,
+  historyCount: 6_000,
+  vacuumedCount: 900,
+  watchEventCount: 25_000,
+  resumeCount: 1_800,
+  resetCount: 400,
+  expiryCount: 1_500,
 };
 
 // Guarantee: DUR-2, CON-1

@@ -33,8 +33,8 @@ Deno.test(
 // Guarantee: QUE-1, QUE-3, QUE-5
 Deno.test(
   "workers of the real client keep their jobs while responses are lost",
-  withShare(8, async (share) => {
-    for (const seed of share.of(numbersTo(8))) {
+  withShare(12, async (share) => {
+    for (const seed of share.of(numbersTo(12))) {
       const { handledCount = 0 } = await simulateWorkload(seed, workloads["queue workers"]);
       ok(handledCount > 0);
     }
