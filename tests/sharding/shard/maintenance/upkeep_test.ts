@@ -51,6 +51,7 @@ Deno.test("Upkeep looks at the clock every second, which may have jumped", async
 Deno.test("Upkeep finds what expires first in the tree that it begins with", async () => {
   const before = new KeptReplica();
   before.run(putLiving("a", "", 500_000), putLiving("b", "", 300_000));
+  await before.upkeep.stop();
   const kept = new KeptReplica(before.clock, before.engine);
   kept.upkeep.start();
   await kept.pass(299);
