@@ -25,13 +25,14 @@ export function Queues({ query, who, isStandby, say }) {
   );
   const to = (change) => linkTo("workers", "", { ...query, ...change });
   const open = (text, queue) => link(text, to({ queue, job: "" }));
+  const depth = (title, field, kind) => figures(title, (row) => count(row[field] ?? 0), kind);
   const columns = [
     { title: "Queue", kind: "mono text", show: ({ name }) => open(visible(name), name) },
-    figures("Ready", ({ ready }) => count(ready)),
-    figures("Leased", ({ leased }) => count(leased), "wide"),
-    figures("Delayed", ({ delayed }) => count(delayed), "wide"),
-    figures("Remote", ({ remote = 0 }) => count(remote), "wide"),
-    figures("Refused", ({ name, refused }) => refused ? open(count(refused), name) : 0),
+    depth("Ready", "ready"),
+    depth("Leased", "leased", "wide"),
+    depth("Delayed", "delayed", "wide"),
+    depth("Remote", "remote", "wide"),
+    depth("Refused", "refused"),
     figures("Oldest", ({ oldestAgeMs }) => duration(oldestAgeMs)),
     figures("Dead", ({ name, dead }) => dead ? open(many(dead, "item"), name) : 0),
   ];
