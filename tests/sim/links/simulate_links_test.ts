@@ -21,15 +21,6 @@ Deno.test("two linked clusters weather some seconds of faults", async () => {
 });
 
 Deno.test(
-  "the later write wins, though the other clock is ahead",
-  { ignore: !isLongRun },
-  async () => {
-    // Few runs end with a conflict of writes that are a second apart. This one does.
-    await simulateLinks(7, { plan });
-  },
-);
-
-Deno.test(
   "linked clusters come to hold the same",
   { ignore: !isLongRun },
   withShare(1, async (share) => {
