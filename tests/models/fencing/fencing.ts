@@ -22,6 +22,8 @@ export const mistakes = {
   /** The decision is kept in memory. */
   forgets_decision: "a decision is reversed without an operator",
   records_rehearsal: "a rehearsal affects the primary",
+  /** A write is checked only when it is admitted, although it may then wait for a leader. */
+  no_result_check: "a fenced primary acknowledges a write",
 } as const;
 
 export type Mistake = keyof typeof mistakes;
@@ -35,12 +37,14 @@ interface State {
   decision: "none" | "fenced" | "concurrent" | "overridden";
   standby: "following" | "promoted" | "rehearsed";
   hasRecord: boolean;
+  hasPendingWrite: boolean;
   faultCount: number;
   /** The following are known to the checker only. */
   wasAbsent: boolean;
   keptArchiving: boolean;
   startedWithRecord: boolean;
   wasAllowed: boolean;
+  hasLostWrite: boolean;
 }
 
 const faultCountMax = 3;
@@ -52,6 +56,7 @@ export function fencing(mistake?: Mistake): Model<State> {
       ...{ isUp: true, isCutOff: false, isChecking: false, watchedSince: "before" },
       ...{ decision: "none", standby: "following", hasRecord: false, faultCount: 0 },
       ...{ wasAbsent: false, keptArchiving: false, startedWithRecord: false, wasAllowed: false },
+      ...{ hasPendingWrite: false, hasLostWrite: false },
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => stepsOf(state, mistake),
@@ -79,7 +84,13 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
       faultCount: faultCount + 1,
     };
     const kept = mistake === "forgets_decision" ? "none" : decision;
-    if (isUp) add("the primary crashes", { ...fault, isUp: false, decision: kept }, true);
+    if (isUp) {
+      add(
+        "the primary crashes",
+        { ...fault, isUp: false, hasPendingWrite: false, decision: kept },
+        true,
+      );
+    }
     if (!isCutOff) add("the primary loses the archive", { ...fault, isCutOff: true }, true);
   }
   if (isCutOff) add("the archive returns", { isCutOff: false }, true);
@@ -100,6 +111,15 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     add("the record arrives", { hasRecord: true });
   }
   if (isUp && decision === "fenced") add("an operator overrides", { decision: "overridden" }, true);
+  const mayWrite = isUp && !state.isChecking && decision !== "fenced";
+  if (mayWrite) add("a write is admitted", { hasPendingWrite: true }, true);
+  if (state.hasPendingWrite && (mayWrite || mistake === "no_result_check")) {
+    add(
+      "it is acknowledged",
+      { hasPendingWrite: false, hasLostWrite: decision === "fenced" },
+      true,
+    );
+  }
   return steps;
 }
 
@@ -118,6 +138,7 @@ function checked(state: State, mistake: Mistake | undefined): Partial<State> {
 
 function violationOf(state: State): string | undefined {
   const { decision, standby, isChecking } = state;
+  if (state.hasLostWrite) return mistakes.no_result_check;
   if (standby === "rehearsed" && decision !== "none") return mistakes.records_rehearsal;
   if (decision === "fenced" && state.wasAllowed) return mistakes.forgets_decision;
   if (decision === "fenced" && state.keptArchiving) return mistakes.always_fences;
