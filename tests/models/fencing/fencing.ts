@@ -37,14 +37,13 @@ interface State {
   decision: "none" | "fenced" | "concurrent" | "overridden";
   standby: "following" | "promoted" | "rehearsed";
   hasRecord: boolean;
-  hasPendingWrite: boolean;
+  write: "unsent" | "pending" | "ended" | "lost";
   faultCount: number;
   /** The following are known to the checker only. */
   wasAbsent: boolean;
   keptArchiving: boolean;
   startedWithRecord: boolean;
   wasAllowed: boolean;
-  hasLostWrite: boolean;
 }
 
 const faultCountMax = 3;
@@ -56,7 +55,7 @@ export function fencing(mistake?: Mistake): Model<State> {
       ...{ isUp: true, isCutOff: false, isChecking: false, watchedSince: "before" },
       ...{ decision: "none", standby: "following", hasRecord: false, faultCount: 0 },
       ...{ wasAbsent: false, keptArchiving: false, startedWithRecord: false, wasAllowed: false },
-      ...{ hasPendingWrite: false, hasLostWrite: false },
+      write: "unsent",
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => stepsOf(state, mistake),
@@ -87,7 +86,7 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     if (isUp) {
       add(
         "the primary crashes",
-        { ...fault, isUp: false, hasPendingWrite: false, decision: kept },
+        { ...fault, isUp: false, write: "unsent", decision: kept },
         true,
       );
     }
@@ -112,13 +111,9 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
   }
   if (isUp && decision === "fenced") add("an operator overrides", { decision: "overridden" }, true);
   const mayWrite = isUp && !state.isChecking && decision !== "fenced";
-  if (mayWrite) add("a write is admitted", { hasPendingWrite: true }, true);
-  if (state.hasPendingWrite && (mayWrite || mistake === "no_result_check")) {
-    add(
-      "it is acknowledged",
-      { hasPendingWrite: false, hasLostWrite: decision === "fenced" },
-      true,
-    );
+  if (state.write === "unsent" && mayWrite) add("a write is admitted", { write: "pending" }, true);
+  if (state.write === "pending" && (mayWrite || mistake === "no_result_check")) {
+    add("it is acknowledged", { write: decision === "fenced" ? "lost" : "ended" }, true);
   }
   return steps;
 }
@@ -138,7 +133,7 @@ function checked(state: State, mistake: Mistake | undefined): Partial<State> {
 
 function violationOf(state: State): string | undefined {
   const { decision, standby, isChecking } = state;
-  if (state.hasLostWrite) return mistakes.no_result_check;
+  if (state.write === "lost") return mistakes.no_result_check;
   if (standby === "rehearsed" && decision !== "none") return mistakes.records_rehearsal;
   if (decision === "fenced" && state.wasAllowed) return mistakes.forgets_decision;
   if (decision === "fenced" && state.keptArchiving) return mistakes.always_fences;
