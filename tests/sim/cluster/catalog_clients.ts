@@ -27,6 +27,7 @@ import type { Random } from "../../../storage/env/mod.ts";
 import type { Catalog } from "../../../storage/mod.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { numbersTo } from "../../support/share.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import {
   ask,
   type ClusterStage,
@@ -370,7 +371,7 @@ export class CatalogClients {
     const page = await ask(
       this.#stage,
       member,
-      (node) => node.database.scan(prefixRange(prefix), options),
+      (node) => scanToLimit(node.database, prefixRange(prefix), options),
     );
     return page && {
       at: page.version,

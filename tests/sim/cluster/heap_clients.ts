@@ -6,6 +6,7 @@
  * @module
  */
 import { prefixRange } from "../../../server/node/mod.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import {
   ask,
   type ClusterStage,
@@ -85,7 +86,7 @@ async function look(
   const page = await ask(
     stage,
     member,
-    (node) => node.database.scan(prefixRange(heap), options),
+    (node) => scanToLimit(node.database, prefixRange(heap), options),
   );
   if (page === undefined) return;
   client.session = Math.max(client.session, page.version);

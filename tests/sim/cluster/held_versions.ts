@@ -19,6 +19,7 @@ import {
   versionsAheadMsMax,
 } from "./cluster_clients.ts";
 import { wallStartMicros } from "../sim_clock.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import type { SimMember } from "./sim_member.ts";
 
 const pauseMsMax = 4_000;
@@ -127,7 +128,7 @@ async function look(
   const page = await ask(
     stage,
     member,
-    (node) => node.database.scan(range, { ...options, limit: 50, keysOnly: true }),
+    (node) => scanToLimit(node.database, range, { ...options, limit: 50, keysOnly: true }),
     ({ code }) => {
       if (code === "version_vacuumed") vacuumed();
     },

@@ -8,6 +8,7 @@ import type { Check, CommandResult, StoredValue } from "../../../server/node/mod
 import { prefixRange } from "../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../shards/list_append.ts";
 import { drawSize, drawSome } from "../configuration.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import {
   ask,
   askInTime,
@@ -198,7 +199,7 @@ async function readAll(stage: ClusterStage, member: SimMember, client: ListClien
   const read = await askInTime(
     stage,
     member,
-    (node) => node.database.scan(prefixRange(round), options),
+    (node) => scanToLimit(node.database, prefixRange(round), options),
   );
   if (read === undefined) return;
   const { entries, version } = read;

@@ -18,6 +18,7 @@
  */
 import type { Command, Mutation, StoredValue } from "../../../server/node/mod.ts";
 import { drawOne, drawSize, drawSubset } from "../configuration.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import type { Written } from "./oracle.ts";
 import { homedPrefix, mergedPrefix, prefixes, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
@@ -98,7 +99,7 @@ export class Clients {
     const { scheduler, history, calm } = stage;
     const startMs = scheduler.nowMs;
     const page = await site.ask((node, options) =>
-      node.database.scan({}, { ...options, limit: 10_000 })
+      scanToLimit(node.database, {}, { ...options, limit: 10_000 })
     );
     if (page instanceof Failure) return;
     const values = new Map(page.entries.map((entry) => [entry.key, entry]));

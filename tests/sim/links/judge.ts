@@ -19,6 +19,7 @@ import { compareReplicas } from "../cluster/cluster_judge.ts";
 import { SimClock } from "../sim_clock.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import { idOf, textOf } from "./clients.ts";
 import { endsOf } from "./operator.ts";
 import { whyNotHeld } from "./oracle.ts";
@@ -42,7 +43,7 @@ const limit = 100_000;
 /** Reads a cluster. */
 export function readSite(site: Site): Promise<Reading> {
   return site.insist(async ({ database }, options) => {
-    const { entries, version } = await database.scan({}, { ...options, limit });
+    const { entries, version } = await scanToLimit(database, {}, { ...options, limit });
     const question = { range: {}, limit, sizeBytesMax: 2 ** 24 };
     const { conflicts } = await database.read("conflicts", question, { ...options, at: version });
     return {

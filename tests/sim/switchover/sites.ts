@@ -27,6 +27,7 @@ import { crashed, damages } from "../disk_damage.ts";
 import type { DiskImage } from "../disk_image.ts";
 import { PowerLossError } from "../scheduler.ts";
 import { SimClock } from "../sim_clock.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 
 export const archiveUrl = "s3://backup";
 
@@ -362,7 +363,7 @@ export class Site {
   /** Reads all keys at one version. */
   scan(): ReturnType<Node["database"]["scan"]> {
     return this.insist(({ database }, options) =>
-      database.scan({}, { ...options, limit: 100_000 })
+      scanToLimit(database, {}, { ...options, limit: 100_000 })
     );
   }
 

@@ -15,6 +15,7 @@ import type { AppendEvent, Lists } from "../../shards/list_append.ts";
 import { identityOf, text } from "../cluster_clients.ts";
 import { listPrefix, textsOf } from "../list_clients.ts";
 import { drawSize, drawSome } from "../../configuration.ts";
+import { scanToLimit } from "../../scan_to_limit.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 
 /** Makes a request, and those that follow from it. @param id No other call has the same. */
@@ -138,7 +139,8 @@ async function scan(stage: DenseStage, id: number, prefix: string): Promise<void
   const keys = roundOf(id).keys.filter((key) => key.startsWith(prefix));
   const read = await send(
     stage,
-    (database, options) => database.scan(prefixRange(prefix), { ...options, limit: keys.length }),
+    (database, options) =>
+      scanToLimit(database, prefixRange(prefix), { ...options, limit: keys.length }),
   );
   if (!isAnswer(read)) return;
   const values = keys.map((key) => read.entries.find((entry) => entry.key === key));

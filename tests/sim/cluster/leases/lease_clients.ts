@@ -23,6 +23,7 @@ import { leaseKeyOf } from "../../../../storage/mod.ts";
 import { type ClusterStage, memberOf, sleep, text, think } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
 import { AimedTransfers, drawItem, forkStage, leadsShardOf, waitUntil } from "../workload_tools.ts";
+import { scanToLimit } from "../../scan_to_limit.ts";
 
 /** A lease, as its holder and the readers know it. */
 interface HeldLease {
@@ -249,7 +250,10 @@ export class LeaseClients {
   #leftovers(): Promise<string[] | undefined> {
     return this.#ask(async (database, options) => {
       const { leases } = await database.read("leases", { range: {}, limit: 1_000 }, options);
-      const { entries } = await database.scan(prefixRange(prefix), { ...options, limit: 10_000 });
+      const { entries } = await scanToLimit(database, prefixRange(prefix), {
+        ...options,
+        limit: 10_000,
+      });
       const keys = new Set(entries.map(({ key }) => key));
       return [
         ...leases.filter(({ id }) => this.#requested.has(leaseKeyOf(id)))
