@@ -8,11 +8,11 @@ import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import project from "../../deno.json" with { type: "json" };
 import { sh } from "../support/programs.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 
 const root = new URL("../../", import.meta.url);
 const deno = `"${Deno.execPath()}"`;
-const long = { ignore: !isLongRun };
+const long = { ignore: !isSweep };
 
 Deno.test("server/deno.jsonc enforces the lockfile and repeats the root's settings", () => {
   const text = Deno.readTextFileSync(new URL("server/deno.jsonc", root));

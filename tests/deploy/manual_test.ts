@@ -75,7 +75,11 @@ Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRu
         equal(skipped.join("\n").replace(/ +#.*/, ""), start.replace(/start +#.*/, "test"));
         return [inBackground(start), ...rest];
       }));
-    await t.step("docs/getting-started.md", () => follow("docs/getting-started.md", home));
+    await t.step({
+      name: "docs/getting-started.md",
+      ignore: !isSweep,
+      fn: () => follow("docs/getting-started.md", home),
+    });
     // These use the command that the tutorial has installed.
     const setup = [
       { commands: `PATH="${home}/.local/bin:$PATH"; cd "$(mktemp -d)"` },

@@ -9,7 +9,7 @@ import { freePorts } from "../support/free_ports.ts";
 import { areProgramsRequired, canUse, startListening } from "../support/installed_programs.ts";
 import { sh } from "../support/programs.ts";
 import { withNode } from "../server/cli/harness.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { examplesFolder, startInterruptingProxy, startNginx } from "./proxies.ts";
 
 const read = (name: string): string => Deno.readTextFileSync(new URL(name, examplesFolder));
@@ -20,7 +20,9 @@ const env = { ANKYLO_TOKEN: token, LC_ALL: "C.UTF-8", no_proxy: "127.0.0.1" };
 const shell = { cwd: examplesFolder, env };
 
 function needs(...programs: string[]): { ignore: boolean } {
-  return { ignore: !isLongRun || !canUse(...programs) };
+  // Compiling Java is too slow for the gate.
+  const isDue = programs.includes("javac") ? isSweep : isLongRun;
+  return { ignore: !isDue || !canUse(...programs) };
 }
 
 /** Checks an example against a node with a token: directly, behind nginx, and with broken watches. */

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
 import { environmentOf, variablesOf } from "../../support/run_settings.ts";
-import { isLongRun, isSweep, testSeed, withShare } from "../../support/share.ts";
+import { isSweep, testSeed, withShare } from "../../support/share.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
@@ -194,7 +194,7 @@ Deno.test("a process passes its main tests with two fronts", async () => {
 
 Deno.test(
   "the tests of the routes pass with one front and with three",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare({ few: 1, sweep: Infinity }, async (share) => {
     const paths = ["tests/server/threads/route_tests.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);

@@ -8,7 +8,7 @@ import { deepEqual, ok } from "node:assert/strict";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import { hasCode } from "../../../sharding/shard/model/failures.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { fewOf } from "../../support/share.ts";
+import { fewOf, isSweep } from "../../support/share.ts";
 import { text } from "./cluster_clients.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 import type { SimMember } from "./sim_member.ts";
@@ -63,7 +63,8 @@ const cases = [data(2), data(3), [...data(2), "witness" as const], data(4), data
 
 for (const { layout, seed } of fewOf(1, cases)) {
   const about = `${layout.roles.join(", ")}; ${layout.shardCount} shards`;
-  Deno.test(`distant nodes keep real-time order across faults (${about})`, async () => {
+  const ignore = !isSweep && layout.roles.length > 3;
+  Deno.test(`distant nodes keep real-time order across faults (${about})`, { ignore }, async () => {
     // Only spread leaders send requests to the oracle.
     using cluster = new PlainCluster(seed, { ...layout, leaderLayout: "spread" });
     const { members, network, scheduler } = cluster;

@@ -9,11 +9,11 @@ import { leaseIdOfEtcd } from "../../../../server/node/mod.ts";
 import { freePorts } from "../../../support/free_ports.ts";
 import { canUse, startListening, untilPasses } from "../../../support/installed_programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
-import { isLongRun, numbersTo } from "../../../support/share.ts";
+import { isSweep, numbersTo } from "../../../support/share.ts";
 import { cli, withNode } from "../harness.ts";
 import { expectOutcome, password, sourceContext, stored, writeTlsFiles } from "./live_sources.ts";
 
-const needsEtcd = { ignore: !isLongRun || !canUse("etcd", "openssl") };
+const needsEtcd = { ignore: !isSweep || !canUse("etcd", "openssl") };
 
 class Etcd {
   readonly #ports = freePorts(3);
