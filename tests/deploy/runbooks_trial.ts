@@ -244,6 +244,13 @@ trial("dead jobs are listed, redriven and purged", [], async (given) => {
   await kill();
   await run("ankylo queue purge mail --yes");
   doesNotMatch(await run("ankylo queue list mail/dead"), /Ada/);
+
+  await run("ankylo queue add mail Kay --job-id order-7 --due 2020-01-01T00:00:00Z");
+  const [id] = (await run("ankylo queue take mail")).split("\n");
+  await run(`ankylo queue release mail ${id} --refused --reason quota`);
+  match(await run("ankylo queue list mail"), /quota/);
+  await run("ankylo queue cancel mail order-7");
+  doesNotMatch(await run("ankylo queue list mail"), /Kay/);
 });
 
 trial("restore a prefix, and everything", [], async (given) => {
