@@ -125,6 +125,7 @@ Deno.test("Upkeep bears a group that refuses everything", async () => {
 Deno.test("Upkeep looks again where the index of expiries could not be read", async () => {
   const kept = new KeptReplica();
   kept.run(putLiving("a", "", 500_000));
+  await kept.upkeep.stop();
   const cursor = kept.engine.cursor.bind(kept.engine);
   kept.engine.cursor = () => {
     throw new StorageError("corruption", "Cannot read");
