@@ -18,6 +18,7 @@ import type {
   RequestIdentity,
 } from "../../sharding/shard/api/database.ts";
 import type { SnapshotHold } from "../../sharding/shard/api/database.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { lineOf, modelValue, ruleLine } from "./model.ts";
 import type { ModelChange } from "./model.ts";
 import type { FoundState } from "./recovered.ts";
@@ -157,6 +158,8 @@ export class SimNode {
     options: { keys: Iterable<string>; behind: number },
   ): Promise<FoundState> {
     const { database } = this;
+    // A history omits deletions at or below the horizon, so the horizon must not rise meanwhile.
+    using _history = this.#holdHistory();
     await database.fresh(this.deadline());
     const snapshot = database.hold({ kind: "read", owner: "test" });
     try {
@@ -187,6 +190,17 @@ export class SimNode {
   kill(): void {
     this.disk.freeze();
     this.clock.stop();
+  }
+
+  /** Holds the oldest version at which all keys are readable. */
+  #holdHistory(version = 0): Disposable {
+    try {
+      const hold = this.database.hold({ kind: "read", owner: "test" }, { version });
+      return { [Symbol.dispose]: () => hold.release() };
+    } catch (error) {
+      if (!(error instanceof ShardError) || (error.oldestVersion ?? 0) <= version) throw error;
+      return this.#holdHistory(error.oldestVersion);
+    }
   }
 
   async #lines(snapshot: SnapshotHold, pageSize: number): Promise<string[]> {
