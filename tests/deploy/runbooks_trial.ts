@@ -40,6 +40,7 @@ async function threeNodes(given: Trial) {
     "10.0.0.1:4513": `127.0.0.1:${first.setting.peerPort}`,
     "/var/lib/ankylo": `${given.folder}/new`,
     DIR: cluster.nodes[1].setting.dataDirectory,
+    URL: first.url,
     node1: "n1",
     node2: "n2",
   };
@@ -152,7 +153,7 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   await run("ankylo drain node2");
   await run("ankylo hot");
   await run("ankylo quota");
-  await run("ankylo check");
+  await run("ankylo check --url URL");
 
   await serve(
     "ankylo serve --name node4 --zone west --role learner --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",
