@@ -14,6 +14,7 @@ import {
   termsDefault,
   termsOf,
 } from "../wire/queue_item.ts";
+import { gracePollMs } from "./grace.ts";
 import { isExhausted, type Job, readHolder, readJob, withReason } from "./jobs.ts";
 import { choiceCountOf, inOwnShard, move, type Target, trackedIdOf } from "./moves.ts";
 import { isLocal } from "./ownership.ts";
@@ -81,7 +82,8 @@ export async function buryExpired(
         // The move fails its check if the worker comes first.
         for (let waitMs; (waitMs = store.grace.remainingMs([job])) > 0;) {
           if (store.clock.monotonicMs() + waitMs > deadlineMs) return;
-          await store.clock.sleep(waitMs);
+          await store.clock.sleep(Math.min(waitMs, gracePollMs));
+          await database.fresh(present);
         }
         return void await move(store, job, target, { isMaintenance: true });
       }

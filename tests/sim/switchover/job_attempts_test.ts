@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { sleep } from "../../../client/time.ts";
 import { promote } from "../../server/backup/fencing/failover.ts";
 import { scenario } from "../../server/backup/switchover/pair.ts";
@@ -74,6 +74,28 @@ inCluster("job leases that expire in an outage cost no attempt", async (sites, e
   await sleep(4_000);
   deepEqual([runCounts, (await east.contents()).size], [[1, 2, 2], 0]);
   await Promise.all(workers.map((worker) => worker.stop()));
+});
+
+inCluster("expired job leases block no queue while leaders change", async (_, east, clients) => {
+  await using db = clients.connect(urlsOf(east));
+  const [retried, buried] = [db.queue("retried", { attempts: 2 }), db.queue("buried", once)];
+  for (const queue of [retried, buried]) {
+    for (const value of [0, 1, 2]) await queue.add(value);
+    await queue.take({ limit: 3, lease: "1s" });
+  }
+  let transferCount = 0;
+  const transfers = (async () => {
+    for (; transferCount < 20; transferCount++) {
+      await east.call(({ cluster }, options) => cluster.run({ kind: "transfer" }, options));
+      await sleep(500);
+    }
+  })();
+  await sleep(1_500);
+  // The jobs share one grace period, although each take sees only the first ones.
+  for (const _ of [0, 1, 2]) equal((await retried.take({ wait: "20s" }))?.tries, 2);
+  while ((await buried.dead.peek()).length < 3 && transferCount < 20) await sleep(100);
+  ok(transferCount < 15, `The queues waited for ${transferCount} changes of leader`);
+  await transfers;
 });
 
 // Guarantee: QUE-7
