@@ -346,7 +346,7 @@ Deno.test(
 
 Deno.test(
   "A further thread takes new tokens, and a router asks the whole machine",
-  long,
+  { ignore: !isSweep },
   async () => {
     await using site = new Site();
     const [tokenFile, secretFile] = ["tokens", "secret"].map((name) => `${site.directory}/${name}`);

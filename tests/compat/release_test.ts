@@ -14,7 +14,7 @@ import { readKeyRing } from "../../server/config/key_file.ts";
 import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { ShiftedClock } from "../support/sharding/test_node.ts";
 import { checkEtcdAndJobs, readEtcdAndJobs, readFormerPrimary } from "./etcd_and_jobs.ts";
 import { callerOf, checkFeatures } from "./features.ts";
@@ -120,30 +120,36 @@ async function restore(
   return dataDirectory;
 }
 
-for (const { name } of Deno.readDirSync(releases)) {
-  // Guarantee: DUR-7
-  Deno.test(`every feature works in the data directory of ${name}`, {
-    ignore: !isLongRun,
-  }, () =>
-    withRelease(name, async (release) => {
-      await checkDirectory(`${release.folder}/data`, release);
-      await checkUnnamedToken(release);
-    }));
+/** The gate opens one directory and archive of each release, and the sweep all of them. */
+const sweepOnly = /^(1197e045_(encrypted_1|plain_[14])|9159f226_switchover|d7ca4cf5_plain)/;
 
-  Deno.test(`every feature works after a restore of the archive of ${name}`, {
-    ignore: !isLongRun,
-  }, () =>
-    withRelease(name, async (release) => {
-      await checkDirectory(await restore(release, { path: "archive", to: "end" }), release);
-    }));
+for (const { name } of Deno.readDirSync(releases)) {
+  const ignore = !(sweepOnly.test(name) ? isSweep : isLongRun);
+  // Guarantee: DUR-7
+  Deno.test(
+    `every feature works in the data directory of ${name}`,
+    { ignore },
+    () =>
+      withRelease(name, async (release) => {
+        await checkDirectory(`${release.folder}/data`, release);
+        await checkUnnamedToken(release);
+      }),
+  );
+
+  Deno.test(
+    `every feature works after a restore of the archive of ${name}`,
+    { ignore },
+    () =>
+      withRelease(name, async (release) => {
+        await checkDirectory(await restore(release, { path: "archive", to: "end" }), release);
+      }),
+  );
 
   if (!name.includes("switchover")) continue;
 
   Deno.test(
     `the former primary of ${name} stays read-only, and names its successor`,
-    {
-      ignore: !isLongRun,
-    },
+    { ignore },
     () =>
       withRelease(
         name,
@@ -183,13 +189,15 @@ for (const { name } of Deno.readDirSync(releases)) {
       ),
   );
 
-  Deno.test(`the former primary's archive of ${name} restores to a writable cluster`, {
-    ignore: !isLongRun,
-  }, () =>
-    withRelease(name, async (release) => {
-      const { former } = release;
-      ok(former);
-      const dataDir = await restore(release, { path: "former/archive", to: "latest" });
-      await withServer(dataDir, release, (server) => checkEtcdAndJobs(server, former.set));
-    }));
+  Deno.test(
+    `the former primary's archive of ${name} restores to a writable cluster`,
+    { ignore },
+    () =>
+      withRelease(name, async (release) => {
+        const { former } = release;
+        ok(former);
+        const dataDir = await restore(release, { path: "former/archive", to: "latest" });
+        await withServer(dataDir, release, (server) => checkEtcdAndJobs(server, former.set));
+      }),
+  );
 }

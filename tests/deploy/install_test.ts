@@ -61,9 +61,13 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const command = "node node_modules/ankylo/bin/ankylo";
       match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
       equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
-      await checkCommonJsTypes(cwd, "ankylo", "ankylo/client");
-      await t.step("under Jest", () => useJest(cwd));
-      await t.step("with the manual's examples", () => pasteExamples(cwd));
+      await inSweep(
+        t,
+        "with types for CommonJS",
+        () => checkCommonJsTypes(cwd, "ankylo", "ankylo/client"),
+      );
+      await inSweep(t, "under Jest", () => useJest(cwd));
+      await inSweep(t, "with the manual's examples", () => pasteExamples(cwd));
     });
     await t.step("the client alone, with types", async (t) => {
       const cwd = await install(packages["ankylo-client"], { home });
@@ -77,7 +81,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const errors = await sh(`${tsc} typed.ts wrong.cts wrong.ts || true`, { cwd });
       match(errors, /^wrong\.cts.* TS2345: .*\nwrong\.ts.* TS2345: .*\n$/);
       await t.step("from CommonJS", () => useCommonJs(cwd));
-      await t.step("in workerd", () => useWorkerd(cwd));
+      await inSweep(t, "in workerd", () => useWorkerd(cwd));
     });
   } finally {
     Deno.removeSync(home, { recursive: true });
@@ -123,6 +127,11 @@ Deno.test("an installation from a Git URL builds once", { ignore: !isSweep }, as
     Deno.removeSync(home, { recursive: true });
   }
 });
+
+/** Declares a step that downloads and starts another toolchain, for which the gate has no time. */
+function inSweep(t: Deno.TestContext, name: string, fn: () => Promise<void>): Promise<boolean> {
+  return t.step({ name, ignore: !isSweep, fn });
+}
 
 /** Installs a package in a new project. @returns The project's directory. */
 async function install(

@@ -12,7 +12,7 @@ import { durationOf } from "./durations.ts";
 const defaultSecondsMax = 1;
 
 /** Long enough to pay for starting and warming up a process, and short enough to keep all cores busy. */
-const batchSecondsMax = 100;
+const batchSecondsMax = 150;
 
 /** Returns the files of both suites. A file that does more in a long run is long, so that none runs twice. */
 export function suiteFiles(): Record<"default" | "long", string[]> {
