@@ -7,23 +7,32 @@
  * @module
  */
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
-export { type FollowedRoute, followRoute, listPast, planRoute } from "./archive/archive_route.ts";
-export { type CatalogChanges, changesWithin, joinedChanges } from "./archive/catalog_changes.ts";
+export { type FetchedRoute, fetchRoute, listSegments, planRoute } from "./archive/archive_route.ts";
+export {
+  type CatalogChanges,
+  changesWithin,
+  mergeCatalogChanges,
+} from "./archive/catalog_changes.ts";
 export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
 export { unrelatedTimelines, whyNotLatest } from "./archive/lineage.ts";
 export { probeRestore } from "./archive/restore_probe.ts";
-export { Gatherer } from "./archive/gatherer.ts";
-export { backUpNewer } from "./archive/newer_backup.ts";
+export { LogConsolidator } from "./archive/consolidation.ts";
+export { takeIncrementalBackup } from "./archive/incremental_backup.ts";
 export * from "./archive/tree_builder.ts";
-export * from "./archive/archive_survey.ts";
-export { dropPast, expireArchive } from "./archive/expire.ts";
+export * from "./archive/inventory.ts";
+export { dropTimeline, expireArchive } from "./archive/expire.ts";
 export { expireTimelines } from "./archive/ended_timelines.ts";
 export { getPromotion, type PromotionRecord, putPromotion } from "./archive/promotion_records.ts";
 export { deleteStandbyPosition, putStandbyPosition } from "./archive/standby_positions.ts";
 export { FolderStore } from "./archive/folder_store.ts";
-export { type FetchedPiece, fetchManifest, fetchPiece } from "./archive/fetched_piece.ts";
+export { type FetchedSegment, fetchManifest, fetchSegment } from "./archive/fetched_segment.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
-export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./archive/kept_tables.ts";
+export {
+  type PinDirectory,
+  PinnedTables,
+  type TableContent,
+  tablesOf,
+} from "./archive/pinned_tables.ts";
 export * from "./model/own_files.ts";
 export {
   type ArchivedCluster,
@@ -31,39 +40,39 @@ export {
   type Backup,
   encodeManifest,
 } from "./archive/manifest.ts";
-export { keepMoment } from "./archive/keep.ts";
+export { createLongTermBackup } from "./archive/long_term_backup.ts";
 export * from "./archive/object_store.ts";
 export {
-  deletePoint,
-  getPoint,
-  hasPast,
-  type Past,
-  pasts,
-  points,
-  putPast,
-  putPoint,
+  deleteRestorePoint,
+  getRestorePoint,
+  hasTimelineRecord,
+  listRestorePoints,
+  listTimelineRecords,
+  putRestorePoint,
+  putTimelineRecord,
   type RestorePoint,
   type TimelineParent,
-} from "./archive/past.ts";
-export { getNote, getSoundNote, putNote } from "./archive/note.ts";
+  type TimelineRecord,
+} from "./archive/timeline.ts";
+export { getIntactMetadata, getMetadata, putMetadata } from "./archive/metadata_object.ts";
 export {
   findRoute,
-  isFull,
-  type Piece,
-  pieceName,
-  piecesIn,
+  isBaseBackup,
+  type Segment,
+  segmentName,
+  segmentsIn,
   versionName,
-} from "./archive/piece.ts";
+} from "./archive/segment.ts";
 export { EntrySorter, type SortedEntry } from "./archive/entry_sorter.ts";
-export { mergeRecords } from "./archive/archived_records.ts";
-export { PieceMerge } from "./archive/piece_merge.ts";
-export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
+export { mergeIdempotencyRecords } from "./archive/idempotency_records.ts";
+export { SegmentMerge } from "./archive/segment_merge.ts";
+export { type SegmentWrite, writeLogSegment } from "./archive/log_segment.ts";
 export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";
 export { inParallel } from "./archive/in_parallel.ts";
-export { reachOf, type Span } from "./archive/reach.ts";
+export { restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
-export { SealedStore } from "./archive/sealed_store.ts";
+export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { keyIdOf as archiveKeyIdOf } from "./archive/key_id.ts";
 export { checkStore } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";

@@ -5,15 +5,15 @@
  * @module
  */
 import {
-  archivedJournal,
+  archivedDeclarations,
   checkStore,
-  dropPast,
+  createLongTermBackup,
+  dropTimeline,
+  EncryptedStore,
   expireTimelines,
-  keepMoment,
   type ObjectStore,
   probeRestore,
   type Scratch,
-  SealedStore,
   verifyArchive,
   versionOfWallTime,
   withSelectedLogs,
@@ -91,17 +91,17 @@ export async function runArchiveTask(
   const { name, past } = given;
   switch (task) {
     case "verify": {
-      const sealed = store instanceof SealedStore ? store : undefined;
+      const sealed = store instanceof EncryptedStore ? store : undefined;
       // Only the cluster: the first key of anybody else may be one that it lacks.
-      if (tools.past !== undefined) await sealed?.renewNotes();
+      if (tools.past !== undefined) await sealed?.reencryptMetadata();
       sealed?.usedKeyIds.clear();
       const request = {
         store: await withSelectedLogs(store),
         clock,
         scratch: tools.scratch(),
-        past,
+        timeline: past,
         onProgress,
-        checkChanges: archivedJournal,
+        checkChanges: archivedDeclarations,
       };
       const { problems, gaps, lastGood, keyIds, ...found } = await verifyArchive(request);
       return {
@@ -119,16 +119,16 @@ export async function runArchiveTask(
       const isDryRun = given.dry_run === true;
       const dropped = given.drop_past;
       if (dropped !== undefined) {
-        return { isDryRun, ...await dropPast({ store, clock, past: dropped, isDryRun }) };
+        return { isDryRun, ...await dropTimeline({ store, clock, timeline: dropped, isDryRun }) };
       }
       const { keep: keepMs = tools.terms?.keepMs, keep_full: count } = given;
       if (keepMs === undefined) throw missing("keep", "the length of the recovery window");
       const request = {
         store,
         clock,
-        past: past ?? tools.past,
+        timeline: past ?? tools.past,
         source: tools.source,
-        isOnlyOne: past !== undefined,
+        isSingleTimeline: past !== undefined,
         keepMs,
         keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),
         isDryRun,
@@ -142,11 +142,19 @@ export async function runArchiveTask(
         ? await versionOfWallTime(store, {
           wallMicros: given.at.micros,
           mayBeCommitTime: given.at.mayBeCommitTime,
-          past,
+          timeline: past,
         })
         : given.at?.micros;
-      const request = { store, clock, scratch: tools.scratch(), name, at, past, own: tools.past };
-      const { version, sizeBytes } = await keepMoment(request);
+      const request = {
+        store,
+        clock,
+        scratch: tools.scratch(),
+        name,
+        at,
+        timeline: past,
+        own: tools.past,
+      };
+      const { version, sizeBytes } = await createLongTermBackup(request);
       return { name, time: timeText(version), sizeBytes };
     }
     case "check": {
@@ -160,7 +168,7 @@ export async function runArchiveTask(
 async function probeContents(tools: TaskTools, past = tools.past): Promise<readonly string[]> {
   try {
     const store = await withSelectedLogs(tools.store);
-    await probeRestore({ store, clock: tools.clock, scratch: tools.scratch(), past });
+    await probeRestore({ store, clock: tools.clock, scratch: tools.scratch(), timeline: past });
     return [];
   } catch (error) {
     const lacksKey = error instanceof Error && "code" in error && error.code === "key_missing";

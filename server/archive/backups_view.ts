@@ -6,14 +6,14 @@
  * @module
  */
 import {
-  type KnownManifests,
+  type ListedBackup,
+  listRestorePoints,
+  type ManifestCache,
   type ObjectStore,
-  points,
+  readInventory,
   type RestorePoint,
   type Span,
-  surveyArchive,
-  type SurveyedBackup,
-  type SurveyedPast,
+  type TimelineInventory,
 } from "../node/mod.ts";
 import {
   described,
@@ -82,7 +82,7 @@ export interface BackupsView extends PastView {
 interface ArchiveFindings {
   readonly target: string;
   readonly past: string | undefined;
-  readonly pasts: readonly SurveyedPast[];
+  readonly pasts: readonly TimelineInventory[];
   readonly points: ReadonlyMap<string, readonly RestorePoint[]>;
 }
 
@@ -130,7 +130,7 @@ export const backupsSchema = objectSchema("Backups", {
 });
 
 /** Manifests that were read before. They never change, and whoever watches an archive reads it often. */
-const manifestsRead = new WeakMap<ObjectStore, KnownManifests>();
+const manifestsRead = new WeakMap<ObjectStore, ManifestCache>();
 
 /**
  * Reads what an archive has.
@@ -146,16 +146,18 @@ export async function readBackups(
     readonly past?: string;
   },
 ): Promise<Required<BackupsView>> {
-  const manifests = manifestsRead.get(store) ?? new Map() as KnownManifests;
+  const manifests = manifestsRead.get(store) ?? new Map() as ManifestCache;
   manifestsRead.set(store, manifests);
-  const pasts = await surveyArchive(store, { manifests });
+  const pasts = await readInventory(store, { manifests });
   const named = await Promise.all(
-    pasts.map(async ({ folder }) => [folder, await points(store, folder)] as const),
+    pasts.map(async ({ folder }) => [folder, await listRestorePoints(store, folder)] as const),
   );
   return { ...backupsView({ target, past, pasts, points: new Map(named) }), url };
 }
 
-function backupsView({ target, past: own, pasts, points }: ArchiveFindings): BackupsView {
+function backupsView(
+  { target, past: own, pasts, points }: ArchiveFindings,
+): BackupsView {
   const views = pasts.filter(({ folder }) => !keptPattern.test(folder))
     .map((past) => pastView(past, pasts, points.get(past.folder) ?? []))
     .reverse();
@@ -176,25 +178,25 @@ const emptyPast: PastView = {
 };
 
 function pastView(
-  { folder, backups, reach, logSizeBytes }: SurveyedPast,
-  all: readonly SurveyedPast[],
+  { folder, backups, restorableSpans, logSizeBytes }: TimelineInventory,
+  all: readonly TimelineInventory[],
   points: readonly RestorePoint[],
 ): PastView {
-  const [first, last] = [reach.at(0), reach.at(-1)];
+  const [first, last] = [restorableSpans.at(0), restorableSpans.at(-1)];
   return {
     past: folder.replace(/\/$/, ""),
     from: first === undefined ? null : timeText(first.from),
     to: last === undefined ? null : timeText(last.to),
-    gaps: reach.slice(1).map(({ from }, index) => ({
-      from: timeText(reach[index].to),
+    gaps: restorableSpans.slice(1).map(({ from }, index) => ({
+      from: timeText(restorableSpans[index].to),
       to: timeText(from),
     })),
-    backups: backups.map((backup) => backupView(backup, reach)),
+    backups: backups.map((backup) => backupView(backup, restorableSpans)),
     logSizeBytes,
     points: points.map(({ name, version }) => ({ name, time: timeText(version) })),
     kept: all.flatMap((other) => {
       const [, parent, name] = keptPattern.exec(other.folder) ?? [];
-      const to = other.reach.at(-1)?.to;
+      const to = other.restorableSpans.at(-1)?.to;
       if (parent !== folder || to === undefined) return [];
       const sizeBytes = other.backups.reduce((sum, backup) => sum + backup.sizeBytes, 0);
       return [{ name, time: timeText(to), sizeBytes: sizeBytes + other.logSizeBytes }];
@@ -202,8 +204,8 @@ function pastView(
   };
 }
 
-function backupView(backup: SurveyedBackup, reach: readonly Span[]): BackupView {
-  const { piece: { from, to }, name, kind, tookMs = null, sizeBytes, isVerified, flaw } = backup;
+function backupView(backup: ListedBackup, restorableSpans: readonly Span[]): BackupView {
+  const { segment: { from, to }, name, kind, tookMs = null, sizeBytes, isVerified, flaw } = backup;
   return {
     name,
     type: kind,
@@ -214,6 +216,6 @@ function backupView(backup: SurveyedBackup, reach: readonly Span[]): BackupView 
     sizeBytes,
     verified: isVerified,
     flaw: flaw ?? null,
-    restorable: reach.some((span) => span.from <= to && to <= span.to),
+    restorable: restorableSpans.some((span) => span.from <= to && to <= span.to),
   };
 }

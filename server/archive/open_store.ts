@@ -19,11 +19,11 @@ import { resolve } from "node:path";
 import { archiveUrl } from "../config/archive_url.ts";
 import {
   ArchiveError,
+  EncryptedStore,
   FolderStore,
   isArchiveName,
   type ObjectStore,
   S3Store,
-  SealedStore,
   withoutForeignObjects,
 } from "../node/mod.ts";
 import {
@@ -58,7 +58,7 @@ export interface StoreAccess {
 
 /** An archive that can be read and written. */
 export interface OpenedStore {
-  readonly store: SealedStore;
+  readonly store: EncryptedStore;
   /** The URL without parameters: the same on all nodes. */
   readonly target: string;
   /** The URL that opens it from anywhere: with endpoint, region and addressing style. */
@@ -96,7 +96,7 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
     ? openBucket(url, access)
     : openFolder(archiveUrl(url), access);
   return {
-    store: new SealedStore(withoutForeignObjects(store), {
+    store: new EncryptedStore(withoutForeignObjects(store), {
       keys,
       random: secureRandom,
       clock: new SystemClock(),

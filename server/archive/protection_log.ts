@@ -3,7 +3,12 @@
  *
  * @module
  */
-import { type ArchiveAdmin, type ArchiveStatus, type Past, pasts } from "../node/mod.ts";
+import {
+  type ArchiveAdmin,
+  type ArchiveStatus,
+  listTimelineRecords,
+  type TimelineRecord,
+} from "../node/mod.ts";
 import { type Clock, errorText, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 
 const lookMs = 1_000;
@@ -89,7 +94,9 @@ export class ProtectionLog {
   async #warnOfEarlierCluster(archive: string, timeline: string): Promise<void> {
     const store = this.#config.archives.store(archive);
     if (store === undefined) return;
-    const all: readonly Partial<Past>[] = await pasts(store, { isLenient: true });
+    const all: readonly Partial<TimelineRecord>[] = await listTimelineRecords(store, {
+      isLenient: true,
+    });
     const own = all.find(({ name }) => name === timeline);
     // Records from before release 0.4.0 may lack their descent.
     if (!own?.answersPromotions || (own.origin ?? own.source ?? own.parent) !== undefined) return;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
+import type { EventText } from "../../sharding/backup/mod.ts";
 
 /** Returns an event about an archive. The node that tells it adds its name. */
 export function eventOf(kind: EventText["kind"], reason: string): EventText {

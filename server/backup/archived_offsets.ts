@@ -19,12 +19,12 @@ import {
 } from "../../consensus/mod.ts";
 import {
   ArchiveError,
-  getNote,
+  getMetadata,
+  listTimelineRecords,
   type ObjectStore,
-  pasts,
-  putNote,
-  surveyArchive,
-  type SurveyedPast,
+  putMetadata,
+  readInventory,
+  type TimelineInventory,
   versionName,
 } from "../../storage/mod.ts";
 
@@ -58,7 +58,7 @@ export class OffsetLog {
     const samples = all.filter(({ version }) => version > this.#writtenVersion);
     const last = samples.at(-1);
     if (last === undefined) return;
-    await putNote(store, `${folder}clock/${versionName(last.version)}.json`, { samples });
+    await putMetadata(store, `${folder}clock/${versionName(last.version)}.json`, { samples });
     this.#writtenVersion = last.version;
   }
 }
@@ -66,13 +66,13 @@ export class OffsetLog {
 /** Translates a wall time for a timeline or a kept backup. @throws {ArchiveError} */
 export async function translateTime(
   store: ObjectStore,
-  { folder, reach }: Pick<SurveyedPast, "folder" | "reach">,
+  { folder, restorableSpans }: Pick<TimelineInventory, "folder" | "restorableSpans">,
   wallMicros: number,
 ): Promise<TranslatedTime> {
   const samples = await readOffsets(store, folder.replace(/kept\/[^/]+\/$/, ""));
   const meanings = meaningsOf(samples, wallMicros);
   const isAvailable = (version: number) =>
-    reach.some(({ from, to }) => from <= version && version <= to);
+    restorableSpans.some(({ from, to }) => from <= version && version <= to);
   const versions = distinctVersions(likelyVersions(meanings, { wallMicros, isAvailable }));
   return { versions, corrected: meanings.corrected, hasSteps: samples.length > 0 };
 }
@@ -81,24 +81,32 @@ export async function translateTime(
  * Returns the version of a wall time, for callers that cannot show a warning.
  *
  * @param options.mayBeCommitTime The untranslated time is another meaning, if it is restorable.
- * @param options.past The only timeline to look at.
+ * @param options.timeline The only timeline to look at.
  * @throws {ArchiveError} `invalid_archive` if the time has several meanings; as the store.
  */
 export async function versionOfWallTime(
   store: ObjectStore,
-  { wallMicros, mayBeCommitTime = false, past }: {
+  { wallMicros, mayBeCommitTime = false, timeline }: {
     readonly wallMicros: number;
     readonly mayBeCommitTime?: boolean;
-    readonly past?: string;
+    readonly timeline?: string;
   },
 ): Promise<number> {
-  const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
+  const names = timeline === undefined
+    ? (await listTimelineRecords(store)).map(({ name }) => name)
+    : [timeline];
   const histories = await Promise.all(names.map((name) => readOffsets(store, `${name}/`)));
   const history = histories.find((samples) => samples.length > 0);
   if (history === undefined) return wallMicros;
   const found: number[] = [];
-  for (const one of await surveyArchive(store, { prefix: past === undefined ? "" : `${past}/` })) {
-    const isRestorable = one.reach.some(({ from, to }) => from <= wallMicros && wallMicros <= to);
+  for (
+    const one of await readInventory(store, {
+      prefix: timeline === undefined ? "" : `${timeline}/`,
+    })
+  ) {
+    const isRestorable = one.restorableSpans.some(({ from, to }) =>
+      from <= wallMicros && wallMicros <= to
+    );
     if (mayBeCommitTime && isRestorable) found.unshift(wallMicros);
     found.push(...(await translateTime(store, one, wallMicros)).versions);
   }
@@ -117,12 +125,15 @@ async function readOffsets(store: ObjectStore, folder: string): Promise<OffsetSa
   const folders = [folder, ...store.pendingFolders?.filter((one) => one.startsWith(folder)) ?? []];
   const lists = await Promise.all(folders.map((one) => store.list(`${one}clock/`)));
   for (const { name } of lists.flat()) {
-    const note = await getNote<{ readonly samples?: unknown }>(store, name).catch((error) => {
-      if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-      const message = `${error.message}; use a versionstamp or a restore point in place of a time`;
-      throw new ArchiveError("object_damaged", message);
-    });
-    for (const one of readOffsetSamples(note?.samples) ?? []) byVersion.set(one.version, one);
+    const metadata = await getMetadata<{ readonly samples?: unknown }>(store, name).catch(
+      (error) => {
+        if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
+        const message =
+          `${error.message}; use a versionstamp or a restore point in place of a time`;
+        throw new ArchiveError("object_damaged", message);
+      },
+    );
+    for (const one of readOffsetSamples(metadata?.samples) ?? []) byVersion.set(one.version, one);
   }
   return [...byVersion.values()].sort((left, right) => left.version - right.version);
 }

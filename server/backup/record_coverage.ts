@@ -5,8 +5,8 @@
  *
  * @module
  */
-import type { RetryScope } from "../../sharding/cluster/state/retry_scope.ts";
 import { requestSpace } from "../../storage/mod.ts";
+import type { RetryScope } from "../../sharding/backup/mod.ts";
 
 /** All records above `from` are present, up to the version of the entry. */
 export interface RecordCoverage {

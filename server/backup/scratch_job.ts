@@ -9,7 +9,7 @@
 import { ConsensusError } from "../../consensus/mod.ts";
 import { DiskError, isolateInvariants } from "../../storage/env/mod.ts";
 import { ArchiveError, StorageError } from "../../storage/mod.ts";
-import { ShardError } from "../../sharding/shard/model/errors.ts";
+import { ShardError } from "../../sharding/backup/mod.ts";
 
 /** Runs a job that never calls into the node. A bug fails only the job. @throws {ArchiveError} `invalid_archive` */
 export function runScratchJob<Result>(

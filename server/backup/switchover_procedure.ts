@@ -11,7 +11,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { activeSwitchover } from "../../sharding/cluster/state/switchover_state.ts";
+import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import {
   type PrimaryStep,
   type StandbyStep,
@@ -106,14 +106,14 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
     }
     const rejoins = whyNoRejoin(from, to) === undefined;
-    const known = activeSwitchover(from.switchover);
+    const known = withoutAborted(from.switchover);
     if (known !== undefined) {
       if (known.phase === "aborting") {
         throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
       }
       const progress = known.phase === "done" ? "done" : "begun";
       if (known.standbyId === to.clusterId) {
-        const later = activeSwitchover(to.switchover);
+        const later = withoutAborted(to.switchover);
         if (later === undefined || later.id < known.id) {
           return { ...known, primary, standby, progress, rejoins, warnings: [] };
         }
@@ -124,7 +124,7 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
     }
     if (to.standby?.state !== "following") {
-      const what = activeSwitchover(to.switchover) !== undefined
+      const what = withoutAborted(to.switchover) !== undefined
         ? "is a former primary that does not follow its successor: see standby_waits in its log"
         : to.standby === null
         ? "is not a standby"
@@ -221,7 +221,7 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
     }
     const primary = { peer: this.#config.primary, clusterId };
-    const known = activeSwitchover(switchover);
+    const known = withoutAborted(switchover);
     const isKnown = known !== undefined;
     if (isKnown && known.phase !== "aborting") {
       const standby = { peer: standbyAt(known.successor), clusterId: known.standbyId };
@@ -411,4 +411,9 @@ function withOutcome(cause: unknown, outcome: string): unknown {
   const code = codeOf(cause);
   if (code === undefined) return cause;
   return new SwitchoverError(code, `${(cause as Error).message}. ${outcome}`, { cause });
+}
+
+/** Returns the switchover that a cluster has reported, unless it was aborted. */
+function withoutAborted(reported: SwitchoverState | null): SwitchoverState | undefined {
+  return reported?.phase === "aborted" ? undefined : reported ?? undefined;
 }

@@ -14,7 +14,7 @@ import {
   reshardOutcomeOf,
   shardIdOf,
 } from "../../sharding/cluster/state/shards_state.ts";
-import type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../backup/archiving/archive_context.ts";
 import type { JobKind } from "../backup/archiving/schedule.ts";
 import type { JobName } from "./background_jobs.ts";
 import type { JobSample, JobSource } from "./job_monitor.ts";

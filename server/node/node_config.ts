@@ -4,7 +4,7 @@
  * @module
  */
 import type { Transport } from "../../consensus/mod.ts";
-import type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../backup/archiving/archive_context.ts";
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
 import type { NodeUsage } from "../../sharding/cluster/parts.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";

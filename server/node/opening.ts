@@ -21,7 +21,7 @@ import type { Engine } from "../../storage/mod.ts";
 import { ArchiveJobs } from "../backup/archiving/archive_jobs.ts";
 import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
-import { WriteHold } from "../backup/archiving/write_hold.ts";
+import { WritePause } from "../backup/archiving/write_pause.ts";
 import { Fencing } from "../backup/fencing/fencing.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
@@ -70,7 +70,7 @@ export interface NodeParts extends StatisticsSources {
   readonly trees: readonly Engine[];
   readonly archives: Archives;
   readonly cleanStop: CleanStop;
-  readonly writes: WriteHold;
+  readonly writes: WritePause;
   readonly fencing: Fencing;
   readonly calls: GroupCalls;
   /** Takes work that ends only with the groups and the channel. */
@@ -115,7 +115,7 @@ export async function openParts(
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
   const formerShards = new FormerShards();
-  const writes = new WriteHold({
+  const writes = new WritePause({
     ...{ nodeId, clock, channel, closing: config.cluster?.closing },
     hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
     isChecking: () => fencing.isChecking,
@@ -149,7 +149,7 @@ export async function openParts(
     shards: () => shards.serving,
     placed,
     ownsTimeline: () => role().ownsTimeline && !isRehearsal(machine.state),
-    pieceSizeBytesMax: options.resultSizeBytesMax / 6,
+    segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,

@@ -5,8 +5,8 @@
  */
 import { hasArrayPathIndexes, hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
-import { PlacedData } from "../backup/archiving/placed_data.ts";
-import type { WriteHold } from "../backup/archiving/write_hold.ts";
+import { PlacedData } from "../../sharding/backup/placed_data.ts";
+import type { WritePause } from "../backup/archiving/write_pause.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
 import { groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
@@ -38,7 +38,7 @@ interface Given extends Held, Setting {
   readonly formerShards: FormerShards;
   readonly calls: GroupCalls;
   readonly holdsData: boolean;
-  readonly writes: WriteHold;
+  readonly writes: WritePause;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
 }

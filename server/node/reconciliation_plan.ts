@@ -17,7 +17,7 @@ import {
   type Drop,
   type Horizons,
   isPassed,
-  joinedChanges,
+  mergeCatalogChanges,
 } from "../../storage/mod.ts";
 import type {
   ReconciliationBasis,
@@ -30,7 +30,7 @@ import {
 } from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { linksOf, overlaps } from "../../sharding/shard/conflicts/settings.ts";
-import { termOf } from "../backup/standby/step_import.ts";
+import { retentionTermOf } from "../backup/standby/step_import.ts";
 
 /** The definitions in one shard. */
 export interface ShardDefinitions extends Pick<Horizons, "rules" | "userVersion"> {
@@ -101,8 +101,10 @@ export function planReconciliation(
 
   const activeRules = ({ rules }: ShardDefinitions) => rules.filter((rule) => !rule.isRetired);
   for (const { any, wanted, found } of compare(activeRules)) {
-    const [prefix, rule] = [userKeyOf(any.prefix), wanted && termOf(wanted)];
-    if (found.every((one) => JSON.stringify(one && termOf(one)) === JSON.stringify(rule))) continue;
+    const [prefix, rule] = [userKeyOf(any.prefix), wanted && retentionTermOf(wanted)];
+    if (
+      found.every((one) => JSON.stringify(one && retentionTermOf(one)) === JSON.stringify(rule))
+    ) continue;
     const what = rule === undefined ? "removed from" : "set in";
     add(
       { action: "set_retention", prefix, rule },
@@ -174,7 +176,7 @@ export function validationResult(index: DeclaredIndex): string {
 
 /** Returns the drops of user keys that some shard lacks, unless it has applied and since forgotten them. */
 function missedDrops(shards: readonly ShardDefinitions[], stale: readonly StaleShard[]): Drop[] {
-  const all = joinedChanges(shards.map(({ catalog: { drops } }) => ({ drops })));
+  const all = mergeCatalogChanges(shards.map(({ catalog: { drops } }) => ({ drops })));
   const nameOf = ({ prefix, version }: Drop) => `${version} ${prefix}`;
   const known = shards.map(({ catalog }) => new Set(catalog.drops.map(nameOf)));
   return (changesWithin(all, { after: 0, to: Infinity })?.drops ?? []).filter((drop) =>

@@ -9,10 +9,9 @@ import { replayOf } from "../../sharding/cluster/state/cluster_role.ts";
 import type { Router } from "../../sharding/router/router.ts";
 import { isRejoining } from "../../sharding/shard/model/fence_stage.ts";
 import type { ShardMap } from "../../sharding/shard/model/shard_map.ts";
-import type { StandbyShard } from "../backup/standby/follower_config.ts";
-import { PlacedReplay } from "../backup/standby/placed_replay.ts";
-import { localData, type ReplayedData } from "../backup/standby/replayed_data.ts";
-import { applyCommitted } from "../backup/standby/shard_imports.ts";
+import { applyCommitted, type StandbyShard } from "../../sharding/backup/following_shard.ts";
+import { PlacedReplay } from "../../sharding/backup/placed_replay.ts";
+import { localData, type ReplayedData } from "../../sharding/backup/replayed_data.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of {@linkcode StandbyShards}. */

@@ -53,8 +53,8 @@ export function withoutForeignObjects(store: ObjectStore): ObjectStore {
     get remarks() {
       return store.remarks;
     },
-    get answeredAtMs() {
-      return store.answeredAtMs;
+    get respondedAtMs() {
+      return store.respondedAtMs;
     },
     put: store.put.bind(store),
     get: store.get.bind(store),

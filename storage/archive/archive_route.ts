@@ -11,24 +11,24 @@ import type { Clock } from "../env/mod.ts";
 import type { RetentionRule } from "../model/key_space.ts";
 import { type CatalogChanges, changesOfSteps } from "./catalog_changes.ts";
 import {
-  type FetchedPiece,
+  type FetchedSegment,
   fetchManifest,
-  fetchPiece,
+  fetchSegment,
   overlaps,
-  removePieces,
-} from "./fetched_piece.ts";
+  removeSegments,
+} from "./fetched_segment.ts";
 import type { ArchivedCluster, Backup } from "./manifest.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import {
   findRoute,
-  parsePieceName,
-  type Piece,
-  pieceName,
-  piecesIn,
+  parseSegmentName,
+  type Segment,
+  segmentName,
+  segmentsIn,
   versionName,
-} from "./piece.ts";
-import type { MergeStep } from "./piece_merge.ts";
-import type { PieceNote } from "./piece_table.ts";
+} from "./segment.ts";
+import type { MergeStep } from "./segment_merge.ts";
+import type { SegmentMetadata } from "./log_segment.ts";
 import type { Scratch } from "./scratch.ts";
 
 /** A way that is wanted. */
@@ -49,7 +49,7 @@ export interface RouteRequest {
 
 /** A way as listing and manifests show it. */
 export interface PlannedRoute {
-  readonly steps: readonly Piece[];
+  readonly steps: readonly Segment[];
   /** The version that it leads to: `to`, or the last one before it that can be had. */
   readonly reached: number;
   /** Bytes to be fetched. */
@@ -62,14 +62,14 @@ export interface PlannedRoute {
 }
 
 /** A way whose pieces are in the scratch folder. */
-export interface FollowedRoute {
-  /** For `PieceMerge.open`. */
-  readonly steps: readonly (MergeStep & { readonly fetched: FetchedPiece })[];
+export interface FetchedRoute {
+  /** For `SegmentMerge.open`. */
+  readonly steps: readonly (MergeStep & { readonly fetched: FetchedSegment })[];
   /** As in {@linkcode PlannedRoute}. */
   readonly reached: number;
   readonly leftOut: readonly string[];
   /** That of the last piece; undefined if there is none. */
-  readonly note: Omit<PieceNote, "changes"> | undefined;
+  readonly metadata: Omit<SegmentMetadata, "changes"> | undefined;
   /** Those on the whole way; undefined if there is none. */
   readonly changes: CatalogChanges | undefined;
   /** Bytes that were fetched. */
@@ -79,7 +79,7 @@ export interface FollowedRoute {
 }
 
 /** Means to follow a way. */
-export interface FollowOptions {
+export interface FetchRouteOptions {
   readonly scratch: Scratch;
   /** As in `FetchOptions`. */
   readonly clock?: Clock;
@@ -91,18 +91,18 @@ export interface FollowOptions {
 const fetchCountMax = 4;
 
 /** The pieces of a past that seem complete, and the sizes of the log's. */
-export interface ListedPast {
-  readonly pieces: readonly Piece[];
+export interface SegmentListing {
+  readonly segments: readonly Segment[];
   /** Bytes of all objects of a piece, by its name. */
   readonly sizes: ReadonlyMap<string, number>;
 }
 
 /** Lists the pieces of a past that end above a version. @throws {ArchiveError} As the store. */
-export async function listPast(
+export async function listSegments(
   store: ObjectStore,
   folder: string,
   { above = 0 }: { readonly above?: number } = {},
-): Promise<ListedPast> {
+): Promise<SegmentListing> {
   let objects: readonly StoredObject[] = [];
   for (const kind of ["backup/", "log/"]) {
     const prefix = folder + kind;
@@ -113,12 +113,12 @@ export async function listPast(
   }
   const sizes = new Map<string, number>();
   for (const { name, sizeBytes } of objects) {
-    const piece = parsePieceName(name)?.piece;
-    if (piece === undefined) continue;
-    const whole = pieceName(piece);
+    const segment = parseSegmentName(name)?.segment;
+    if (segment === undefined) continue;
+    const whole = segmentName(segment);
     sizes.set(whole, (sizes.get(whole) ?? 0) + sizeBytes);
   }
-  return { pieces: piecesIn(objects.map(({ name }) => name)), sizes };
+  return { segments: segmentsIn(objects.map(({ name }) => name)), sizes };
 }
 
 /**
@@ -132,17 +132,17 @@ export async function planRoute(
   lost: Set<string> = new Set(),
 ): Promise<PlannedRoute> {
   const { store, folder, prefix } = request;
-  const { pieces, sizes } = await listPast(store, folder, { above: request.from });
+  const { segments, sizes } = await listSegments(store, folder, { above: request.from });
   const leftOut: string[] = [];
   for (;;) {
-    const usable = pieces.filter((piece) => !lost.has(pieceName(piece)));
+    const usable = segments.filter((segment) => !lost.has(segmentName(segment)));
     const { steps, reached } = preferredRoute(usable, { ...request, sizes });
     let totalBytes = 0;
     let newest: Backup | undefined;
     const lostCount = lost.size;
-    for (const piece of steps) {
-      const name = pieceName(piece);
-      if (piece.job === undefined) {
+    for (const segment of steps) {
+      const name = segmentName(segment);
+      if (segment.job === undefined) {
         totalBytes += sizes.get(name) ?? 0;
         continue;
       }
@@ -167,10 +167,10 @@ export async function planRoute(
  *
  * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
  */
-export async function followRoute(
+export async function fetchRoute(
   request: RouteRequest,
-  { scratch, clock, signal, onProgress }: FollowOptions,
-): Promise<FollowedRoute> {
+  { scratch, clock, signal, onProgress }: FetchRouteOptions,
+): Promise<FetchedRoute> {
   const { store, from, to, prefix } = request;
   const lost = new Set<string>();
   const planned = await planRoute(request, lost);
@@ -182,31 +182,31 @@ export async function followRoute(
     readBytes += sizeBytes;
     onProgress?.({ readBytes, totalBytes: Math.max(planned.totalBytes, readBytes) });
   };
-  const fetching = new Map<string, Promise<FetchedPiece>>();
-  const begin = (piece: Piece): Promise<FetchedPiece> => {
-    const name = pieceName(piece);
+  const fetching = new Map<string, Promise<FetchedSegment>>();
+  const begin = (segment: Segment): Promise<FetchedSegment> => {
+    const name = segmentName(segment);
     const begun = fetching.get(name);
     if (begun !== undefined) return begun;
-    const fetched = fetchPiece(piece, { store, scratch, clock, prefix, signal, onBytes });
+    const fetched = fetchSegment(segment, { store, scratch, clock, prefix, signal, onBytes });
     // Reported once it is its turn.
     fetched.catch(() => {});
     fetching.set(name, fetched);
     return fetched;
   };
-  const steps: FollowedRoute["steps"][number][] = [];
-  const remove = () => removePieces(steps.map(({ fetched }) => fetched), clock);
+  const steps: FetchedRoute["steps"][number][] = [];
+  const remove = () => removeSegments(steps.map(({ fetched }) => fetched), clock);
   try {
-    for (let piece = ahead.shift(); piece !== undefined; piece = ahead.shift()) {
-      const name = pieceName(piece);
-      const begun = begin(piece);
+    for (let segment = ahead.shift(); segment !== undefined; segment = ahead.shift()) {
+      const name = segmentName(segment);
+      const begun = begin(segment);
       // A backup fetches several tables at once by itself.
       const backup = ahead.slice(0, fetchCountMax).findIndex(({ job }) => job !== undefined);
       const logCount = Math.min(fetchCountMax - 1, backup < 0 ? Infinity : backup);
-      if (piece.job === undefined) ahead.slice(0, logCount).forEach(begin);
+      if (segment.job === undefined) ahead.slice(0, logCount).forEach(begin);
       try {
         const fetched = await begun;
-        steps.push({ fetched, after: reached, to: Math.min(piece.to, to) });
-        reached = Math.min(piece.to, to);
+        steps.push({ fetched, after: reached, to: Math.min(segment.to, to) });
+        reached = Math.min(segment.to, to);
       } catch (error) {
         const reason = damageOf(error);
         lost.add(name);
@@ -225,18 +225,21 @@ export async function followRoute(
     // Those that were begun for a way that was given up.
     for (const unused of fetching.values()) (await unused.catch(() => undefined))?.remove();
   }
-  const note = steps.at(-1)?.fetched.note;
-  return { steps, reached, leftOut, note, changes: changesOfSteps(steps), readBytes, remove };
+  const metadata = steps.at(-1)?.fetched.metadata;
+  return { steps, reached, leftOut, metadata, changes: changesOfSteps(steps), readBytes, remove };
 }
 
 function preferredRoute(
-  pieces: readonly Piece[],
-  { logBytesMax, logEndMin = 0, sizes, ...span }: RouteRequest & Pick<ListedPast, "sizes">,
+  segments: readonly Segment[],
+  { logBytesMax, logEndMin = 0, sizes, ...span }: RouteRequest & Pick<SegmentListing, "sizes">,
 ): ReturnType<typeof findRoute> {
-  const shortest = findRoute(pieces, span);
+  const shortest = findRoute(segments, span);
   if (logBytesMax === undefined || span.from === 0) return shortest;
-  const log = findRoute(pieces.filter(({ job }) => job === undefined), span);
-  const sizeBytes = log.steps.reduce((sum, piece) => sum + (sizes.get(pieceName(piece)) ?? 0), 0);
+  const log = findRoute(segments.filter(({ job }) => job === undefined), span);
+  const sizeBytes = log.steps.reduce(
+    (sum, segment) => sum + (sizes.get(segmentName(segment)) ?? 0),
+    0,
+  );
   // A backup may be archived just before the segment that covers its end.
   const isLongEnough = log.steps.length > 0 && log.reached >= logEndMin;
   return isLongEnough && sizeBytes <= logBytesMax ? log : shortest;

@@ -1,7 +1,7 @@
 /**
  * The changes of a catalog, as pieces have them: drops of user keys, and declarations of indexes and partitions.
  *
- * Each has a version, so the rule for writes holds for them too (`piece.ts`). A tree forgets them in the end. So each
+ * Each has a version, so the rule for writes holds for them too (`segment.ts`). A tree forgets them in the end. So each
  * piece has those of its own span, and a full backup all that its trees still knew.
  *
  * @module
@@ -24,7 +24,7 @@ export function changesWithin(
 ): CatalogChanges | undefined {
   if (changes === undefined) return undefined;
   const isInside = ({ version }: Drop | Declared) => version > after && version <= to;
-  return joinedChanges([{
+  return mergeCatalogChanges([{
     // Entries of indexes are never restored.
     drops: changes.drops?.filter((drop) => isInside(drop) && drop.prefix[0] === userSpace),
     declarations: changes.declarations?.filter(isInside),
@@ -32,7 +32,7 @@ export function changesWithin(
 }
 
 /** Returns the changes of several shards or pieces, each once; undefined if there is none. */
-export function joinedChanges(
+export function mergeCatalogChanges(
   all: readonly (Partial<CatalogChanges> | undefined)[],
 ): CatalogChanges | undefined {
   const drops = new Map<string, Drop>();
@@ -58,12 +58,14 @@ export function joinedChanges(
 /** Returns the changes that count in some steps of a way; undefined if there is none. */
 export function changesOfSteps(
   steps: readonly {
-    readonly fetched: { readonly note: { readonly changes?: CatalogChanges } };
+    readonly fetched: { readonly metadata: { readonly changes?: CatalogChanges } };
     readonly after: number;
     readonly to: number;
   }[],
 ): CatalogChanges | undefined {
-  return joinedChanges(steps.map((step) => changesWithin(step.fetched.note.changes, step)));
+  return mergeCatalogChanges(
+    steps.map((step) => changesWithin(step.fetched.metadata.changes, step)),
+  );
 }
 
 /** Tells whether a value of JSON has the form of changes. */

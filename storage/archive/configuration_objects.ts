@@ -9,7 +9,7 @@
  * @module
  */
 import type { ObjectStore, StoredObject } from "./object_store.ts";
-import { parseVersionName, versionName } from "./piece.ts";
+import { parseVersionName, versionName } from "./segment.ts";
 
 /** A configuration snapshot, as listed. */
 export interface ListedConfiguration extends StoredObject {

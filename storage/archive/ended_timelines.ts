@@ -18,24 +18,24 @@ import {
   type ExpireRequest,
   listTimeline,
   liveMicros,
-  newestPast,
-  presentOf,
+  newestTimeline,
+  recoveryWindowEnd,
   type TimelineListing,
 } from "./expire.ts";
-import { deletePast, type Past, pasts } from "./past.ts";
-import { isFull, piecesIn } from "./piece.ts";
+import { deleteTimelineRecord, listTimelineRecords, type TimelineRecord } from "./timeline.ts";
+import { isBaseBackup, segmentsIn } from "./segment.ts";
 import { promotionsOf } from "./promotion_records.ts";
 import { type StandbyPosition, standbyPositions } from "./standby_positions.ts";
 
 /** A timeline whose record may be corrupt or gone. */
-type Timeline = Partial<Past> & Pick<Past, "name" | "beganAt">;
+type Timeline = Partial<TimelineRecord> & Pick<TimelineRecord, "name" | "beganAt">;
 
 /** A timeline, its window, and what its cluster knows of its descent. */
 export interface TimelinesRequest extends ExpireRequest {
-  /** As in `Past`, whose records of earlier releases lack it. */
+  /** As in `TimelineRecord`, whose records of earlier releases lack it. */
   readonly source?: string;
   /** Leaves the other timelines alone. */
-  readonly isOnlyOne?: boolean;
+  readonly isSingleTimeline?: boolean;
 }
 
 /** The result of {@linkcode expireTimelines}. `start` and `reason` concern the current timeline. */
@@ -56,12 +56,12 @@ const idleMicros = 60_000_000;
 /** Deletes what is older than the window. @throws {ArchiveError} */
 export async function expireTimelines(request: TimelinesRequest): Promise<TimelinesOutcome> {
   const { store, source } = request;
-  const name = request.past ?? await newestPast(store);
-  const listed: readonly Timeline[] = await pasts(store, { isLenient: true });
+  const name = request.timeline ?? await newestTimeline(store);
+  const listed: readonly Timeline[] = await listTimelineRecords(store, { isLenient: true });
   const own = { source, ...listed.find((one) => one.name === name) ?? { name, beganAt: 0 } };
   const all = new Map([...listed, own].map((one) => [one.name, one]));
   const listing = await listTimeline(store, name);
-  const { nowMicros } = presentOf(request, { ends: listing.ends, idleMicros });
+  const { nowMicros } = recoveryWindowEnd(request, { ends: listing.ends, idleMicros });
   const standbys = (await standbyPositions(store)).filter(({ publishedAt, clusterId, timeline }) =>
     nowMicros - publishedAt < silenceMicrosMax &&
     !all.values().some((one) => one.clusterId === clusterId && predecessorOf(one) === timeline)
@@ -108,11 +108,11 @@ class Expiry {
   }
 
   async run(listing: TimelineListing): Promise<TimelinesOutcome> {
-    const { own, store, isDryRun, isOnlyOne } = this.#facts;
+    const { own, store, isDryRun, isSingleTimeline } = this.#facts;
     const keepFrom = this.#neededFrom(own, Infinity);
-    const current = { ...this.#facts, past: own.name, nowMicros: undefined, keepFrom };
+    const current = { ...this.#facts, timeline: own.name, nowMicros: undefined, keepFrom };
     const { start, reason } = this.#count(await expireArchive(current));
-    const earlier = isOnlyOne === true ? [] : this.#earlierRelatives();
+    const earlier = isSingleTimeline === true ? [] : this.#earlierRelatives();
     if (earlier.length > 0) await this.#noteCoverage(own, listing);
     const claims = await this.#claims(earlier);
     let emptied: string[] = [];
@@ -120,7 +120,7 @@ class Expiry {
       const isEmpty = await this.#expire(timeline, claims.get(timeline.name));
       emptied = isEmpty ? [timeline.name, ...emptied] : [];
     }
-    for (const name of isDryRun === true ? [] : emptied) await deletePast(store, name);
+    for (const name of isDryRun === true ? [] : emptied) await deleteTimelineRecord(store, name);
     return {
       deletedCount: this.#deletedCount,
       deletedBytes: this.#deletedBytes,
@@ -168,20 +168,20 @@ class Expiry {
 
   /** Returns true if nothing is left of a timeline but its record and its kept backups. */
   async #expire(timeline: Timeline, claimant: string | undefined): Promise<boolean> {
-    const { name: past } = timeline;
+    const { name } = timeline;
     const { listing, branch = Infinity, end, doubt } = await this.#inspect(timeline);
     if (listing.objects.length === 0) return claimant === undefined;
     if (doubt !== undefined || claimant !== undefined) {
       const reason = doubt ?? `it is part of the history of timeline ${claimant}`;
-      this.#retained.push(`timeline ${past} may belong to a running cluster: ${reason}`);
+      this.#retained.push(`timeline ${name} may belong to a running cluster: ${reason}`);
       return false;
     }
     // A backup from beyond the branch does not have the data from which the next timeline began.
     const keepFrom = Math.min(this.#neededFrom(timeline, end), this.#isCovered ? Infinity : branch);
-    const request = { ...this.#facts, past, keepFrom, keepFullCount: this.#fullCountMin };
+    const request = { ...this.#facts, timeline: name, keepFrom, keepFullCount: this.#fullCountMin };
     if (this.#isCovered && end < this.#windowStart && keepFrom === Infinity) {
       this.#count(await deleteTimelineObjects(request, listing));
-      this.#expired.push(past);
+      this.#expired.push(name);
       return true;
     }
     this.#count(await expireArchive(request));
@@ -189,10 +189,10 @@ class Expiry {
     return false;
   }
 
-  async #noteCoverage({ name: past }: Timeline, { objects }: TimelineListing): Promise<void> {
-    const trial = { ...this.#facts, past, keepFullCount: this.#fullCountMin, isDryRun: true };
+  async #noteCoverage({ name: timeline }: Timeline, { objects }: TimelineListing): Promise<void> {
+    const trial = { ...this.#facts, timeline, keepFullCount: this.#fullCountMin, isDryRun: true };
     this.#isCovered ||= (await expireArchive(trial)).start !== undefined;
-    const fulls = piecesIn(objects.map(({ name }) => name), "verified").filter(isFull);
+    const fulls = segmentsIn(objects.map(({ name }) => name), "verified").filter(isBaseBackup);
     this.#fullCountMin = Math.max(0, this.#fullCountMin - new Set(fulls.map(({ to }) => to)).size);
   }
 

@@ -6,8 +6,8 @@
 import { EntryKind, versionMax } from "../model/cursor.ts";
 import { type TreeOptions, treeOptionsDefault } from "../model/options.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
-import { removeTables } from "./fetched_piece.ts";
-import type { MergeStep } from "./piece_merge.ts";
+import { removeTables } from "./fetched_segment.ts";
+import type { MergeStep } from "./segment_merge.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
 
@@ -21,7 +21,7 @@ export interface SortedEntry {
 const sortedCount = 65_536;
 const sortedSizeBytes = 16_777_216;
 
-/** Sorts entries into runs, which `PieceMerge` reads as one sequence. */
+/** Sorts entries into runs, which `SegmentMerge` reads as one sequence. */
 export class EntrySorter {
   readonly #scratch: Scratch;
   readonly #options: TreeOptions;
@@ -71,7 +71,7 @@ export class EntrySorter {
     }
   }
 
-  /** Returns all entries as an input of `PieceMerge`. */
+  /** Returns all entries as an input of `SegmentMerge`. */
   async finish(): Promise<MergeStep> {
     await this.writeRun();
     return { fetched: { runs: this.#runs }, after: -1, to: versionMax };

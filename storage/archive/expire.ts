@@ -17,19 +17,26 @@
  */
 import type { Clock } from "../env/mod.ts";
 import { listConfigurations } from "./configuration_objects.ts";
-import { fetchManifest } from "./fetched_piece.ts";
+import { fetchManifest } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, ifSound, type ObjectStore, type StoredObject } from "./object_store.ts";
-import { deletePast, pasts } from "./past.ts";
+import { ArchiveError, ifIntact, type ObjectStore, type StoredObject } from "./object_store.ts";
+import { deleteTimelineRecord, listTimelineRecords } from "./timeline.ts";
 import { listPendingLogs } from "./pending_log.ts";
-import { findRoute, isFull, parsePieceName, type Piece, pieceName, type Route } from "./piece.ts";
+import {
+  findRoute,
+  isBaseBackup,
+  parseSegmentName,
+  type Route,
+  type Segment,
+  segmentName,
+} from "./segment.ts";
 
 /** A past, and the moments that are to stay in it. */
 export interface ExpireRequest {
   readonly store: ObjectStore;
   readonly clock: Clock;
   /** Its folder, without "/" (default: the newest). */
-  readonly past?: string;
+  readonly timeline?: string;
   /** Every moment of this span can be restored. */
   readonly keepMs: number;
   /** Full backups that stay at least. */
@@ -65,18 +72,18 @@ const dayMicros = 86_400_000_000;
 /** Deletes what is older than the window. @throws {ArchiveError} As the store, and `invalid_archive`. */
 export async function expireArchive(request: ExpireRequest): Promise<ExpireOutcome> {
   const { store, isDryRun = false, signal } = request;
-  const folder = `${request.past ?? await newestPast(store)}/`;
+  const folder = `${request.timeline ?? await newestTimeline(store)}/`;
   const objects = [...await store.list(`${folder}backup/`), ...await store.list(`${folder}log/`)];
   const listed = new Set(objects.map(({ name }) => name));
   const found = await findStart(request, listed);
   if (typeof found === "string") {
     return { deletedCount: 0, deletedBytes: 0, start: undefined, reason: found };
   }
-  const { steps: [full], reached: start, hasLeapt } = found;
-  const isGone = ({ job, to }: Piece) => job === undefined ? to <= start : to < full.to;
+  const { steps: [full], reached: start, hasClockJumped } = found;
+  const isGone = ({ job, to }: Segment) => job === undefined ? to <= start : to < full.to;
   const gone = objects.filter(({ name }) => {
-    const piece = parsePieceName(name)?.piece;
-    return piece !== undefined && isGone(piece);
+    const segment = parseSegmentName(name)?.segment;
+    return segment !== undefined && isGone(segment);
   });
   // The last snapshot before the oldest backup is the configuration of that backup.
   const snapshots = await listConfigurations(store, folder);
@@ -87,10 +94,10 @@ export async function expireArchive(request: ExpireRequest): Promise<ExpireOutco
     if (Math.max(log.start, log.end) <= start) gone.push(...log.objects);
   }
   if (!isDryRun) {
-    await deletePieces(store, gone.map(({ name }) => name), signal);
+    await deleteSegments(store, gone.map(({ name }) => name), signal);
   }
   const needed = "nothing is older than the full backup that the window needs";
-  const reason = gone.length > 0 ? undefined : hasLeapt ? `${needed}; ${leapText}` : needed;
+  const reason = gone.length > 0 ? undefined : hasClockJumped ? `${needed}; ${leapText}` : needed;
   return { deletedCount: gone.length, deletedBytes: sizeOf(gone), start, reason };
 }
 
@@ -99,21 +106,21 @@ export async function expireArchive(request: ExpireRequest): Promise<ExpireOutco
  *
  * @throws {ArchiveError} `invalid_archive` if there is none, or a cluster still writes into it.
  */
-export async function dropPast(
+export async function dropTimeline(
   request: Pick<ExpireRequest, "store" | "clock" | "isDryRun" | "signal"> & {
-    readonly past: string;
+    readonly timeline: string;
   },
 ): Promise<{ readonly deletedCount: number; readonly deletedBytes: number }> {
-  const { store, clock, past, isDryRun = false } = request;
+  const { store, clock, timeline, isDryRun = false } = request;
   const refuse = (why: string) =>
-    new ArchiveError("invalid_archive", `Cannot delete the timeline ${past}: ${why}`);
-  const listing = await listTimeline(store, past);
+    new ArchiveError("invalid_archive", `Cannot delete the timeline ${timeline}: ${why}`);
+  const listing = await listTimeline(store, timeline);
   if (listing.objects.length === 0) throw refuse("it does not exist");
-  if (!past.includes("/kept/") && listing.end > clock.wallMicros() - liveMicros) {
+  if (!timeline.includes("/kept/") && listing.end > clock.wallMicros() - liveMicros) {
     throw refuse("a cluster has written into it in the last ten minutes");
   }
   // First its names: nobody looks for it any more.
-  if (!isDryRun) await deletePast(store, past);
+  if (!isDryRun) await deleteTimelineRecord(store, timeline);
   return await deleteTimelineObjects(request, listing);
 }
 
@@ -127,64 +134,66 @@ export interface TimelineListing {
 }
 
 /** Lists a timeline. @throws {ArchiveError} */
-export async function listTimeline(store: ObjectStore, past: string): Promise<TimelineListing> {
-  const objects = (await store.list(`${past}/`))
-    .filter(({ name }) => !name.startsWith(`${past}/kept/`));
-  const ends = objects.flatMap(({ name }) => parsePieceName(name)?.piece.to ?? []);
-  const end = (await listPendingLogs(store, past)).flatMap(({ start, end }) => [start, end])
+export async function listTimeline(store: ObjectStore, timeline: string): Promise<TimelineListing> {
+  const objects = (await store.list(`${timeline}/`))
+    .filter(({ name }) => !name.startsWith(`${timeline}/kept/`));
+  const ends = objects.flatMap(({ name }) => parseSegmentName(name)?.segment.to ?? []);
+  const end = (await listPendingLogs(store, timeline)).flatMap(({ start, end }) => [start, end])
     .concat(ends).reduce((newest, to) => Math.max(newest, to), 0);
   return { objects, ends, end };
 }
 
 /** Deletes the listed objects of a timeline, its restore points first. @throws {ArchiveError} */
 export async function deleteTimelineObjects(
-  { store, past, isDryRun, signal }: Parameters<typeof dropPast>[0],
+  { store, timeline, isDryRun, signal }: Parameters<typeof dropTimeline>[0],
   { objects }: TimelineListing,
-): ReturnType<typeof dropPast> {
+): ReturnType<typeof dropTimeline> {
   const names = isDryRun === true ? [] : objects.map(({ name }) => name);
-  await deleteAll(store, names.filter((name) => name.startsWith(`${past}/point/`)), signal);
-  await deletePieces(store, names, signal);
+  await deleteAll(store, names.filter((name) => name.startsWith(`${timeline}/point/`)), signal);
+  await deleteSegments(store, names, signal);
   return { deletedCount: objects.length, deletedBytes: sizeOf(objects) };
 }
 
 /** Returns the time from which the window is counted back, at most `idleMicros` after the last of some versions. */
-export function presentOf(
+export function recoveryWindowEnd(
   { store, clock }: Pick<ExpireRequest, "store" | "clock">,
   { ends, idleMicros = 0 }: { readonly ends: readonly number[]; readonly idleMicros?: number },
-): { readonly nowMicros: number; readonly hasLeapt: boolean } {
+): { readonly nowMicros: number; readonly hasClockJumped: boolean } {
   const newest = ends.reduce((newest, to) => Math.max(newest, to), 0) + idleMicros;
-  const seen = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
+  const seen = Math.min(newest, clock.wallMicros(), (store.respondedAtMs ?? Infinity) * 1_000);
   const nowMicros = beforeLeap(seen, ends);
-  return { nowMicros, hasLeapt: nowMicros < seen };
+  return { nowMicros, hasClockJumped: nowMicros < seen };
 }
 
 /** Returns the way to the window's start, or why there is none. */
 async function findStart(
   request: ExpireRequest,
   listed: ReadonlySet<string>,
-): Promise<Route & { readonly hasLeapt: boolean } | string> {
+): Promise<Route & { readonly hasClockJumped: boolean } | string> {
   const { store, keepMs, keepFullCount, keepFrom = Infinity } = request;
-  const parsed = [...listed].map(parsePieceName).filter((one) => one !== undefined);
-  const log = parsed.filter(({ piece }) => piece.job === undefined).map(({ piece }) => piece);
-  let backups = parsed.filter(({ part }) => part === "verified").map(({ piece }) => piece);
-  const fullEnds = [...new Set(backups.filter(isFull).map(({ to }) => to))]
+  const parsed = [...listed].map(parseSegmentName).filter((one) => one !== undefined);
+  const log = parsed.filter(({ segment }) => segment.job === undefined).map(({ segment }) =>
+    segment
+  );
+  let backups = parsed.filter(({ part }) => part === "verified").map(({ segment }) => segment);
+  const fullEnds = [...new Set(backups.filter(isBaseBackup).map(({ to }) => to))]
     .sort((left, right) => left - right);
   if (fullEnds.length === 0) return "no full backup has been verified yet: verify the archive";
   const ends = [...log, ...backups].map(({ to }) => to);
-  const { nowMicros, hasLeapt } = request.nowMicros === undefined
-    ? presentOf(request, { ends })
-    : { nowMicros: request.nowMicros, hasLeapt: false };
+  const { nowMicros, hasClockJumped } = request.nowMicros === undefined
+    ? recoveryWindowEnd(request, { ends })
+    : { nowMicros: request.nowMicros, hasClockJumped: false };
   const keptFullEnd = keepFullCount === 0 ? Infinity : fullEnds.at(-keepFullCount) ?? 0;
   const to = Math.min(nowMicros - keepMs * 1_000, keptFullEnd, keepFrom);
   for (;;) {
     const route = findRoute(backups, { from: 0, to });
     if (route.steps.length === 0) {
       const reason = "no verified full backup is older than the data that must be retained";
-      return hasLeapt ? `${reason}; ${leapText}` : reason;
+      return hasClockJumped ? `${reason}; ${leapText}` : reason;
     }
     const flawed = await findFlawed(route.steps, { store, listed });
-    if (flawed === undefined) return { ...route, hasLeapt };
-    backups = backups.filter((piece) => piece !== flawed);
+    if (flawed === undefined) return { ...route, hasClockJumped };
+    backups = backups.filter((segment) => segment !== flawed);
   }
 }
 
@@ -197,20 +206,20 @@ function beforeLeap(nowMicros: number, ends: readonly number[]): number {
 
 /** Returns the first backup that lacks something in the listing. */
 async function findFlawed(
-  steps: readonly Piece[],
+  steps: readonly Segment[],
   { store, listed }: { readonly store: ObjectStore; readonly listed: ReadonlySet<string> },
-): Promise<Piece | undefined> {
-  for (const piece of steps) {
-    const folder = pieceName(piece);
-    const manifest = await ifSound(fetchManifest(folder, store));
-    if (!manifest?.tables.every(({ name }) => listed.has(folder + name))) return piece;
+): Promise<Segment | undefined> {
+  for (const segment of steps) {
+    const folder = segmentName(segment);
+    const manifest = await ifIntact(fetchManifest(folder, store));
+    if (!manifest?.tables.every(({ name }) => listed.has(folder + name))) return segment;
   }
   return undefined;
 }
 
 /** Returns the name of the newest timeline. @throws {ArchiveError} */
-export async function newestPast(store: ObjectStore): Promise<string> {
-  const [newest] = await pasts(store);
+export async function newestTimeline(store: ObjectStore): Promise<string> {
+  const [newest] = await listTimelineRecords(store);
   if (newest !== undefined) return newest.name;
   throw new ArchiveError(
     "invalid_archive",
@@ -219,15 +228,15 @@ export async function newestPast(store: ObjectStore): Promise<string> {
 }
 
 /** Deletes objects, and of their backups first the marks and manifests, also those that no listing shows. */
-async function deletePieces(
+async function deleteSegments(
   store: ObjectStore,
   names: readonly string[],
   signal?: AbortSignal,
 ): Promise<void> {
   const folders = new Set<string>();
   for (const name of names) {
-    const piece = parsePieceName(name)?.piece;
-    if (piece?.job !== undefined) folders.add(pieceName(piece));
+    const segment = parseSegmentName(name)?.segment;
+    if (segment?.job !== undefined) folders.add(segmentName(segment));
   }
   for (const part of ["verified", "manifest.json"]) {
     await deleteAll(store, [...folders].map((folder) => folder + part), signal);

@@ -9,21 +9,21 @@
  *
  * @module
  */
-import { listPast } from "./archive_route.ts";
-import { type KnownManifests, surveyArchive, type SurveyedPast } from "./archive_survey.ts";
+import { listSegments } from "./archive_route.ts";
+import { type ManifestCache, readInventory, type TimelineInventory } from "./inventory.ts";
 import type { ObjectStore } from "./object_store.ts";
-import { type Past, pasts } from "./past.ts";
-import { parseVersionName, pieceName } from "./piece.ts";
+import { listTimelineRecords, type TimelineRecord } from "./timeline.ts";
+import { parseVersionName, segmentName } from "./segment.ts";
 
 /** Returns the restorable timelines that began earlier than one, with no sign that it continues them. */
 export async function unrelatedTimelines(
   store: ObjectStore,
   folder: string,
-): Promise<readonly SurveyedPast[]> {
-  const manifests: KnownManifests = new Map();
-  const timelines = await surveyArchive(store, { manifests });
-  const manifestsOf = ({ backups }: SurveyedPast) =>
-    backups.flatMap(({ piece }) => manifests.get(pieceName(piece)) ?? []);
+): Promise<readonly TimelineInventory[]> {
+  const manifests: ManifestCache = new Map();
+  const timelines = await readInventory(store, { manifests });
+  const manifestsOf = ({ backups }: TimelineInventory) =>
+    backups.flatMap(({ segment }) => manifests.get(segmentName(segment)) ?? []);
   const own = timelines.filter((one) => one.folder === folder).flatMap(manifestsOf);
   const oldest = own.flatMap(({ tables }) => tables)
     .reduce((oldest, { meta }) => Math.min(oldest, meta.oldestVersion), Infinity);
@@ -33,7 +33,7 @@ export async function unrelatedTimelines(
     if (parent !== undefined && ancestors.has(`${name}/`)) ancestors.add(`${parent.timeline}/`);
   }
   return timelines.filter((other) => {
-    const end = other.reach.at(-1)?.to;
+    const end = other.restorableSpans.at(-1)?.to;
     if (end === undefined || other.folder.includes("/kept/")) return false;
     if (ancestors.has(other.folder)) return false;
     if (startOf(other.folder) > start || (oldest < start && oldest <= end)) return false;
@@ -53,8 +53,8 @@ export async function whyNotLatest(
     if (parent === undefined || `${parent.timeline}/` !== folder || end > parent.promotedAt) {
       continue;
     }
-    const { pieces } = await listPast(store, `${name}/`, { above: end });
-    if (pieces.length === 0) continue;
+    const { segments } = await listSegments(store, `${name}/`, { above: end });
+    if (segments.length === 0) continue;
     return `The latest writes are in timeline ${name}, which has no full backup yet. Wait for one, ` +
       `or start a standby with --follow ARCHIVE/${parent.timeline}, and promote it once it has ` +
       `replayed the new timeline. To omit those writes, restore from ARCHIVE/${parent.timeline}`;
@@ -63,8 +63,10 @@ export async function whyNotLatest(
 }
 
 /** Returns the records of all timelines, newest first. */
-function recordsOf(store: ObjectStore): Promise<readonly Pick<Past, "name" | "parent">[]> {
-  return pasts(store, { isLenient: true });
+function recordsOf(
+  store: ObjectStore,
+): Promise<readonly Pick<TimelineRecord, "name" | "parent">[]> {
+  return listTimelineRecords(store, { isLenient: true });
 }
 
 /** Returns the second in which a timeline began, from its name. */

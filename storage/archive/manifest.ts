@@ -15,7 +15,7 @@ import type { RetentionRule } from "../model/key_space.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import { type CatalogChanges, isCatalogChanges } from "./catalog_changes.ts";
 import { ArchiveError } from "./object_store.ts";
-import { checksumText } from "./piece.ts";
+import { checksumText } from "./segment.ts";
 
 /** A table of a backup. */
 export interface ArchivedTable {

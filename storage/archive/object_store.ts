@@ -62,7 +62,7 @@ export interface ObjectStore {
   /** Habits of the store that its owner must know of, in words, as far as its answers have told. */
   readonly remarks?: ReadonlySet<string>;
   /** The time of the store's own clock at its last answer, in milliseconds since the Unix epoch. */
-  readonly answeredAtMs?: number;
+  readonly respondedAtMs?: number;
   /** The folders of the pending logs that this view reads (`pending_log.ts`). */
   readonly pendingFolders?: readonly string[];
   /** Stores an object, durably. `bytes` must not change until it resolves. */
@@ -78,7 +78,7 @@ export interface ObjectStore {
 }
 
 /** Waits for a read; undefined if its object is damaged. @throws {ArchiveError} Any other failure. */
-export function ifSound<Result>(read: Promise<Result>): Promise<Result | undefined> {
+export function ifIntact<Result>(read: Promise<Result>): Promise<Result | undefined> {
   return read.catch((error) => {
     if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;
     throw error;

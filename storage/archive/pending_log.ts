@@ -13,12 +13,12 @@
  * @module
  */
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
-import { type Past, pasts } from "./past.ts";
-import { parsePieceName, parseVersionName, piecesIn, versionName } from "./piece.ts";
+import { listTimelineRecords, type TimelineRecord } from "./timeline.ts";
+import { parseSegmentName, parseVersionName, segmentsIn, versionName } from "./segment.ts";
 
 /** A pending log, as listed. */
 export interface PendingLog {
-  readonly past: string;
+  readonly timeline: string;
   readonly name: string;
   /** The version at which its writer started. */
   readonly start: number;
@@ -53,30 +53,32 @@ export function pendingBase(name: string): number {
 }
 
 /** Lists the pending logs of a timeline, oldest first. @throws {ArchiveError} */
-export async function listPendingLogs(store: ObjectStore, past: string): Promise<PendingLog[]> {
-  const listed = (await store.list(`${past}/pending/`)).filter(({ name }) => isPendingObject(name));
+export async function listPendingLogs(store: ObjectStore, timeline: string): Promise<PendingLog[]> {
+  const listed = (await store.list(`${timeline}/pending/`)).filter(({ name }) =>
+    isPendingObject(name)
+  );
   return [...Map.groupBy(listed, ({ name }) => name.split("/")[2])].map(([name, objects]) => {
     const end = objects.reduce((end, object) => Math.max(end, endOf(object)), 0);
     const start = parseVersionName(name.split("-")[0]);
-    return { past, name, start, base: pendingBase(name), end, objects };
+    return { timeline, name, start, base: pendingBase(name), end, objects };
   });
 }
 
 /**
  * Selects the pending logs that continue their timelines.
  *
- * @param options.past Limits the search to one timeline.
+ * @param options.timeline Limits the search to one timeline.
  * @param options.choice An operator's choice: the name of a log, or `none`.
  * @throws {ArchiveError} `not_covered` for an unknown name, and the store's errors.
  */
 export async function selectPendingLogs(
   store: ObjectStore,
-  { past, choice }: { readonly past?: string; readonly choice?: string } = {},
+  { timeline, choice }: { readonly timeline?: string; readonly choice?: string } = {},
 ): Promise<PendingSelection> {
   const selected: PendingLog[] = [];
   const ambiguous: PendingLog[] = [];
   if (choice === "none") return { selected, ambiguous };
-  for (const name of past === undefined ? await timelineNames(store) : [past]) {
+  for (const name of timeline === undefined ? await timelineNames(store) : [timeline]) {
     const logs = await listPendingLogs(store, name);
     const found = choice === undefined
       ? await selectAmong(store, logs)
@@ -102,21 +104,21 @@ async function selectAmong(
   logs: readonly PendingLog[],
 ): Promise<PendingSelection> {
   if (logs.length === 0) return { selected: [], ambiguous: [] };
-  const [{ past }] = logs;
-  const prefix = `${past}/log/`;
+  const [{ timeline }] = logs;
+  const prefix = `${timeline}/log/`;
   const after = prefix + versionName(Math.min(...logs.map(({ base }) => base)));
-  const timeline = piecesIn((await store.list(prefix, { after })).map(({ name }) => name));
+  const shared = segmentsIn((await store.list(prefix, { after })).map(({ name }) => name));
   // While an archiver catches up, it ends each piece of the timeline where a pending piece ends.
   const continues = ({ base, objects }: PendingLog): boolean => {
     const ends = new Set(objects.map(endOf));
-    return timeline.every(({ to }) => to <= base || ends.has(to));
+    return shared.every(({ to }) => to <= base || ends.has(to));
   };
-  let ahead = logs.filter(({ base, end }) => end > base && timeline.every(({ to }) => to < end));
+  let ahead = logs.filter(({ base, end }) => end > base && shared.every(({ to }) => to < end));
   if (!ahead.every(continues)) {
     // A cluster that has moved to a timeline of its own no longer competes for this one.
-    const all: readonly Partial<Past>[] = await pasts(store);
+    const all: readonly Partial<TimelineRecord>[] = await listTimelineRecords(store);
     const hasMoved = ({ start }: PendingLog): boolean =>
-      all.some(({ origin, beganAt = 0 }) => origin === past && beganAt >= start);
+      all.some(({ origin, beganAt = 0 }) => origin === timeline && beganAt >= start);
     ahead = ahead.filter((log) => continues(log) || !hasMoved(log));
   }
   const newest = ahead.toSorted((left, right) => left.end - right.end).at(-1);
@@ -133,14 +135,14 @@ async function selectAmong(
 /** Returns a view of a store in which a pending log replaces all pieces of its timeline after the base. */
 export function withPendingLog(
   store: ObjectStore,
-  { past, name: logName }: Pick<PendingLog, "past" | "name">,
+  { timeline, name: logName }: Pick<PendingLog, "timeline" | "name">,
 ): ObjectStore {
   const base = pendingBase(logName);
-  const logFolder = `${past}/log/`;
-  const folder = `${past}/pending/${logName}/`;
+  const logFolder = `${timeline}/log/`;
+  const folder = `${timeline}/pending/${logName}/`;
   const isReplaced = (name: string): boolean => {
-    const piece = parsePieceName(name)?.piece;
-    return piece?.folder === `${past}/` && piece.to > base;
+    const segment = parseSegmentName(name)?.segment;
+    return segment?.folder === `${timeline}/` && segment.to > base;
   };
   const storedName = (name: string): string =>
     name.startsWith(logFolder) && isReplaced(name) ? folder + name.slice(logFolder.length) : name;

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { getNote, putNote } from "./note.ts";
+import { getMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 
 /** The promotion of a standby. On disk. */
@@ -40,7 +40,7 @@ export async function getPromotion(
 ): Promise<PromotionRecord | undefined> {
   const name = nameOf(timeline, number);
   try {
-    return await getNote<PromotionRecord>(store, name);
+    return await getMetadata<PromotionRecord>(store, name);
   } catch (error) {
     const isUnreadable = error instanceof ArchiveError &&
       (error.code === "object_damaged" || error.code === "key_missing");
@@ -77,7 +77,7 @@ export async function putPromotion(
   const records = await promotionsOf(store, record.timeline);
   const others = records.filter(({ successorId }) => successorId !== record.successorId);
   if (others.length === records.length) {
-    await putNote(store, nameOf(record.timeline, records.length + 1), record);
+    await putMetadata(store, nameOf(record.timeline, records.length + 1), record);
   }
   return others;
 }

@@ -8,7 +8,7 @@ import type { Disk } from "../env/mod.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
 import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import type { TreeOptions } from "../model/options.ts";
-import { removeTables } from "./fetched_piece.ts";
+import { removeTables } from "./fetched_segment.ts";
 
 /** The folder of a run. */
 export interface RunPlace {

@@ -29,18 +29,18 @@ const namedNumberMin = 2 ** 32;
 /**
  * Makes the folder, or empties it.
  *
- * @param options.isKept Leaves the tables of backups that an earlier run has fetched.
+ * @param options.isResumable Leaves the tables of backups that an earlier run has fetched.
  * @throws {StorageError} `disk_full`, `io`.
  */
 export function openScratch(
-  { disk, directory, isKept = false }: {
+  { disk, directory, isResumable = false }: {
     readonly disk: Disk;
     readonly directory: string;
-    readonly isKept?: boolean;
+    readonly isResumable?: boolean;
   },
 ): Scratch {
   attempt(() => {
-    if (!isKept) removeFolderSync({ disk, directory });
+    if (!isResumable) removeFolderSync({ disk, directory });
     disk.createDirectory(directory);
     for (const { name, isDirectory } of ownEntries({ disk, directory })) {
       if (isDirectory) continue;
@@ -62,7 +62,7 @@ export function openScratch(
     numberOf(name) {
       const number = namedNumberMin + crc32(name);
       // Two names may have one checksum.
-      if (!isKept || named.has(number)) return reserve(1);
+      if (!isResumable || named.has(number)) return reserve(1);
       named.add(number);
       return number;
     },

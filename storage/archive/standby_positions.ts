@@ -8,7 +8,7 @@
  * @module
  */
 import type { ObjectStore } from "./object_store.ts";
-import { parseVersionName, versionName } from "./piece.ts";
+import { parseVersionName, versionName } from "./segment.ts";
 
 /** How far a standby has replayed. */
 export interface StandbyPosition {

@@ -5,7 +5,7 @@
  */
 import type { Clock } from "../env/mod.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { versionName } from "./piece.ts";
+import { versionName } from "./segment.ts";
 
 /** The result of {@linkcode checkStore}. */
 export interface StoreCheck {

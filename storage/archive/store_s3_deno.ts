@@ -103,7 +103,7 @@ const adviceOf: Readonly<Record<string, string | undefined>> = {
 /** Keeps objects in a bucket. */
 export class S3Store implements ObjectStore {
   readonly remarks: Set<string> = new Set();
-  answeredAtMs: number | undefined;
+  respondedAtMs: number | undefined;
   readonly #options: S3Options;
   readonly #signers = new WeakMap<S3Credentials, AwsClient>();
   readonly #root: string;
@@ -275,7 +275,7 @@ export class S3Store implements ObjectStore {
       timer = limit(Number(response.headers.get("content-length") ?? unknownSizeBytes));
       const { status, headers } = response;
       const dateMs = Date.parse(headers.get("date") ?? "");
-      if (!Number.isNaN(dateMs)) this.answeredAtMs = dateMs;
+      if (!Number.isNaN(dateMs)) this.respondedAtMs = dateMs;
       const bytes = await response.bytes();
       const isObject = response.ok && method === "GET" && name !== undefined;
       return { status, headers, bytes, xml: isObject ? undefined : parseS3Xml(bytes) };

@@ -32,26 +32,26 @@ import { expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { endOfPrefix } from "../mvcc/retention.ts";
 import { levelCount, type TreeOptions } from "../model/options.ts";
 import { folderLayouts, removeFolderSync } from "../model/own_files.ts";
-import { type FollowOptions, followRoute, type RouteRequest } from "./archive_route.ts";
+import { fetchRoute, type FetchRouteOptions, type RouteRequest } from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { EntrySorter } from "./entry_sorter.ts";
-import type { FetchedPiece, FetchedTable } from "./fetched_piece.ts";
+import type { FetchedSegment, FetchedTable } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
 import { ArchiveError } from "./object_store.ts";
-import { versionName as nameOf } from "./piece.ts";
+import { versionName as nameOf } from "./segment.ts";
 import {
   copyEntries,
   entriesPerStep,
   type MergeStep,
-  PieceMerge,
+  SegmentMerge,
   type TreeKeyRange,
-} from "./piece_merge.ts";
+} from "./segment_merge.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
 
 /** New trees, and the state that they are to have. */
-export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions {
+export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOptions {
   /** On the disk of the new trees. */
   readonly scratch: Scratch;
   readonly clock: Clock;
@@ -131,10 +131,10 @@ const madeKeys: TreeKeyRange = { start: expirySpace, end: userSpace };
  */
 export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
   const { directories, to, appliedOf } = given;
-  const followed = await followRoute({ ...given, from: 0 }, given);
+  const followed = await fetchRoute({ ...given, from: 0 }, given);
   const trees: NewTree[] = [];
   try {
-    const { steps, reached, note, changes, leftOut, readBytes } = followed;
+    const { steps, reached, metadata, changes, leftOut, readBytes } = followed;
     if (reached < to) {
       const found = reached === 0
         ? "nothing before it is restorable"
@@ -162,7 +162,7 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     } finally {
       index.remove();
     }
-    const applied = appliedOf({ rules: note?.rules ?? [] });
+    const applied = appliedOf({ rules: metadata?.rules ?? [] });
     const tables: TableMeta[] = [];
     for (const tree of trees) tables.push(...await tree.finish(applied));
     return {
@@ -181,7 +181,7 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
 
 /** Returns the tables of a full backup that can stand below all that is merged, with their new levels; or none. */
 function deepTables(
-  fetched: FetchedPiece | undefined,
+  fetched: FetchedSegment | undefined,
   { prefix, envelopeOf, entriesOf, cluster, treeOf }: Building,
 ): readonly FetchedTable[] {
   const found = fetched?.backup?.cluster;
@@ -230,7 +230,7 @@ async function mergeInto(
   const range = prefix === undefined
     ? carriedKeys
     : { start: prefix, end: request.isExactKey === true ? `${prefix}\0` : endOfPrefix(prefix) };
-  using merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
+  using merge = await SegmentMerge.open(steps, { ...request, keeps: "newest", range });
   const slices = new Slices(clock, request);
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
     if (count % entriesPerStep === 0) {
@@ -308,7 +308,7 @@ class NewTree {
     try {
       for (const range of [indexKeys, carriedKeys]) {
         const step = { fetched: { runs: [[meta]] }, after: -1, to };
-        using merge = await PieceMerge.open([step], { ...this.#request, keeps: "all", range });
+        using merge = await SegmentMerge.open([step], { ...this.#request, keeps: "all", range });
         await copyEntries(merge, writer, this.#request);
       }
       for (const copied of await writer.finish()) {
@@ -383,7 +383,7 @@ async function addSorted(trees: readonly NewTree[], { sorter, others, request }:
   const { clock, treeOf, storedKeyOf = (key: string) => key } = request;
   const slices = new Slices(clock, request);
   const own = await sorter.finish();
-  using merge = await PieceMerge.open([...others, own], {
+  using merge = await SegmentMerge.open([...others, own], {
     ...request,
     keeps: "all",
     // Other pieces have entries of declared indexes too, which do not count.

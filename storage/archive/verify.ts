@@ -8,13 +8,13 @@
  */
 import { type Clock, noKeyId } from "../env/mod.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
-import { checkTable, fetchManifest, fetchPiece } from "./fetched_piece.ts";
+import { checkTable, fetchManifest, fetchSegment } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
-import { getNote, isNote } from "./note.ts";
+import { getMetadata, isMetadataObject } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { parsePieceName, type Piece, pieceName, piecesIn } from "./piece.ts";
-import { jobThreadShare } from "./piece_merge.ts";
-import { gapsOf, reachOf, type Span } from "./reach.ts";
+import { parseSegmentName, type Segment, segmentName, segmentsIn } from "./segment.ts";
+import { jobThreadShare } from "./segment_merge.ts";
+import { gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import type { Scratch } from "./scratch.ts";
 
 /** The means to read pieces back. */
@@ -66,22 +66,22 @@ const tableCountMax = 2;
 /**
  * Reads an archive back.
  *
- * @param request.past One past only, or what is kept of it: a folder without "/" at its end.
+ * @param request.timeline One past only, or what is kept of it: a folder without "/" at its end.
  * @throws {ArchiveError} As the store, and `key_missing`. @throws {StorageError} As the scratch folder.
  */
 export async function verifyArchive(
   request: Omit<VerifyAccess, "onBytes" | "onKey"> & {
-    readonly past?: string;
+    readonly timeline?: string;
     onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
   },
 ): Promise<VerifyReport> {
-  const { store, past, onProgress } = request;
-  const prefix = past === undefined ? "" : `${past}/`;
+  const { store, timeline, onProgress } = request;
+  const prefix = timeline === undefined ? "" : `${timeline}/`;
   const objects = await store.list(prefix);
   const names = objects.map(({ name }) => name);
-  const pieces = piecesIn(names);
-  const complete = new Set(pieces.map(pieceName));
-  const totalBytes = objects.filter(({ name }) => complete.has(nameOfPiece(name)))
+  const segments = segmentsIn(names);
+  const complete = new Set(segments.map(segmentName));
+  const totalBytes = objects.filter(({ name }) => complete.has(nameOfSegment(name)))
     .reduce((total, { sizeBytes }) => total + sizeBytes, 0);
   let readBytes = 0;
   const onBytes = (sizeBytes: number) => {
@@ -90,50 +90,55 @@ export async function verifyArchive(
   };
   const keyIds = new Set<string>();
   const onKey = (keyId: string) => void keyIds.add(keyId);
-  let damaged = new Map<Piece, readonly Damage[]>();
-  for (const piece of piecesIn(names, "verified")) {
+  let damaged = new Map<Segment, readonly Damage[]>();
+  for (const segment of segmentsIn(names, "verified")) {
     // A backup that was whole, and is not being deleted: that begins with the mark.
-    const folder = pieceName(piece);
+    const folder = segmentName(segment);
     if (complete.has(folder)) continue;
-    damaged.set(piece, [{ name: `${folder}manifest.json`, reason: "it is missing" }]);
+    damaged.set(segment, [{ name: `${folder}manifest.json`, reason: "it is missing" }]);
   }
-  await inParallel(pieces, readCountMax, async (piece) => {
-    const access = { ...request, piece, onBytes, onKey };
-    const { problems, keyId } = piece.job === undefined
+  await inParallel(segments, readCountMax, async (segment) => {
+    const access = { ...request, segment, onBytes, onKey };
+    const { problems, keyId } = segment.job === undefined
       ? await verifyLog(access)
-      : { ...await verifyBackup({ ...access, mayOnlyRead: true }), keyId: undefined };
+      : { ...await verifyBackup({ ...access, allowsReadOnlyStore: true }), keyId: undefined };
     if (keyId !== undefined) keyIds.add(keyId);
-    if (problems.length > 0) damaged.set(piece, problems);
+    if (problems.length > 0) damaged.set(segment, problems);
   });
   if (damaged.size > 0) {
     // What was deleted meanwhile is not missing.
     const now = (await store.list(prefix)).map(({ name }) => name);
-    const present = new Set([...piecesIn(now), ...piecesIn(now, "verified")].map(pieceName));
-    damaged = new Map([...damaged].filter(([piece]) => present.has(pieceName(piece))));
+    const present = new Set([...segmentsIn(now), ...segmentsIn(now, "verified")].map(segmentName));
+    damaged = new Map([...damaged].filter(([segment]) => present.has(segmentName(segment))));
   }
   const damagedNotes: Damage[] = [];
-  const notes = past === undefined ? names : [`past/${past}.json`, ...names];
-  await inParallel(notes.filter(isNote), readCountMax, async (name) => {
-    await unlessDamaged(name, damagedNotes, () => getNote(store, name));
+  const notes = timeline === undefined ? names : [`past/${timeline}.json`, ...names];
+  await inParallel(notes.filter(isMetadataObject), readCountMax, async (name) => {
+    await unlessDamaged(name, damagedNotes, () => getMetadata(store, name));
   });
-  const whole = Map.groupBy(pieces.filter((piece) => !damaged.has(piece)), ({ folder }) => folder);
-  const reaches = new Map([...whole].map(([folder, pieces]) => [folder, reachOf(pieces)]));
-  const isCovered = ({ folder, to }: Piece) =>
+  const whole = Map.groupBy(
+    segments.filter((segment) => !damaged.has(segment)),
+    ({ folder }) => folder,
+  );
+  const reaches = new Map(
+    [...whole].map(([folder, segments]) => [folder, restorableSpansOf(segments)]),
+  );
+  const isCovered = ({ folder, to }: Segment) =>
     reaches.get(folder)?.some((span) => span.from <= to && to <= span.to) ?? false;
   return {
-    pieceCount: pieces.length,
+    pieceCount: segments.length,
     readBytes,
     keyIds: [...keyIds].filter((id) => id !== noKeyId),
     problems: [
-      ...[...damaged].flatMap(([piece, found]) =>
-        found.map((one) => ({ ...one, version: piece.to, isCovered: isCovered(piece) }))
+      ...[...damaged].flatMap(([segment, found]) =>
+        found.map((one) => ({ ...one, version: segment.to, isCovered: isCovered(segment) }))
       ),
       ...damagedNotes.map((one) => ({ ...one, version: undefined, isCovered: false })),
     ],
-    gaps: [...whole].flatMap(([folder, pieces]) =>
-      gapsOf(pieces).map((gap) => ({ folder, ...gap }))
+    gaps: [...whole].flatMap(([folder, segments]) =>
+      gapsOf(segments).map((gap) => ({ folder, ...gap }))
     ),
-    lastGood: [...reaches.values()].map((reach) => reach.at(-1)?.to ?? 0)
+    lastGood: [...reaches.values()].map((restorableSpans) => restorableSpans.at(-1)?.to ?? 0)
       .reduce((newest, to) => Math.max(newest, to), 0) || undefined,
   };
 }
@@ -141,14 +146,14 @@ export async function verifyArchive(
 /**
  * Reads a backup back, and marks it if it is whole.
  *
- * @param request.mayOnlyRead Set if the result counts also where the store refuses the mark.
+ * @param request.allowsReadOnlyStore Set if the result counts also where the store refuses the mark.
  * @throws {ArchiveError} As the store, and `key_missing`.
  */
 export async function verifyBackup(
-  request: VerifyAccess & { readonly piece: Piece; readonly mayOnlyRead?: boolean },
+  request: VerifyAccess & { readonly segment: Segment; readonly allowsReadOnlyStore?: boolean },
 ): Promise<{ readonly problems: readonly Damage[] }> {
-  const { store, piece } = request;
-  const folder = pieceName(piece);
+  const { store, segment } = request;
+  const folder = segmentName(segment);
   const problems: Damage[] = [];
   const tables = await unlessDamaged(
     `${folder}manifest.json`,
@@ -171,21 +176,21 @@ export async function verifyBackup(
     else await store.delete(mark);
   } catch (error) {
     const isRefused = error instanceof ArchiveError && error.code === "store_refused";
-    if (!isRefused || request.mayOnlyRead !== true) throw error;
+    if (!isRefused || request.allowsReadOnlyStore !== true) throw error;
   }
   return { problems };
 }
 
 /** Reads a piece of the log back. */
 export async function verifyLog(
-  request: VerifyAccess & { readonly piece: Piece },
+  request: VerifyAccess & { readonly segment: Segment },
 ): Promise<{ readonly problems: readonly Damage[]; readonly keyId?: string }> {
-  const { piece, ...access } = request;
+  const { segment, ...access } = request;
   const problems: Damage[] = [];
-  const keyId = await unlessDamaged(pieceName(piece), problems, async () => {
-    const fetched = await fetchPiece(piece, access);
+  const keyId = await unlessDamaged(segmentName(segment), problems, async () => {
+    const fetched = await fetchSegment(segment, access);
     fetched.remove();
-    request.checkChanges?.(fetched.note.changes);
+    request.checkChanges?.(fetched.metadata.changes);
     return fetched.tables[0].keyId;
   });
   return { problems, ...keyId !== undefined && keyId !== noKeyId && { keyId } };
@@ -207,7 +212,7 @@ async function unlessDamaged<Result>(
   }
 }
 
-function nameOfPiece(name: string): string {
-  const piece = parsePieceName(name)?.piece;
-  return piece === undefined ? "" : pieceName(piece);
+function nameOfSegment(name: string): string {
+  const segment = parseSegmentName(name)?.segment;
+  return segment === undefined ? "" : segmentName(segment);
 }

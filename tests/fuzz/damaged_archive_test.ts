@@ -1,14 +1,14 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { type Clock, SeededRandom, SystemClock } from "../../storage/env/mod.ts";
 import {
-  backUpNewer,
   type ObjectStore,
   openScratch,
-  type PieceWrite,
+  type SegmentWrite,
   type StoredObject,
+  takeIncrementalBackup,
   verifyArchive,
 } from "../../storage/mod.ts";
-import { parsePieceName, piecesIn } from "../../storage/archive/piece.ts";
+import { parseSegmentName, segmentsIn } from "../../storage/archive/segment.ts";
 import { folder, HandArchive, write } from "../server/backup/hand_archive.ts";
 import { restoredState } from "../support/restored_state.ts";
 import { withShare } from "../support/share.ts";
@@ -51,14 +51,14 @@ class ObjectMap implements ObjectStore {
 /** An archive, and all that was written. */
 interface Made {
   readonly objects: ReadonlyMap<string, Uint8Array>;
-  readonly writes: readonly PieceWrite[];
+  readonly writes: readonly SegmentWrite[];
   readonly end: number;
 }
 
 /** Makes an archive with backups of all kinds, and a log that leads to all moments. */
 async function makeArchive(seed: number): Promise<Made> {
   const random = new SeededRandom(seed);
-  const writes: PieceWrite[] = [];
+  const writes: SegmentWrite[] = [];
   const versions: number[] = [];
   for (let version = start + seed, at = 0; at < commitCount; at++) {
     version += 1 + random.below(3_000_000);
@@ -72,7 +72,7 @@ async function makeArchive(seed: number): Promise<Made> {
   const { store } = archive;
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
   const newer = (kind: "incremental" | "differential", job: string, position: number) =>
-    backUpNewer({ kind, job, store, folder, scratch, clock, position });
+    takeIncrementalBackup({ kind, job, store, folder, scratch, clock, position });
   await archive.full(writes, versions[9]);
   for (let at = 9; at < commitCount - 1; at += 5) {
     const to = versions[at + 5];
@@ -110,8 +110,8 @@ function placesIn(length: number): number[] {
 
 /** Returns the role of an object: its name without versions and jobs. */
 function roleOf(name: string): string {
-  const { piece, part } = parsePieceName(name) ?? {};
-  return piece?.job === undefined ? "log" : part?.endsWith(".sst") === true ? "table" : `${part}`;
+  const { segment, part } = parseSegmentName(name) ?? {};
+  return segment?.job === undefined ? "log" : part?.endsWith(".sst") === true ? "table" : `${part}`;
 }
 
 /** Returns everything that may happen to the objects of an archive. */
@@ -144,18 +144,19 @@ function damagesOf({ objects }: Made, other: Made): Damage[] {
     add("one of another cluster", foreign[1]);
   }
   // All that is newer than a moment is gone, as if the store had been set back.
-  for (const { piece } of all.map(([name]) => ({ piece: parsePieceName(name)?.piece }))) {
-    const isNewer = (name: string) => (parsePieceName(name)?.piece.to ?? 0) > (piece?.to ?? 0);
+  for (const { segment } of all.map(([name]) => ({ segment: parseSegmentName(name)?.segment }))) {
+    const isNewer = (name: string) =>
+      (parseSegmentName(name)?.segment.to ?? 0) > (segment?.to ?? 0);
     const gone = all.map(([name]) => name).filter(isNewer);
     if (gone.length === 0) continue;
     const changes = gone.map((name) => [name, undefined] as const);
-    damages.push({ what: `set back to ${piece?.to}`, name: "", changes });
+    damages.push({ what: `set back to ${segment?.to}`, name: "", changes });
   }
   return damages;
 }
 
-function truthAt(writes: readonly PieceWrite[], to: number): Map<string, number> {
-  const newest = new Map<string, PieceWrite>();
+function truthAt(writes: readonly SegmentWrite[], to: number): Map<string, number> {
+  const newest = new Map<string, SegmentWrite>();
   for (const one of writes) if (one.version <= to) newest.set(one.key.slice(1), one);
   const living = [...newest].filter(([, { kind }]) => kind === 1);
   return new Map(living.map(([key, { version }]) => [key, version]));
@@ -191,16 +192,16 @@ Deno.test(
       equal(reached, lastGood, about);
       if (name === "") {
         // It ends earlier, and says so.
-        const newest = Math.max(...piecesIn(store.objects.keys()).map(({ to }) => to));
+        const newest = Math.max(...segmentsIn(store.objects.keys()).map(({ to }) => to));
         equal(lastGood, newest, about);
         continue;
       }
-      const { piece } = parsePieceName(name) ?? {};
+      const { segment } = parseSegmentName(name) ?? {};
       const isNamed = report.problems.some((problem) => problem.name === name) ||
         report.gaps.some(({ from, to }) =>
-          piece !== undefined && from < piece.to && piece.from < to
+          segment !== undefined && from < segment.to && segment.from < to
         );
-      const isLast = piece?.to === end && what === "deleted";
+      const isLast = segment?.to === end && what === "deleted";
       ok(isNamed || isLast, `${about} is not named: ${JSON.stringify(report)}`);
     }
   }),

@@ -57,6 +57,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/placement"],
   ["sharding/router"],
   ["sharding/resharding"],
+  ["sharding/backup"],
 
   ["server/backup"],
   ["server/backup/restore"],
@@ -188,6 +189,9 @@ const modules: readonly Module[] = [
 /** Wires the modules together, and so may import the entry point of each. */
 const compositionRoot = "server/assemble.ts";
 
+/** The only file of `sharding/` that `server/backup/` may import. */
+const backupInterface = "sharding/backup/mod.ts";
+
 /** Tells whether other modules may import a file. Paths are relative to the repository's root. */
 export function isEntryPoint(path: string): boolean {
   return moduleOf(path)?.entryPoints.includes(path) ?? false;
@@ -203,7 +207,8 @@ export function judgeImport(importer: string, specifier: string): string | undef
   if (!specifier.startsWith("./") && !specifier.startsWith("../")) return undefined;
   const target = resolvePath(importer, specifier);
   if (importer.startsWith("tests/") || target === "deno.json") return undefined;
-  const reason = layerViolation(importer, target) ?? moduleViolation(importer, target);
+  const reason = layerViolation(importer, target) ?? moduleViolation(importer, target) ??
+    backupViolation(importer, target);
   return reason && `Cannot import ${target} from ${importer}: ${reason}`;
 }
 
@@ -235,6 +240,11 @@ function moduleViolation(importer: string, target: string): string | undefined {
     return `${from.name} does not depend on ${to.name}`;
   }
   return isEntryPoint(target) ? undefined : `use ${to.entryPoints.join(" or ")}`;
+}
+
+function backupViolation(importer: string, target: string): string | undefined {
+  const crosses = importer.startsWith("server/backup/") && target.startsWith("sharding/");
+  return crosses && target !== backupInterface ? `use ${backupInterface}` : undefined;
 }
 
 function layerOf(path: string): number {

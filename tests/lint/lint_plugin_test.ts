@@ -116,6 +116,12 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     want: ["ankylo/layers"],
   },
   {
+    name: "an import of sharding by backup that bypasses the interface",
+    path: "server/backup/archiving/archiver.ts",
+    source: 'export type { LogPart } from "../../../sharding/backup/log_reader.ts";',
+    want: ["ankylo/layers"],
+  },
+  {
     name: "an import of the HTTP layer by the node",
     path: "server/backup/archiving/archiver.ts",
     source: 'export type { Route } from "../middleware/route.ts";',

@@ -15,15 +15,15 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire deletes what begins before the full backup, not what ends before it",
-    find: "({ job, to }: Piece) => job === undefined ? to <= start : to < full.to;",
-    replace: `({ job, from, to }: Piece) =>
+    find: "({ job, to }: Segment) => job === undefined ? to <= start : to < full.to;",
+    replace: `({ job, from, to }: Segment) =>
       job === undefined ? to <= start : from < full.to && to !== full.to;`,
   },
   {
     ...source("expire"),
     name: "expire deletes the log up to the window, not up to a backup before it",
-    find: "return { ...route, hasLeapt };",
-    replace: "return { ...route, hasLeapt, reached: to };",
+    find: "return { ...route, hasClockJumped };",
+    replace: "return { ...route, hasClockJumped, reached: to };",
   },
   {
     ...source("expire"),
@@ -52,7 +52,7 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "the window is counted from versions that ran ahead",
-    find: "Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000)",
+    find: "Math.min(newest, clock.wallMicros(), (store.respondedAtMs ?? Infinity) * 1_000)",
     replace: "newest",
   },
   {
@@ -68,7 +68,7 @@ export const archiveBugs: readonly PlantedBug[] = [
     replace: 'for (const part of ["verified"]) {',
   },
   {
-    ...source("keep"),
+    ...source("long_term_backup"),
     name: "a moment is kept though the copy of a piece is damaged",
     find: "if (problems.length === 0) return true;",
     replace: "if (problems !== undefined) return true;",
@@ -76,7 +76,7 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("verify"),
     name: "the checksum of a backup's table is not compared",
-    file: "storage/archive/fetched_piece.ts",
+    file: "storage/archive/fetched_segment.ts",
     find: "if (found !== wanted) {",
     replace: "if (found === undefined) {",
   },
@@ -87,20 +87,20 @@ export const archiveBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...source("piece"),
+    ...source("segment"),
     name: "two backups of one version write under the same names",
     find: "`${folder}backup/${span}-${job}/`",
     replace: "`${folder}backup/${span}-0/`",
   },
   {
     ...source("manifest"),
-    file: "storage/archive/piece.ts",
+    file: "storage/archive/segment.ts",
     name: "a backup under the name of another one is accepted",
     find: "crc32(text, seedOf(name))",
     replace: 'crc32(text, name === "" ? 1 : 0)',
   },
   {
-    ...source("note"),
+    ...source("metadata_object"),
     name: "a restore point with a wrong checksum is read",
     find: "checksum === undefined || checksum === wanted",
     replace: 'wanted !== ""',
@@ -124,13 +124,13 @@ export const archiveBugs: readonly PlantedBug[] = [
     replace: "making.catch(() => {});",
   },
   {
-    ...source("sealed_store"),
+    ...source("encrypted_store"),
     name: "an encrypted object may be cut behind a chunk",
     find: "  if (isLast) nonce[11] = 1;\n",
     replace: "  if (isLast) nonce[11] = 0;\n",
   },
   {
-    ...source("sealed_store"),
+    ...source("encrypted_store"),
     name: "an encrypted object can be read under another name",
     find: "`archive object ${of.name}`",
     replace: "`archive object ${of.name.length}`",
@@ -155,17 +155,17 @@ export const archiveBugs: readonly PlantedBug[] = [
   },
   {
     name: "`latest` means what was kept for ever",
-    file: "storage/archive/archive_survey.ts",
-    find: "Number(isKept(right)) - Number(isKept(left))",
-    replace: "Number(isKept(left)) - Number(isKept(right))",
-    tests: ["tests/storage/archive/archive_survey_test.ts"],
+    file: "storage/archive/inventory.ts",
+    find: "Number(isLongTerm(right)) - Number(isLongTerm(left))",
+    replace: "Number(isLongTerm(left)) - Number(isLongTerm(right))",
+    tests: ["tests/storage/archive/inventory_test.ts"],
   },
   {
     name: "a backup counts though a table of it is missing",
-    file: "storage/archive/archive_survey.ts",
+    file: "storage/archive/inventory.ts",
     find: "if (missing.length === 0) return undefined;",
     replace: "if (missing.length < manifest.tables.length) return undefined;",
-    tests: ["tests/storage/archive/archive_survey_test.ts"],
+    tests: ["tests/storage/archive/inventory_test.ts"],
   },
   {
     name: "a past is deleted by the parameter that only chooses it",

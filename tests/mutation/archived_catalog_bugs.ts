@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const restored = ["tests/server/backup/restore/restored_catalog_test.ts"];
+const restored = ["tests/sharding/backup/restored_catalog_test.ts"];
 const follower = ["tests/server/backup/standby/archive_follower_test.ts"];
 const builder = ["tests/storage/archive/tree_builder_test.ts"];
 const changes = ["tests/storage/archive/catalog_changes_test.ts"];
@@ -14,7 +14,7 @@ const changes = ["tests/storage/archive/catalog_changes_test.ts"];
 export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "a drop waits for the next write before it is archived",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: " && changes === undefined",
     replace: "",
     tests: restored,
@@ -22,7 +22,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup has no drops and no indexes",
-    file: "server/backup/archiving/full_backup.ts",
+    file: "server/backup/archiving/base_backup.ts",
     find: ", changes: changesOfTrees(snapshots, to)",
     replace: "",
     tests: restored,
@@ -30,7 +30,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup of placed shards has no drops",
-    file: "server/backup/archiving/placed_data.ts",
+    file: "sharding/backup/placed_data.ts",
     find: "{ ...facts, changes, tables:",
     replace: "{ ...facts, tables:",
     tests: restored,
@@ -38,7 +38,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "the log of placed shards has no drops",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: ", ...changes && { changes } }",
     replace: " }",
     tests: restored,
@@ -46,7 +46,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "an incremental backup has no drops",
-    file: "storage/archive/newer_backup.ts",
+    file: "storage/archive/incremental_backup.ts",
     find: "rules, changes, tables",
     replace: "rules, tables",
     tests: restored,
@@ -54,9 +54,9 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a gathered piece has the drops of its last part only",
-    file: "storage/archive/gatherer.ts",
-    find: "{ ...last.note, changes: changesOfSteps(steps) }",
-    replace: "last.note",
+    file: "storage/archive/consolidation.ts",
+    find: "{ ...last.metadata, changes: changesOfSteps(steps) }",
+    replace: "last.metadata",
     tests: changes,
   },
   {
@@ -68,8 +68,8 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "an older program restores what was dropped",
-    file: "storage/archive/piece_table.ts",
-    find: "note.changes === undefined ? archiveSpace : changesNoteKey",
+    file: "storage/archive/log_segment.ts",
+    find: "metadata.changes === undefined ? archiveSpace : catalogMetadataKey",
     replace: "archiveSpace",
     tests: changes,
   },
@@ -97,7 +97,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restored rule drops what was restored",
-    file: "server/backup/restore/restored_catalog.ts",
+    file: "sharding/backup/restored_catalog.ts",
     find: "restoredJournal(journal, this.#to)",
     replace: "journal",
     tests: restored,
@@ -105,7 +105,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "restored entries outlive their keys",
-    file: "server/backup/restore/restored_catalog.ts",
+    file: "sharding/backup/restored_catalog.ts",
     find: "entryValue(entries, due)",
     replace: "entryValue(entries, Infinity)",
     tests: restored,
@@ -138,8 +138,8 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "the next catalog of a standby takes back its drops",
     file: "sharding/shard/commands/import.ts",
-    find: "joinedChanges([commit.catalog, catalog])",
-    replace: "joinedChanges([catalog])",
+    find: "mergeCatalogChanges([commit.catalog, catalog])",
+    replace: "mergeCatalogChanges([catalog])",
     tests: follower,
     filter: "brings drops",
   },

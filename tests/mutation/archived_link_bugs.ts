@@ -6,7 +6,7 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const restored = {
-  tests: ["tests/server/backup/restore/restored_catalog_test.ts"],
+  tests: ["tests/sharding/backup/restored_catalog_test.ts"],
   filter: "link",
 };
 const follower = {

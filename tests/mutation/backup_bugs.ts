@@ -6,18 +6,18 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const fullBackup = {
-  file: "server/backup/archiving/full_backup.ts",
-  tests: ["tests/server/backup/archiving/full_backup_test.ts"],
+  file: "server/backup/archiving/base_backup.ts",
+  tests: ["tests/server/backup/archiving/base_backup_test.ts"],
 };
 
 const gatherer = {
-  file: "storage/archive/gatherer.ts",
-  tests: ["tests/storage/archive/gatherer_test.ts"],
+  file: "storage/archive/consolidation.ts",
+  tests: ["tests/storage/archive/consolidation_test.ts"],
 };
 
 const pieceMerge = {
-  file: "storage/archive/piece_merge.ts",
-  tests: ["tests/storage/archive/piece_merge_test.ts"],
+  file: "storage/archive/segment_merge.ts",
+  tests: ["tests/storage/archive/segment_merge_test.ts"],
 };
 
 const treeBuilder = {
@@ -69,31 +69,31 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a piece of the log lacks the commit at its end",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: "changesOf(store, { after, through }, task)",
     replace: "changesOf(store, { after, through: through - 1 }, task)",
-    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
+    tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {
     name: "what a transaction settles late is left out of the log",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: "reading.replica.closedVersion < span.through",
     replace: "reading.replica.closedVersion < 0",
-    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
+    tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {
     name: "a large piece of the log ends inside a commit",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: "    reached = version;\n",
     replace: "    reached = version + 1;\n",
-    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
+    tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {
     name: "a raft snapshot makes a gap in the log that is archived",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: "hold.isEnded ? nothing : part",
     replace: "hold.isEnded ? undefined : part",
-    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
+    tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {
     ...shipping,
@@ -105,19 +105,20 @@ export const backupBugs: readonly PlantedBug[] = [
     ...shipping,
     name: "the position moves before the put",
     find: "const sizeBytes = await this.#put(",
-    replace: "await this.#change({ position: piece.to });\n    const sizeBytes = await this.#put(",
+    replace: `await this.#change({ position: segment.to });
+    const sizeBytes = await this.#put(`,
   },
   {
     ...shipping,
     name: "a piece ends above what all shards have settled",
     find: "    return replica.closedVersion;\n",
-    replace: "    return newestOf(this.#config.work);\n",
+    replace: "    return newestAppliedVersion(this.#config.work);\n",
   },
   {
     ...shipping,
     name: "the log is let go up to a version below which commits may still come",
-    find: "const to = await present();",
-    replace: "const to = newestOf(this.#config.work);",
+    find: "const to = await currentVersion();",
+    replace: "const to = newestAppliedVersion(this.#config.work);",
   },
   {
     ...shipping,
@@ -145,10 +146,10 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "an empty folder is taken for the archive whose disk is not mounted",
-    file: "server/backup/archiving/found_store.ts",
+    file: "server/backup/archiving/mount_check.ts",
     find: "!isFound && wanted",
     replace: "isFound === undefined && wanted",
-    tests: ["tests/server/backup/archiving/found_store_test.ts"],
+    tests: ["tests/server/backup/archiving/mount_check_test.ts"],
   },
   {
     name: "a node that ends the majority lets the others write during its last flush",
@@ -174,13 +175,13 @@ export const backupBugs: readonly PlantedBug[] = [
     name: "the manifest of a full backup is written before its tables",
     find: "    await putTables(",
     replace:
-      "    await work.store.put(`${pieceName(kept.piece)}manifest.json`, new Uint8Array(1));\n" +
+      "    await work.store.put(`${segmentName(kept.segment)}manifest.json`, new Uint8Array(1));\n" +
       "    await putTables(",
   },
   {
     ...fullBackup,
     name: "a full backup has tables of two snapshots of a tree",
-    file: "server/backup/archiving/tree_snapshots.ts",
+    file: "sharding/backup/tree_snapshots.ts",
     find: "const snapshots = engines.map((engine) => engine.snapshot());",
     replace: `const older = engines.map((engine) => engine.snapshot());
   for (const engine of engines) await engine.vacuum();
@@ -200,20 +201,20 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...fullBackup,
     name: "a full backup does not wait for what is on its way and for locks",
-    find: "const to = await work.present();",
+    find: "const to = await work.currentVersion();",
     replace: "const to = work.shards()[0].replica.versionNow + 1;",
   },
   {
     ...fullBackup,
     name: "a full backup goes on though VACUUM has passed its version",
-    file: "server/backup/archiving/tree_snapshots.ts",
+    file: "sharding/backup/tree_snapshots.ts",
     find: " && horizonOver(applied.horizons, start, end) <= version",
     replace: "",
   },
   {
     ...fullBackup,
     name: "a full backup counts before the log has passed it",
-    find: "    await work.archived(kept.piece.to + 1);\n",
+    find: "    await work.archived(kept.segment.to + 1);\n",
     replace: "",
   },
   {
@@ -224,18 +225,19 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup goes on after a restart though a table is lost",
-    file: "storage/archive/kept_tables.ts",
+    file: "storage/archive/pinned_tables.ts",
     find: "backup?.tables.every(({ name }) => there.has(name))",
     replace: "backup !== undefined",
-    tests: ["tests/storage/archive/kept_tables_test.ts"],
+    tests: ["tests/storage/archive/pinned_tables_test.ts"],
   },
   {
     name: "a full backup that was broken off before its note lets no other one begin",
-    file: "storage/archive/kept_tables.ts",
-    find:
-      "note === undefined\n      ? undefined\n      : decodeNote(place.disk, note, await store.get(note))",
-    replace: 'decodeNote(place.disk, note ?? "", await store.get(note ?? ""))',
-    tests: ["tests/storage/archive/kept_tables_test.ts"],
+    file: "storage/archive/pinned_tables.ts",
+    find: `metadata === undefined
+      ? undefined
+      : decodeNote(place.disk, metadata, await store.get(metadata))`,
+    replace: 'decodeNote(place.disk, metadata ?? "", await store.get(metadata ?? ""))',
+    tests: ["tests/storage/archive/pinned_tables_test.ts"],
   },
   {
     ...pieceMerge,
@@ -275,29 +277,29 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restore goes on behind a gap",
-    file: "storage/archive/piece.ts",
+    file: "storage/archive/segment.ts",
     find: "sorted[place].from <= reached",
     replace: "sorted[place].from <= to",
-    tests: ["tests/storage/archive/piece_test.ts"],
+    tests: ["tests/storage/archive/segment_test.ts"],
   },
   {
     name: "a backup is cut at a version inside it",
-    file: "storage/archive/piece.ts",
-    find: "      if (piece.to > to && !isLog) continue;\n",
+    file: "storage/archive/segment.ts",
+    find: "      if (segment.to > to && !isLog) continue;\n",
     replace: "",
-    tests: ["tests/storage/archive/piece_test.ts"],
+    tests: ["tests/storage/archive/segment_test.ts"],
   },
   {
     name: "a restore passes over a table that is missing",
-    file: "storage/archive/fetched_piece.ts",
+    file: "storage/archive/fetched_segment.ts",
     find: "(table) => fetchTable(name, table, { ...options, tables }),",
     replace: "(table) => fetchTable(name, table, { ...options, tables }).catch(() => {}),",
     tests: damages,
   },
   {
     name: "a piece of the log is taken for another one",
-    file: "storage/archive/piece_table.ts",
-    find: "return seedOf(pieceName(piece));",
+    file: "storage/archive/log_segment.ts",
+    find: "return seedOf(segmentName(segment));",
     replace: "return 7;",
     tests: damages,
   },
@@ -305,15 +307,15 @@ export const backupBugs: readonly PlantedBug[] = [
     ...shipping,
     name: "the next archiver leaves out what the last one had not shipped",
     find: "this.#shipped = state.position;",
-    replace: "this.#shipped = Math.max(state.position, newestOf(work));",
+    replace: "this.#shipped = Math.max(state.position, newestAppliedVersion(work));",
     tests: ["tests/server/backup/archiving/archiver_test.ts"],
   },
   {
     name: "a full backup is laid over a state that is there",
-    file: "storage/archive/piece.ts",
-    find: "if (isFull(piece) && reached > 0) continue;",
+    file: "storage/archive/segment.ts",
+    find: "if (isBaseBackup(segment) && reached > 0) continue;",
     replace: "",
-    tests: ["tests/storage/archive/piece_test.ts"],
+    tests: ["tests/storage/archive/segment_test.ts"],
   },
   {
     name: "a way around a damaged piece begins anew over what was taken",
@@ -324,10 +326,10 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "an incremental backup leaves deletes out",
-    file: "storage/archive/piece_merge.ts",
+    file: "storage/archive/segment_merge.ts",
     find: "    writer.add(key, version, kind, source, valueStart, valueEnd);",
     replace: "    if (kind === 1) writer.add(key, version, kind, source, valueStart, valueEnd);",
-    tests: ["tests/storage/archive/newer_backup_test.ts"],
+    tests: ["tests/storage/archive/incremental_backup_test.ts"],
   },
   {
     ...gatherer,
@@ -338,7 +340,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...gatherer,
     name: "pieces with a gap between them are gathered into one",
-    find: "piece.from <= group[group.length - 1].to &&",
+    find: "segment.from <= group[group.length - 1].to &&",
     replace: "",
   },
   {
@@ -370,7 +372,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a piece of the log that the store has lost is not missed",
     file: "server/backup/archiving/archive_jobs.ts",
-    find: "    await this.#noteBreak(past);\n",
+    find: "    await this.#noteBreak(timeline);\n",
     replace: "",
     tests: ["tests/server/backup/archiving/archive_jobs_test.ts"],
   },

@@ -31,7 +31,7 @@ export const keysBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...source("storage/archive/kept_tables"),
+    ...source("storage/archive/pinned_tables"),
     name: "encryption: a broken-off backup keeps tables under the old key",
     find: "keyId === keys.firstId ?",
     replace: "keyId !== undefined ?",

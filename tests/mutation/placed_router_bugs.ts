@@ -16,7 +16,7 @@ const shards = twinOf("sharding/router/placed_shards");
 const holds = twinOf("sharding/router/placed_holds");
 const reads = twinOf("sharding/router/placed_reads");
 const changes = twinOf("sharding/router/pulled_changes");
-const data = twinOf("server/backup/archiving/placed_data");
+const data = twinOf("sharding/backup/placed_data");
 const copy = twinOf("sharding/resharding/shard_copy");
 
 /** Every one of them. */
@@ -88,7 +88,7 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...data,
     name: "the log is shipped as far as the shard that has told most",
-    file: "server/backup/archiving/log_reader.ts",
+    file: "sharding/backup/log_reader.ts",
     find: "const through = Math.min(",
     replace: "const through = Math.max(",
   },

@@ -19,7 +19,7 @@ export const restoreBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restore leaves out what was committed at its very moment",
-    file: "storage/archive/piece_merge.ts",
+    file: "storage/archive/segment_merge.ts",
     find: "this.version > after && this.version <= to",
     replace: "this.version > after && this.version < to",
     tests,

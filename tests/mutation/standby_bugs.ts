@@ -122,8 +122,8 @@ export const standbyBugs: readonly PlantedBug[] = [
     ...follower,
     name: "a promotion that a new worker meets is taken for keys of clients",
     file: "server/backup/standby/shard_release.ts",
-    find: "span: span ?? nothing,",
-    replace: "span: nothing,",
+    find: "span: span ?? emptySpan,",
+    replace: "span: emptySpan,",
   },
   {
     ...follower,

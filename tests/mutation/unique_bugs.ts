@@ -133,10 +133,10 @@ export const uniqueBugs: readonly PlantedBug[] = [
   },
   {
     name: "unique: a restored folder has no claims",
-    file: "server/backup/restore/restored_catalog.ts",
+    file: "sharding/backup/restored_catalog.ts",
     find: "claimsIn(this.#whole,",
     replace: "claimsIn([],",
-    tests: ["tests/server/backup/restore/restored_catalog_test.ts"],
+    tests: ["tests/sharding/backup/restored_catalog_test.ts"],
   },
   {
     name: "unique: strings in a combination run into each other",

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { expireArchive } from "../../storage/mod.ts";
-import { piecesIn } from "../../storage/archive/piece.ts";
-import { reachOf } from "../../storage/archive/reach.ts";
+import { segmentsIn } from "../../storage/archive/segment.ts";
+import { restorableSpansOf } from "../../storage/archive/restorable_spans.ts";
 import { restoredState } from "../support/restored_state.ts";
 import { ArchivedCluster, target, TestStore } from "../server/backup/archive_fixture.ts";
 import { SimMember } from "../sharding/cluster/sim_members.ts";
@@ -50,7 +50,9 @@ class History {
     const { clock } = [...this.#cluster.members.values()][0];
     const folder = `${past}/`;
     const work = async () => {
-      const reach = reachOf(piecesIn((await store.list(folder)).map(({ name }) => name)));
+      const reach = restorableSpansOf(
+        segmentsIn((await store.list(folder)).map(({ name }) => name)),
+      );
       let oldest = Infinity;
       for (const [version, state] of this.states) {
         if (!reach.some(({ from, to }) => from <= version && version <= to)) continue;
@@ -150,7 +152,7 @@ Deno.test("moments from before a clock was a year ahead for a minute stay, whate
   await history.archived();
   const { past } = cluster.state();
   const expired = await scheduler.until(
-    expireArchive({ store: cluster.store, clock, past, keepMs: dayMs, keepFullCount: 1 }),
+    expireArchive({ store: cluster.store, clock, timeline: past, keepMs: dayMs, keepFullCount: 1 }),
   );
   const oldest = await history.judge();
   ok(oldest <= before, `${JSON.stringify(expired)} has left nothing before ${oldest}`);

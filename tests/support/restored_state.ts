@@ -5,9 +5,9 @@
  */
 import { valueBodyStart, valueExpiry } from "../../sharding/shard/model/value.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
-import { followRoute } from "../../storage/archive/archive_route.ts";
+import { fetchRoute } from "../../storage/archive/archive_route.ts";
 import type { ObjectStore } from "../../storage/archive/object_store.ts";
-import { PieceMerge } from "../../storage/archive/piece_merge.ts";
+import { SegmentMerge } from "../../storage/archive/segment_merge.ts";
 import { openScratch } from "../../storage/archive/scratch.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { EntryKind, linkSpaces } from "../../storage/mod.ts";
@@ -38,11 +38,11 @@ export async function restoredState(
   to: number,
 ): Promise<RestoredState> {
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/restore" });
-  const route = await followRoute({ store, folder, from: 0, to }, { scratch });
+  const route = await fetchRoute({ store, folder, from: 0, to }, { scratch });
   const values = new Map<string, RestoredValue>();
   if (route.reached < to) return { ...route, values };
   const drops = route.changes?.drops;
-  const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest", drops });
+  const merge = await SegmentMerge.open(route.steps, { scratch, clock, keeps: "newest", drops });
   for (; merge.cursor !== undefined; merge.next()) {
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     if (merge.isDropped) continue;

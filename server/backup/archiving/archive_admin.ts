@@ -5,8 +5,7 @@
  */
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
-import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
+import type { AdminOutcome, ArchiveState } from "../../../sharding/backup/mod.ts";
 import type { JobKind } from "./schedule.ts";
 
 /** Jobs that an operator can ask for. */
@@ -30,7 +29,7 @@ export interface JobCounts {
 }
 
 /** Figures of the jobs on an archive. */
-export interface JobFigures {
+export interface JobStatistics {
   /** The one that runs now. */
   readonly job: JobProgress & { readonly kind: string; readonly startedAtMs: number } | undefined;
   readonly lastFullAtMs: number | undefined;
@@ -67,7 +66,7 @@ export interface ArchiveGap {
 export type ArchivePhase = "watching" | "comparing" | "shipping" | "waiting";
 
 /** Figures of the log on its way into an archive. The counts are since this node became the archiver. */
-export interface ShippingFigures {
+export interface ShippingStatistics {
   readonly phase: ArchivePhase;
   /** The reason why nothing is shipped now; undefined while the log goes out. */
   readonly waiting: string | undefined;
@@ -87,7 +86,7 @@ export interface ShippingFigures {
 }
 
 /** All figures of an archive, on its archiver. */
-export interface ArchiveStatus extends ShippingFigures, Partial<JobFigures> {
+export interface ArchiveStatus extends ShippingStatistics, Partial<JobStatistics> {
   readonly state: ArchiveState;
 }
 

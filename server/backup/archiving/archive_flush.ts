@@ -7,12 +7,18 @@
  */
 import { peerSupports } from "../../../consensus/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
-import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
-import { hasCode } from "../../../sharding/shard/model/failures.ts";
-import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
+import {
+  archiveOf,
+  hasCode,
+  isEmptyPart,
+  type LogReadOptions,
+  type LogSpan,
+  pause,
+  readLog,
+  untilStopped,
+} from "../../../sharding/backup/mod.ts";
 import type { ArchiveStatus } from "./archive_admin.ts";
 import type { Archiver, ArchivingNode } from "./archiver.ts";
-import { isEmptyPart, type LogReading, type LogSpan, readLog } from "./log_reader.ts";
 
 /** A request to flush an archive. On the wire. */
 export interface FlushRequest {
@@ -90,7 +96,7 @@ export async function flushArchive(
 }
 
 /** Tells whether nothing was written in a span. False if that cannot be determined. */
-export async function isUnwritten(reading: LogReading, span: LogSpan): Promise<boolean> {
+export async function hasNoWrites(reading: LogReadOptions, span: LogSpan): Promise<boolean> {
   if (span.through <= span.after) return true;
   try {
     const part = await readLog({ ...reading, share: probeShare }, span);
@@ -145,7 +151,7 @@ async function needsNothing(
   } else if (work.shipping.configurationVersion > span.after) return false;
   const check = async (): Promise<boolean> => {
     await gate.reach(span.through, { deadlineMs: clock.monotonicMs() + 10 * pollMs });
-    return await isUnwritten({ replica, placed, clock, owner: target }, span);
+    return await hasNoWrites({ replica, placed, clock, owner: target }, span);
   };
   try {
     return await untilStopped(check(), signal) === true;

@@ -14,23 +14,25 @@
 import { isolateInvariants, type JobState, JobTracker } from "../../../storage/env/mod.ts";
 import {
   type Backup,
-  backUpNewer,
   expireTimelines,
-  Gatherer,
-  surveyArchive,
-  type SurveyedBackup,
-  type SurveyedPast,
+  type ListedBackup,
+  LogConsolidator,
+  readInventory,
+  takeIncrementalBackup,
+  type TimelineInventory,
   verifyBackup,
 } from "../../../storage/mod.ts";
-import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
-import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
+import {
+  archivedDeclarations,
+  type EventText,
+  pause,
+  ShardError,
+} from "../../../sharding/backup/mod.ts";
+import type { JobCounts, JobProgress, JobStatistics } from "./archive_admin.ts";
 import { timeOf } from "../archive_event.ts";
-import type { ArchiveWork } from "./archive_work.ts";
-import { archivedJournal } from "../archived_journal.ts";
+import type { ArchiveContext } from "./archive_context.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
-import { backUpFull, type BackupOutcome } from "./full_backup.ts";
+import { type BackupOutcome, takeBaseBackup } from "./base_backup.ts";
 import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
 import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 
@@ -54,7 +56,7 @@ interface Asked {
 /** Backups and drills as the archive shows them. */
 interface Survey {
   readonly atMs: number;
-  readonly backups: readonly SurveyedBackup[];
+  readonly backups: readonly ListedBackup[];
   readonly lastDrill: DrillReport | undefined;
 }
 
@@ -68,9 +70,9 @@ interface Break {
 
 /** Runs the jobs of one archive while this node is its archiver. */
 export class ArchiveJobs {
-  readonly #work: ArchiveWork;
+  readonly #work: ArchiveContext;
   readonly #schedule: BackupSchedule;
-  readonly #gatherer: Gatherer;
+  readonly #gatherer: LogConsolidator;
   readonly #manifests = new Map<string, Backup>();
   readonly #asked = new Map<JobKind, Asked>();
   /** The last pause of jobs that have failed since they were last done. */
@@ -89,7 +91,7 @@ export class ArchiveJobs {
   #survey: Survey | undefined;
   /** A job has changed the archive since the survey. */
   #isChanged = true;
-  #running: JobFigures["job"];
+  #running: JobStatistics["job"];
   #isExpireDue = true;
   /** The log behind the last full backup was found damaged. */
   #isLogDamaged = false;
@@ -102,11 +104,11 @@ export class ArchiveJobs {
   #gap = { filledAtMs: -Infinity, pauseMs: gapPauseMsMin };
   #gathered = { atMs: 0, shippedBytes: 0 };
 
-  /** @param gatheredSizeBytesMax Lowers the size of merged log segments, on a node with little memory. */
-  constructor(work: ArchiveWork, schedule: BackupSchedule, gatheredSizeBytesMax?: number) {
+  /** @param consolidatedSizeBytesMax Lowers the size of merged log segments, on a node with little memory. */
+  constructor(work: ArchiveContext, schedule: BackupSchedule, consolidatedSizeBytesMax?: number) {
     this.#work = work;
     this.#schedule = schedule;
-    this.#gatherer = new Gatherer({ ...work, sizeBytesMax: gatheredSizeBytesMax });
+    this.#gatherer = new LogConsolidator({ ...work, sizeBytesMax: consolidatedSizeBytesMax });
     const none: JobCounts = {
       successCount: 0,
       failureCount: 0,
@@ -119,12 +121,12 @@ export class ArchiveJobs {
   }
 
   /** Figures for status and metrics. */
-  get figures(): JobFigures {
+  get statistics(): JobStatistics {
     const { backups = [], lastDrill } = this.#survey ?? {};
     const usable = backups.filter(({ flaw }) => flaw === undefined);
-    const lastOf = (found: readonly SurveyedBackup[]) => {
+    const lastOf = (found: readonly ListedBackup[]) => {
       const last = found.at(-1);
-      return last && last.piece.to / 1_000;
+      return last && last.segment.to / 1_000;
     };
     return {
       job: this.#running,
@@ -219,10 +221,10 @@ export class ArchiveJobs {
       nowMs,
       isProtected,
       backups: usable
-        .map(({ kind, piece, isVerified }) => ({ kind, atMs: piece.to / 1_000, isVerified })),
+        .map(({ kind, segment, isVerified }) => ({ kind, atMs: segment.to / 1_000, isVerified })),
       isExpireDue: this.#isExpireDue,
-      gatheredAtMs: this.#gathered.atMs,
-      ungatheredBytes: shippedBytes - this.#gathered.shippedBytes,
+      consolidatedAtMs: this.#gathered.atMs,
+      unconsolidatedBytes: shippedBytes - this.#gathered.shippedBytes,
       drilledAtMs: lastDrill && lastDrill.version / 1_000,
     });
     this.#isBehindGap = !isProtected && usable.some(({ kind }) => kind === "full");
@@ -248,25 +250,25 @@ export class ArchiveJobs {
     const isOpen = this.#isChanged || hasFailed || this.#break !== undefined;
     if (known !== undefined && !isOpen && nowMs - known.atMs < surveyMsMax) return known;
     this.#isChanged = false;
-    const pasts = await surveyArchive(store, {
+    const pasts = await readInventory(store, {
       prefix: folder,
       manifests: this.#manifests,
       damaged: this.#damaged,
     });
-    const past = pasts.find((past) => past.folder === folder);
-    await this.#noteBreak(past);
-    const { backups = [] } = past ?? {};
+    const timeline = pasts.find((timeline) => timeline.folder === folder);
+    await this.#noteBreak(timeline);
+    const { backups = [] } = timeline ?? {};
     const survey = { atMs: nowMs, backups, lastDrill: await lastDrill(this.#work) };
     this.#survey = survey;
     return survey;
   }
 
   /** Notes where the way through the archive ends, if that is before the end of the log. @throws {ArchiveError} */
-  async #noteBreak(past: SurveyedPast | undefined): Promise<void> {
-    const version = past?.reach.at(-1)?.to ?? 0;
+  async #noteBreak(timeline: TimelineInventory | undefined): Promise<void> {
+    const version = timeline?.restorableSpans.at(-1)?.to ?? 0;
     const nowMs = this.#work.clock.monotonicMs();
     const known = this.#break;
-    if (version >= (past?.logEnd ?? 0)) {
+    if (version >= (timeline?.logEnd ?? 0)) {
       this.#break = undefined;
     } else if (known?.version !== version) {
       this.#break = { version, seenAtMs: nowMs, isSure: false };
@@ -281,7 +283,7 @@ export class ArchiveJobs {
     }
   }
 
-  #isUsable({ flaw, name }: SurveyedBackup): boolean {
+  #isUsable({ flaw, name }: ListedBackup): boolean {
     return flaw === undefined && !this.#damaged.has(name);
   }
 
@@ -351,9 +353,9 @@ export class ArchiveJobs {
         return await this.#verify(onProgress);
       case "expire": {
         const { keepMs, keepFullCount } = this.#schedule;
-        const past = work.folder.slice(0, -1);
+        const timeline = work.folder.slice(0, -1);
         const expired = await isolateInvariants(() =>
-          expireTimelines({ ...work, past, keepMs, keepFullCount })
+          expireTimelines({ ...work, timeline, keepMs, keepFullCount })
         );
         this.#isExpireDue = false;
         return expired;
@@ -372,11 +374,11 @@ export class ArchiveJobs {
       case "drill": {
         const report = await drill(work, onProgress);
         const { isPassed, rpoMs, rtoMs, reason } = report;
-        const figures = [
+        const statistics = [
           `${report.keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`,
           ...report.warnings ?? [],
         ].join("; ");
-        if (isPassed) this.#tell("drill", `the test restore passed: ${figures}`);
+        if (isPassed) this.#tell("drill", `the test restore passed: ${statistics}`);
         else this.#tell("drill_failed", `the test restore failed: ${reason}`);
         return report;
       }
@@ -386,7 +388,7 @@ export class ArchiveJobs {
   async #backUpFull(onProgress: (progress: JobProgress) => void): Promise<BackupOutcome> {
     const { bytesPerSecond } = this.#schedule;
     const pauseMs = Math.min(2 * this.#gapPauseMs, gapPauseMsMax);
-    const made = await backUpFull(this.#work, { bytesPerSecond, onProgress });
+    const made = await takeBaseBackup(this.#work, { bytesPerSecond, onProgress });
     this.#fullEndMs = this.#work.clock.monotonicMs();
     if (this.#isBehindGap) this.#gap = { filledAtMs: this.#fullEndMs, pauseMs };
     this.#isLogDamaged = false;
@@ -415,11 +417,11 @@ export class ArchiveJobs {
     const work = this.#work;
     const startedMs = work.clock.monotonicMs();
     // All that was written until it was asked for is in it.
-    await work.archived(await work.present());
+    await work.archived(await work.currentVersion());
     const { position } = work.state();
     const job = work.random.below(2 ** 32).toString(16).padStart(8, "0");
     const made = await isolateInvariants(() =>
-      backUpNewer({
+      takeIncrementalBackup({
         ...work,
         kind,
         job,
@@ -428,11 +430,11 @@ export class ArchiveJobs {
       })
     );
     if (made === undefined) return { kind, from: position, to: position, sizeBytes: 0, tookMs: 0 };
-    if (made.fullBecause !== undefined) {
-      work.logger.log("info", "full_backup_instead", { kind, reason: made.fullBecause });
-      return { ...await this.#backUpFull(onProgress), reason: made.fullBecause };
+    if (made.fallbackReason !== undefined) {
+      work.logger.log("info", "full_backup_instead", { kind, reason: made.fallbackReason });
+      return { ...await this.#backUpFull(onProgress), reason: made.fallbackReason };
     }
-    const { piece: { from, to }, sizeBytes } = made;
+    const { segment: { from, to }, sizeBytes } = made;
     const tookMs = Math.round(work.clock.monotonicMs() - startedMs);
     return { kind, from, to, sizeBytes, tookMs };
   }
@@ -446,14 +448,14 @@ export class ArchiveJobs {
       this.#failures.delete("verify");
       return {};
     }
-    const { piece, name, sizeBytes: totalBytes } = backup;
+    const { segment, name, sizeBytes: totalBytes } = backup;
     let doneBytes = 0;
     const onBytes = (sizeBytes: number) => {
       doneBytes += sizeBytes;
       onProgress({ doneBytes, totalBytes });
     };
-    const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedJournal };
-    const { problems } = await isolateInvariants(() => verifyBackup({ ...access, piece }));
+    const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedDeclarations };
+    const { problems } = await isolateInvariants(() => verifyBackup({ ...access, segment }));
     if (problems.length === 0) {
       this.#isExpireDue = true;
       this.#failures.delete("verify");
@@ -473,7 +475,7 @@ export class ArchiveJobs {
   }
 
   #tell(kind: EventText["kind"], reason: string): void {
-    this.#work.tell({ kind, node: "", groupId: 0, term: 0, reason });
+    this.#work.reportEvent({ kind, node: "", groupId: 0, term: 0, reason });
   }
 }
 

@@ -11,7 +11,6 @@
  *
  * @module
  */
-import { pause } from "../../../sharding/shard/model/pause.ts";
 import {
   ConsensusError,
   type NodeId,
@@ -19,7 +18,6 @@ import {
   peerSupports,
 } from "../../../consensus/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import { crc32 } from "node:zlib";
 import {
   folderLayouts,
   listIfReadable,
@@ -27,29 +25,39 @@ import {
   openScratch,
   removeFolder,
 } from "../../../storage/mod.ts";
-import { archiveOf, type ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.ts";
-import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import { type EventText, sourceTimeline } from "../../../sharding/cluster/state/meta_state.ts";
-import type { AdminGroup, MetaProposer } from "../../../sharding/cluster/parts.ts";
-import { retryScopeOf } from "../../../sharding/cluster/state/retry_scope.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { type GroupCalls, jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
-import type { ReadGate } from "../../../sharding/shard/replica/read_gate.ts";
-import { type FeatureSources, knownOlderMember } from "../../../sharding/cluster/features.ts";
-import type { ArchiveJobKind, JobFigures, JobProgress } from "./archive_admin.ts";
-import type { ArchiveTarget, ArchiveWork } from "./archive_work.ts";
+import {
+  archiveOf,
+  type ArchiveState,
+  type DurableClusterState,
+  type EventText,
+  type FeatureSources,
+  type HostedFolder,
+  jsonKind,
+  knownOlderMember,
+  type MetaGroup,
+  type MetaProposer,
+  type NodeIdentity,
+  pause,
+  type PeerCalls,
+  retryScopeOf,
+  ShardError,
+  sourceTimeline,
+  unlessAborted,
+  type VersionGate,
+} from "../../../sharding/backup/mod.ts";
+import type { ArchiveJobKind, JobProgress, JobStatistics } from "./archive_admin.ts";
+import type { ArchiveContext, ArchiveTarget } from "./archive_context.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
-import { endingStore, unlessAborted } from "../ending_store.ts";
-import { foundStore } from "./found_store.ts";
-import { LogShipping, newPastName, PlaceLostError } from "./log_shipping.ts";
+import { abortableStore } from "../abortable_store.ts";
+import { withMountCheck } from "./mount_check.ts";
+import { ArchiverReplacedError, LogShipping, newTimelineName } from "./log_shipping.ts";
 import type { BackupSchedule } from "./schedule.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
-import type { HostedFolder } from "../../../sharding/cluster/directory/data_folder.ts";
+import { crc32 } from "node:zlib";
 
 /** The other jobs on an archive, while this node is its archiver. */
 export interface JobRunner {
-  readonly figures: JobFigures;
+  readonly statistics: JobStatistics;
   /** Begins to follow the schedule. */
   start(): void;
   run(kind: ArchiveJobKind, onProgress?: (progress: JobProgress) => void): Promise<object>;
@@ -60,27 +68,25 @@ export interface JobRunner {
 /** The node as the archivers use it. */
 export interface ArchivingNode extends HostedFolder {
   /** Lowers the size of a piece of the log, on a node with little memory. */
-  readonly pieceSizeBytesMax?: number;
+  readonly segmentSizeBytesMax?: number;
   readonly identity: NodeIdentity;
   readonly random: Random;
-  readonly machine: MetaMachine;
-  readonly metaGroup: AdminGroup;
+  readonly machine: DurableClusterState;
+  readonly metaGroup: MetaGroup;
   readonly channel: FeatureSources["channel"];
-  readonly calls: GroupCalls;
+  readonly calls: PeerCalls;
   readonly control: MetaProposer;
-  readonly gate: Pick<ReadGate, "reach"> & {
-    version(options: { readonly deadlineMs: number }): number | Promise<number>;
-  };
-  readonly replica: ArchiveWork["replica"];
-  readonly shards: ArchiveWork["shards"];
-  readonly placed?: ArchiveWork["placed"];
-  readonly offsets?: ArchiveWork["offsets"];
+  readonly gate: VersionGate;
+  readonly replica: ArchiveContext["replica"];
+  readonly shards: ArchiveContext["shards"];
+  readonly placed?: ArchiveContext["placed"];
+  readonly offsets?: ArchiveContext["offsets"];
   /** Returns false while the cluster has no log of its own to ship: see `cluster_role.ts`. */
   ownsTimeline?(): boolean;
   /** Returns a store that refuses uploads once the timeline has a successor. */
   guardUploads?(target: string, store: ObjectStore): ObjectStore;
   /** Returns who runs the other jobs. Without it the log alone is archived. */
-  jobsOf?(work: ArchiveWork, schedule: BackupSchedule): JobRunner;
+  jobsOf?(work: ArchiveContext, schedule: BackupSchedule): JobRunner;
 }
 
 /** Facts about the start of the node, which all its archivers share. */
@@ -97,7 +103,7 @@ export interface ArchiverConfig {
  * How soon a node can archive: it is the archiver, could continue the timeline at once, or would first have to check
  * for clones. On the wire.
  */
-export type ArchiverStanding = "working" | "warm" | "cold";
+export type ArchiverReadiness = "working" | "warm" | "cold";
 
 /** The work of this node since it has claimed the place. */
 interface Shift {
@@ -132,7 +138,7 @@ const endMsMax = 250;
  * Removes what was kept for archives that this node does not know any more: a full backup that was broken off may
  * hold tables that their trees have dropped.
  */
-export async function removeUnknown(
+export async function removeUnusedArchiveFolders(
   node: Pick<ArchivingNode, "disk" | "clock" | "dataDirectory">,
   targets: readonly string[],
 ): Promise<void> {
@@ -222,7 +228,7 @@ export class Archiver {
   }
 
   /** Undefined if this node cannot become the archiver. */
-  get standing(): ArchiverStanding | undefined {
+  get readiness(): ArchiverReadiness | undefined {
     const { node: { machine: { state }, identity }, target: { target } } = this.#config;
     if (this.#stopping.signal.aborted) return undefined;
     if (this.#shift !== undefined) return "working";
@@ -289,7 +295,7 @@ export class Archiver {
           isNew = true;
         }
       } catch (error) {
-        const isMoved = error instanceof PlaceLostError;
+        const isMoved = error instanceof ArchiverReplacedError;
         const level = isMoved || signal.aborted ? "info" : "warn";
         logger.log(level, "archiver_ended", { target, reason: String(error) });
       }
@@ -317,7 +323,7 @@ export class Archiver {
       return await this.#change(known, { ...place, isCompared: isWarm });
     }
     const at = await this.#present();
-    const past = newPastName(node.replica.versionNow, random);
+    const past = newTimelineName(node.replica.versionNow, random);
     // A promoted cluster may get its archive later. Its standbys then continue from the first full backup.
     const parent = node.machine.state.standby?.parent;
     const began = { at, reason: "new", ...parent && { parent } } as const;
@@ -404,7 +410,10 @@ export class Archiver {
     if (knownPast === undefined || this.#revoking !== undefined) return;
     this.#revocations.observe(node.machine.state, 0);
     this.#revocations.release(Infinity);
-    const found = endingStore(foundStore(store, { target, knownPast: () => knownPast }), signal);
+    const found = abortableStore(
+      withMountCheck(store, { target, knownPast: () => knownPast }),
+      signal,
+    );
     this.#revoking = this.#revocations.writeRevocations(found).catch((error) => {
       // The next check retries.
       if (!signal.aborted) {
@@ -427,13 +436,13 @@ export class Archiver {
     const shipping = new LogShipping({
       archive,
       work: given,
-      pieceSizeBytesMax: node.pieceSizeBytesMax,
+      segmentSizeBytesMax: node.segmentSizeBytesMax,
       retryScope: () => retryScopeOf(node),
       state,
       isNew,
       lastWindow,
       written,
-      roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
+      freeBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
       change: (known, set, event) =>
         unlessAborted(end.signal, () => this.#change(known, set, event)),
       compared: () => {
@@ -442,7 +451,7 @@ export class Archiver {
         shift.jobs?.start();
       },
     });
-    const work: ArchiveWork = {
+    const work: ArchiveContext = {
       ...given,
       get shippedBytes() {
         return shipping.shippedBytes;
@@ -468,17 +477,17 @@ export class Archiver {
   }
 
   #means(state: ArchiveState, signal: AbortSignal): Omit<
-    ArchiveWork,
+    ArchiveContext,
     "state" | "archived" | "isProtected" | "shippedBytes"
   > {
     const { node, target: { target, store } } = this.#config;
     const { identity: { clusterId, partition }, clock, random, logger, disk } = node;
     const directory = this.#directory;
     const knownPast = () => archiveOf(node.machine.state.archives, target)?.knownPast;
-    const found = foundStore(store, { target, knownPast });
+    const found = withMountCheck(store, { target, knownPast });
     return {
       target,
-      store: endingStore(node.guardUploads?.(target, found) ?? found, signal),
+      store: abortableStore(node.guardUploads?.(target, found) ?? found, signal),
       source: sourceTimeline(node.machine.state),
       folder: `${state.past}/`,
       directory,
@@ -492,12 +501,12 @@ export class Archiver {
       offsets: node.offsets,
       cluster: { clusterId, partition },
       signal,
-      present: () => unlessAborted(signal, () => this.#present()),
-      reach: (version) =>
+      currentVersion: () => unlessAborted(signal, () => this.#present()),
+      awaitClosed: (version) =>
         unlessAborted(signal, () => {
           return node.gate.reach(version, { deadlineMs: clock.monotonicMs() + reachMsMax });
         }),
-      tell: (event) => this.#tell(event),
+      reportEvent: (event) => this.#tell(event),
     };
   }
 
@@ -523,7 +532,7 @@ export class Archiver {
     const deadlineMs = clock.monotonicMs() + (aborted ? endMsMax : proposalMsMax);
     const command = { kind: "archive", change: { target, epoch, past, set }, event } as const;
     const outcome = await control.propose(command, { deadlineMs });
-    if (!outcome.isDone) throw new PlaceLostError(outcome.reason);
+    if (!outcome.isDone) throw new ArchiverReplacedError(outcome.reason);
     // The first change sets every field.
     return { ...known, ...set, target } as ArchiveState;
   }
@@ -538,8 +547,8 @@ export class Archiver {
   }
 }
 
-function placeLost(): PlaceLostError {
-  return new PlaceLostError("Another node is the archiver now");
+function placeLost(): ArchiverReplacedError {
+  return new ArchiverReplacedError("Another node is the archiver now");
 }
 
 function stopped(): ShardError {

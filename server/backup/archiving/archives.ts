@@ -8,20 +8,23 @@
  */
 import { PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../../storage/mod.ts";
-import { archiveOf, type ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
-import { sourceTimeline } from "../../../sharding/cluster/state/meta_state.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
+import {
+  type AdminOutcome,
+  archiveOf,
+  type ArchiveState,
+  pause,
+  ShardError,
+  sourceTimeline,
+} from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
 import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
-import { type ArchiveTarget, isAnyFull, newestOf } from "./archive_work.ts";
+import { type ArchiveTarget, isAnyDiskFull, newestAppliedVersion } from "./archive_context.ts";
 import {
   Archiver,
-  type ArchiverStanding,
+  type ArchiverReadiness,
   type ArchivingNode,
   isArchiving,
-  removeUnknown,
+  removeUnusedArchiveFolders,
   serveArchiving,
 } from "./archiver.ts";
 import { eventOf } from "../archive_event.ts";
@@ -54,7 +57,7 @@ export class Archives implements ArchiveAdmin {
 
   constructor(config: ArchivesConfig) {
     const { targets, machine: { state }, placed, clock, time } = config;
-    const newestVersion = () => newestOf(config);
+    const newestVersion = () => newestAppliedVersion(config);
     const totalBytes = () => Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
     const written = new WrittenBytes({ newestVersion, totalBytes });
     const shared = {
@@ -114,7 +117,7 @@ export class Archives implements ArchiveAdmin {
     const work = this.#archivers.get(target)?.archiver.work;
     if (work === undefined) return undefined;
     const { shipping, jobs } = work;
-    const status = { ...jobs?.figures, ...shipping.figures, state: shipping.state };
+    const status = { ...jobs?.statistics, ...shipping.statistics, state: shipping.state };
     const { brokenAt } = status;
     if (brokenAt === undefined) return status;
     // The shipping knows what it has put, not what the store still has.
@@ -145,7 +148,7 @@ export class Archives implements ArchiveAdmin {
       const isOver = () => {
         const work = this.#archivers.get(target)?.archiver.work;
         if (work !== undefined) {
-          return work.jobs !== undefined || work.shipping.figures.phase === "waiting";
+          return work.jobs !== undefined || work.shipping.statistics.phase === "waiting";
         }
         return archiveOf(this.states(), target)?.archiverId !== this.#config.identity.nodeId;
       };
@@ -153,7 +156,7 @@ export class Archives implements ArchiveAdmin {
     }
     const { jobs, shipping } = this.#workOn(target);
     if (jobs !== undefined) return await jobs.run(kind, onProgress);
-    const reason = shipping.figures.waiting ??
+    const reason = shipping.statistics.waiting ??
       "its archive has not been compared with the cluster yet";
     throw new ShardError("overloaded", `Cannot run a job for ${target} now: ${reason}`);
   }
@@ -174,10 +177,10 @@ export class Archives implements ArchiveAdmin {
   }
 
   /** Returns, by target, how soon this node can archive. */
-  standings(): Record<string, ArchiverStanding> {
+  standings(): Record<string, ArchiverReadiness> {
     return Object.fromEntries(
-      [...this.#archivers].flatMap(([target, { archiver: { standing } }]) =>
-        standing === undefined ? [] : [[target, standing]]
+      [...this.#archivers].flatMap(([target, { archiver: { readiness } }]) =>
+        readiness === undefined ? [] : [[target, readiness]]
       ),
     );
   }
@@ -245,7 +248,7 @@ export class Archives implements ArchiveAdmin {
   /** Never rejects. */
   async #tidy(): Promise<void> {
     try {
-      await removeUnknown(this.#config, [...this.#archivers.keys()]);
+      await removeUnusedArchiveFolders(this.#config, [...this.#archivers.keys()]);
     } catch (error) {
       // The next start tries again.
       this.#config.logger.log("warn", "archive_folder_kept", { reason: String(error) });
@@ -276,9 +279,9 @@ export class Archives implements ArchiveAdmin {
 
   #isTooMuch(position: number): boolean {
     const { disk, dataDirectory } = this.#config;
-    const roomBytes = disk.freeSpaceBytes(dataDirectory) ?? Infinity;
-    return this.#written.since(position) > Math.min(backlogBytesDefault, roomBytes) ||
-      isAnyFull(this.#config);
+    const freeBytes = disk.freeSpaceBytes(dataDirectory) ?? Infinity;
+    return this.#written.since(position) > Math.min(backlogBytesDefault, freeBytes) ||
+      isAnyDiskFull(this.#config);
   }
 
   #forget(

@@ -19,15 +19,14 @@
  * @module
  */
 import type { Membership } from "../../../consensus/mod.ts";
-import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
-import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { archiveOf, type Member } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import { type FlushProgress, isUnwritten } from "./archive_flush.ts";
-import { newestOf } from "./archive_work.ts";
-import type { ArchiverStanding } from "./archiver.ts";
-import { outlookOf, type StopOutlook } from "./stop_outlook.ts";
+import { type FlushProgress, hasNoWrites } from "./archive_flush.ts";
+import { newestAppliedVersion } from "./archive_context.ts";
+import type { ArchiverReadiness } from "./archiver.ts";
+import { type QuorumImpact, quorumImpactOf } from "./quorum_impact.ts";
 import { type Peer, StopPeers, type StopPeersConfig } from "./stop_peers.ts";
-import type { HoldRequest } from "./write_hold.ts";
+import type { PauseRequest } from "./write_pause.ts";
 
 /** Dependencies of a {@linkcode CleanStop}. */
 export interface CleanStopConfig extends StopPeersConfig {
@@ -50,7 +49,7 @@ interface Task {
 
 /** What one survey has found. */
 interface Round {
-  readonly outlook: StopOutlook;
+  readonly impact: QuorumImpact;
   readonly peers: readonly Peer[];
   /** False while a node may still acknowledge a write in spite of the hold. */
   readonly isQuiet: boolean;
@@ -70,7 +69,7 @@ const lastNoticeMsMax = 500;
 const reportMsMax = 500;
 /** A hold lasts this long beyond the time that its owner needs to close its groups. */
 const holdMarginMs = 5_000;
-const preference: readonly ArchiverStanding[] = ["working", "warm", "cold"];
+const preference: readonly ArchiverReadiness[] = ["working", "warm", "cold"];
 
 /** The clean stop of one node. It also answers other nodes that stop. */
 export class CleanStop {
@@ -80,7 +79,7 @@ export class CleanStop {
   readonly #startedMicros: number;
   /** The members that have taken no part in this stop, because their protocol is too old. */
   readonly #olderNames = new Set<string>();
-  #hold: HoldRequest | undefined;
+  #hold: PauseRequest | undefined;
 
   constructor(config: CleanStopConfig) {
     this.#config = config;
@@ -125,9 +124,9 @@ export class CleanStop {
   /** Determines the outlook, and places or releases the hold accordingly. */
   async #survey(deadlineMs: number): Promise<Round> {
     let peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
-    let outlook = this.#outlookWith(peers);
+    let impact = this.#outlookWith(peers);
     // A node that was too slow for one survey may respond to the next, and then the hold is not needed.
-    for (let count = 0; count < 2 && this.#needsHold(outlook) !== this.#hasHold; count++) {
+    for (let count = 0; count < 2 && this.#needsHold(impact) !== this.#hasHold; count++) {
       const nodeIds = peers.filter(({ state }) => state?.isStopping === true)
         .map(({ member }) => member.nodeId);
       const durationMs = 2 * this.#config.handOverMs + holdMarginMs;
@@ -137,40 +136,40 @@ export class CleanStop {
         this.#tasks.set(target, { target, status: "open" });
       }
       peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
-      outlook = this.#outlookWith(peers);
+      impact = this.#outlookWith(peers);
     }
     for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
     this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
-    const isQuiet = outlook !== "ends" || this.#hasHold &&
+    const isQuiet = impact !== "ends" || this.#hasHold &&
         peers.every(({ state, isOlder, isSilent }) =>
           state ? !state.isWriting : isOlder || isSilent
         );
-    return { outlook, peers, isQuiet, deadlineMs };
+    return { impact, peers, isQuiet, deadlineMs };
   }
 
   get #hasHold(): boolean {
     return this.#hold !== undefined;
   }
 
-  #outlookWith(peers: readonly Peer[]): StopOutlook {
+  #outlookWith(peers: readonly Peer[]): QuorumImpact {
     const { node: { metaGroup }, shardGroups } = this.#config;
-    return outlookOf([metaGroup, ...shardGroups()].map(({ membership }) => membership), {
+    return quorumImpactOf([metaGroup, ...shardGroups()].map(({ membership }) => membership), {
       presentIds: peers.map(({ member }) => member.nodeId),
       stayingIds: peers.filter(({ isStaying }) => isStaying).map(({ member }) => member.nodeId),
     });
   }
 
   /** A node that stops during a pause extends it: placed shards that keep their majority could not be archived. */
-  #needsHold(outlook: StopOutlook): boolean {
-    if (outlook === "ended") return this.#hasHold || this.#config.writes.isPaused;
-    return outlook === "ends";
+  #needsHold(impact: QuorumImpact): boolean {
+    if (impact === "ended") return this.#hasHold || this.#config.writes.isPaused;
+    return impact === "ends";
   }
 
   /** Makes one attempt to complete an archive. */
   async #advance(task: Task, round: Round): Promise<void> {
     const { clock } = this.#config.node;
     const { target } = task;
-    const { outlook, isQuiet, deadlineMs } = round;
+    const { impact, isQuiet, deadlineMs } = round;
     const worker = this.#workerFor(target, round);
     const isLeft = this.#isLeftToOthers(target, round);
     if (isLeft) {
@@ -180,7 +179,7 @@ export class CleanStop {
       const completedAtMs = this.#peers.completed(target)?.atMs ?? -Infinity;
       const isCompleted = clock.monotonicMs() - completedAtMs < completionMsMax;
       if (isCompleted) task.progress = undefined;
-      if (isCompleted || outlook === "ended" || worker === undefined) {
+      if (isCompleted || impact === "ended" || worker === undefined) {
         if (await this.#completeIfCovered(task, round)) return;
       }
     }
@@ -189,7 +188,7 @@ export class CleanStop {
     const progress = await this.#peers.flush(worker.member.nodeId, {
       target,
       version: task.version,
-      isLast: !isLeft && outlook !== "ended",
+      isLast: !isLeft && impact !== "ended",
       waitMs: Math.min(leftMs, isLeft ? briefAttemptMsMax : attemptMsMax),
     });
     if (progress === undefined) return;
@@ -203,8 +202,8 @@ export class CleanStop {
   /** Returns the node to ask. All stopping nodes choose the same one, so they do not compete for the claim. */
   #workerFor(target: string, { peers }: Round): Peer | undefined {
     const archiverId = archiveOf(this.#config.node.machine.state.archives, target)?.archiverId;
-    for (const standing of preference) {
-      const able = peers.filter(({ state }) => state?.standings[target] === standing);
+    for (const readiness of preference) {
+      const able = peers.filter(({ state }) => state?.standings[target] === readiness);
       const found = able.find(({ member }) => member.nodeId === archiverId) ?? able.at(0);
       if (found !== undefined) return found;
     }
@@ -212,10 +211,10 @@ export class CleanStop {
   }
 
   /** Tells whether an archive does not depend on this node's stop. */
-  #isLeftToOthers(target: string, { outlook, peers }: Round): boolean {
+  #isLeftToOthers(target: string, { impact, peers }: Round): boolean {
     const { node: { machine }, archives } = this.#config;
     const able = peers.filter((peer) => mayArchive(peer, target));
-    if (outlook === "continues") {
+    if (impact === "continues") {
       return !(target in archives.standings()) || able.some(({ isStaying }) => isStaying);
     }
     // No node is configured for it any more, so it only waits to be forgotten.
@@ -232,7 +231,7 @@ export class CleanStop {
     if (!round.isQuiet || task.progress?.lacksBackup || acknowledgedIn(round) > after) return false;
     for (const { replica } of holdsData(identity) ? shards() : []) {
       const span = { after, through: replica.closedVersion };
-      if (!await isUnwritten({ replica, clock, owner: task.target }, span)) return false;
+      if (!await hasNoWrites({ replica, clock, owner: task.target }, span)) return false;
     }
     task.status = "complete";
     return true;
@@ -265,13 +264,18 @@ export class CleanStop {
       return node.logger.log(level, "archive_left_to_others", { archive, from, reason });
     }
     // Its copy of the position may be older than its data, and it has taken part in no commit.
-    const isBystander = round.outlook === "ended" && acknowledgedIn(round) === 0 &&
-      newestOf(node) < this.#startedMicros;
+    const isBystander = round.impact === "ended" && acknowledgedIn(round) === 0 &&
+      newestAppliedVersion(node) < this.#startedMicros;
     if (isBystander) {
       const reason = "the node has not been part of a majority since it started";
       return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason });
     }
-    const newest = Math.max(archived, acknowledgedIn(round), newestOf(node), task.version ?? 0);
+    const newest = Math.max(
+      archived,
+      acknowledgedIn(round),
+      newestAppliedVersion(node),
+      task.version ?? 0,
+    );
     node.logger.log("error", "archive_incomplete", {
       archive,
       from,
@@ -283,7 +287,7 @@ export class CleanStop {
   }
 
   /** Returns why an archive may lack writes that this node does not know of. */
-  #doubtAbout({ target, status, progress }: Task, { outlook }: Round): string | undefined {
+  #doubtAbout({ target, status, progress }: Task, { impact }: Round): string | undefined {
     if (status === "open") return undefined;
     if (this.#olderNames.size > 0) {
       const names = [...this.#olderNames].sort().join(", ");
@@ -291,7 +295,7 @@ export class CleanStop {
         "before you stop the whole cluster, stop its clients and wait for the archive to catch up";
     }
     const isFlushed = progress !== undefined && progress.reason === undefined;
-    if (status === "left" || outlook !== "ended" || isFlushed) return undefined;
+    if (status === "left" || impact !== "ended" || isFlushed) return undefined;
     return this.#peers.completed(target) === undefined
       ? "a majority was lost without a clean stop, so this node may not know the last writes"
       : undefined;
@@ -320,19 +324,19 @@ function mayArchive({ member, state, isOlder }: Peer, target: string): boolean {
   return isOlder ? holdsData(member) : state?.standings[target] !== undefined;
 }
 
-function canAdvance({ target }: Task, { outlook, peers }: Round): boolean {
-  return outlook !== "ended" && peers.some((peer) => mayArchive(peer, target));
+function canAdvance({ target }: Task, { impact, peers }: Round): boolean {
+  return impact !== "ended" && peers.some((peer) => mayArchive(peer, target));
 }
 
 function acknowledgedIn({ peers }: Round): number {
   return Math.max(0, ...peers.map(({ state }) => state?.acknowledgedVersion ?? 0));
 }
 
-function reasonOf(progress: FlushProgress | undefined, { outlook, isQuiet }: Round): string {
+function reasonOf(progress: FlushProgress | undefined, { impact, isQuiet }: Round): string {
   if (progress?.reason === undefined && !isQuiet) {
     return "a node did not confirm that its writes have finished";
   }
-  const majority = outlook === "ended" ? "a shard or the meta group has no majority" : undefined;
+  const majority = impact === "ended" ? "a shard or the meta group has no majority" : undefined;
   const reasons = [majority, progress?.reason].filter((reason) => reason !== undefined);
   return reasons.join("; ") || "no node that uses this archive has responded";
 }

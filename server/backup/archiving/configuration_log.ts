@@ -10,15 +10,15 @@ import {
   configurationName,
   listRevocations,
   type ObjectStore,
-  putNote,
+  putMetadata,
   putRevocation,
 } from "../../../storage/mod.ts";
-import { emptyAccess } from "../../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
+  emptyAccess,
   inheritedFeatures,
-} from "../../../sharding/cluster/state/imported_configuration.ts";
-import type { MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+  type MetaState,
+} from "../../../sharding/backup/mod.ts";
 
 type ObservedState = Pick<MetaState, "settings" | "access" | "features" | "namingKey">;
 
@@ -83,7 +83,7 @@ export class ConfigurationLog {
   ): Promise<void> {
     for (const { version, configuration } of [...this.#queue]) {
       if (version <= from || version > to) continue;
-      await putNote(store, configurationName(folder, version), configuration);
+      await putMetadata(store, configurationName(folder, version), configuration);
     }
   }
 

@@ -12,30 +12,16 @@
  */
 import {
   ArchiveError,
-  BlockCache,
-  type CompactionExecutor,
-  Engine,
-  getSoundNote,
-  MemoryBudget,
-  putNote,
+  getIntactMetadata,
+  putMetadata,
   removeFolder,
-  StorageError,
-  treeOptions,
-  treeOptionsDefault,
   versionName,
 } from "../../../storage/mod.ts";
-import { dataGroupIds, groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
-import type { ShardLayout } from "../../../sharding/cluster/state/shard_layout.ts";
-import { MergedStore } from "../../../sharding/router/merged_store.ts";
-import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { hashState, type StateHash } from "../../../sharding/shard/maintenance/state_hash.ts";
-import { expiryFlag } from "../../../sharding/shard/model/value.ts";
+import { hashCluster, hashFolder, type StateHash } from "../../../sharding/backup/mod.ts";
 import type { JobProgress } from "./archive_admin.ts";
-import type { ArchiveWork } from "./archive_work.ts";
+import type { ArchiveContext } from "./archive_context.ts";
 import { restoreFolder, type RestoreRequest } from "../restore/restored_folder.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { dispatch } from "../../../sharding/shard/reads/dispatcher.ts";
-import { hashPauseMs, hashRead } from "./hash_read.ts";
 
 /** The report of a drill. On disk since format 1. */
 export interface DrillReport {
@@ -66,11 +52,11 @@ const restoreThreadShare = 0.25;
  * `store_refused`. @throws {ShardError}
  */
 export async function drill(
-  work: ArchiveWork,
+  work: ArchiveContext,
   onProgress: (progress: JobProgress) => void = () => {},
 ): Promise<DrillReport> {
   const { store, folder, clock, signal } = work;
-  const version = await work.present();
+  const version = await work.currentVersion();
   const startedMs = clock.monotonicMs();
   const archiving = work.archived(version).then(() => Math.round(clock.monotonicMs() - startedMs));
   let isWanted = true;
@@ -93,31 +79,21 @@ export async function drill(
     reason,
     ...warnings.length > 0 && { warnings },
   };
-  await putNote(store, `${folder}drill/${versionName(version)}.json`, report);
+  await putMetadata(store, `${folder}drill/${versionName(version)}.json`, report);
   return report;
 }
 
 /** Returns the report of the last drill; undefined without a sound one. @throws {ArchiveError} */
 export async function lastDrill(
-  { store, folder }: Pick<ArchiveWork, "store" | "folder">,
+  { store, folder }: Pick<ArchiveContext, "store" | "folder">,
 ): Promise<DrillReport | undefined> {
   const last = (await store.list(`${folder}drill/`)).at(-1);
-  return last && await getSoundNote<DrillReport>(store, last.name);
-}
-
-/** Hashes the state of the cluster. */
-async function hashCluster(
-  { replica, placed, clock, signal }: ArchiveWork,
-  version: number,
-  isWanted: () => boolean,
-): Promise<StateHash> {
-  const context = { replica, placed: placed?.reads, clock, signal, isWanted, deadlineMs: Infinity };
-  return await dispatch(hashRead, version, context);
+  return last && await getIntactMetadata<DrillReport>(store, last.name);
 }
 
 /** Restores a version into a scratch folder. Returns the reason if it is not what the cluster has. */
 async function restoreAndCompare(
-  work: ArchiveWork,
+  work: ArchiveContext,
   { version: to, here, onProgress }: {
     readonly version: number;
     readonly here: StateHash;
@@ -139,7 +115,7 @@ async function restoreAndCompare(
       logger,
       dataDirectory,
       nodeName: "drill",
-      isBesideNode: true,
+      sharesDiskWithNode: true,
       threadShare: restoreThreadShare,
       signal,
       onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
@@ -163,49 +139,3 @@ async function restoreAndCompare(
     await removeFolder({ disk, clock, directory: dataDirectory });
   }
 }
-
-/** Hashes the state of a restored folder, which nobody else has open. */
-async function hashFolder(
-  { scratch: { disk }, clock, logger, signal }: ArchiveWork,
-  { dataDirectory, layout, version }: {
-    readonly dataDirectory: string;
-    readonly layout: ShardLayout;
-    readonly version: number;
-  },
-): Promise<StateHash> {
-  await using opened = new AsyncDisposableStack();
-  const engines: Engine[] = [];
-  for (const groupId of dataGroupIds({ role: "data", ...layout })) {
-    const engine = await Engine.open({
-      disk,
-      clock,
-      logger,
-      directory: groupDirectory(dataDirectory, groupId),
-      options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
-      memory: new MemoryBudget(1),
-      blockCache: new BlockCache(0),
-      executor: noMerges,
-      onFatal: (error) => logger.log("warn", "drill_failed", { reason: String(error) }),
-    });
-    opened.defer(() => engine.close());
-    engines.push(engine);
-  }
-  return await hashState({
-    store: new MergedStore(new ShardMap(layout.shardCount, layout.partition), engines),
-    clock,
-    version,
-    deadlineMs: Infinity,
-    pauseMs: hashPauseMs,
-    isWanted: () => !signal.aborted,
-    // Nobody writes there.
-    hold: () => ({ id: "", version, isEnded: false, release: () => {} }),
-  });
-}
-
-/** The trees are read once: merging them would be for nothing. */
-const noMerges: CompactionExecutor = {
-  run: () =>
-    Promise.reject(new StorageError("closed", "Cannot merge: a test restore is read-only")),
-  lift: () => {},
-  close: () => {},
-};

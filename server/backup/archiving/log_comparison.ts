@@ -10,21 +10,19 @@ import {
   ArchiveError,
   type CatalogChanges,
   changesWithin,
-  fetchPiece,
+  fetchSegment,
   findRoute,
-  type Piece,
-  PieceMerge,
+  type Segment,
+  SegmentMerge,
 } from "../../../storage/mod.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { StateSum } from "../../../sharding/shard/maintenance/state_hash.ts";
+import { readLog, ShardError, StateSum } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import type { ArchiveWork } from "./archive_work.ts";
-import { readLog } from "./log_reader.ts";
+import type { ArchiveContext } from "./archive_context.ts";
 
 /** The means of a comparison. */
-export type ComparedWork = Pick<
-  ArchiveWork,
-  "target" | "store" | "scratch" | "clock" | "signal" | "replica" | "placed" | "reach"
+export type ComparisonContext = Pick<
+  ArchiveContext,
+  "target" | "store" | "scratch" | "clock" | "signal" | "replica" | "placed" | "awaitClosed"
 >;
 
 const entriesPerTurn = 1_024;
@@ -37,34 +35,34 @@ const entriesPerTurn = 1_024;
  * @throws {ShardError} @throws {StorageError} @throws {ArchiveError} if the store fails.
  */
 export async function compareLog(
-  work: ComparedWork,
-  { pieces, from }: { readonly pieces: readonly Piece[]; readonly from: number },
+  work: ComparisonContext,
+  { segments, from }: { readonly segments: readonly Segment[]; readonly from: number },
 ): Promise<number | string> {
-  const to = pieces.reduce((end, piece) => Math.max(end, piece.to), from);
-  const { steps, reached } = findRoute(pieces, { from, to });
+  const to = segments.reduce((end, segment) => Math.max(end, segment.to), from);
+  const { steps, reached } = findRoute(segments, { from, to });
   if (reached < to) return `is missing a log segment after ${timeOf(reached)}`;
   try {
-    await work.reach(to);
+    await work.awaitClosed(to);
   } catch (error) {
     if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
     return `has commits up to ${timeOf(to)}, which is ahead of this cluster's clock`;
   }
   let after = from;
-  for (const piece of steps) {
-    const found = await differenceIn(piece, { after, work });
+  for (const segment of steps) {
+    const found = await differenceIn(segment, { after, work });
     if (found !== undefined) return found;
-    after = piece.to;
+    after = segment.to;
   }
   return to;
 }
 
 async function differenceIn(
-  piece: Piece,
-  { after, work }: { readonly after: number; readonly work: ComparedWork },
+  segment: Segment,
+  { after, work }: { readonly after: number; readonly work: ComparisonContext },
 ): Promise<string | undefined> {
   let there: StateSum;
   try {
-    there = await sumOfPiece(piece, { after, work });
+    there = await sumOfSegment(segment, { after, work });
   } catch (error) {
     if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
     // It may have been gathered into a larger one: a later listing tells.
@@ -72,10 +70,10 @@ async function differenceIn(
   }
   const here = new StateSum();
   const { replica, placed, clock, target: owner } = work;
-  for (let from = after; from < piece.to;) {
+  for (let from = after; from < segment.to;) {
     const part = await readLog({ replica, placed, clock, owner }, {
       after: from,
-      through: piece.to,
+      through: segment.to,
     });
     if (part === undefined) {
       return `has commits after ${timeOf(from)} that VACUUM has already removed here`;
@@ -89,21 +87,21 @@ async function differenceIn(
   }
   const isSame = here.hash.keyCount === there.hash.keyCount && here.hash.sum === there.hash.sum;
   if (isSame) return undefined;
-  return `diverges from the cluster between ${timeOf(after)} and ${timeOf(piece.to)}`;
+  return `diverges from the cluster between ${timeOf(after)} and ${timeOf(segment.to)}`;
 }
 
 /** Adds up the writes and the changes of a piece above a version. */
-async function sumOfPiece(
-  piece: Piece,
-  { after, work }: { readonly after: number; readonly work: ComparedWork },
+async function sumOfSegment(
+  segment: Segment,
+  { after, work }: { readonly after: number; readonly work: ComparisonContext },
 ): Promise<StateSum> {
   const { scratch, clock } = work;
   const sum = new StateSum();
-  const fetched = await fetchPiece(piece, work);
+  const fetched = await fetchSegment(segment, work);
   try {
-    addChanges(sum, changesWithin(fetched.note.changes, { after, to: piece.to }));
-    const steps = [{ fetched, after, to: piece.to }];
-    using merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all" });
+    addChanges(sum, changesWithin(fetched.metadata.changes, { after, to: segment.to }));
+    const steps = [{ fetched, after, to: segment.to }];
+    using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all" });
     for (let count = 1; merge.cursor !== undefined; count++) {
       sum.add(merge.cursor);
       merge.next();

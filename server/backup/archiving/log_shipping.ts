@@ -27,36 +27,43 @@ import type { Timer } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   EntryKind,
-  hasPast,
-  type Piece,
-  pieceName,
-  piecesIn,
-  putPast,
-  reachOf,
+  hasTimelineRecord,
+  putTimelineRecord,
+  restorableSpansOf,
   type RetentionRule,
+  type Segment,
+  segmentName,
+  segmentsIn,
   StorageError,
   versionName,
-  writeLogPiece,
+  writeLogSegment,
 } from "../../../storage/mod.ts";
-import type { ArchiveState, PastBeginning } from "../../../sharding/cluster/state/archive_state.ts";
-import type { EventText, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
-import type { RetryScope } from "../../../sharding/cluster/state/retry_scope.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
+import {
+  type ArchiveState,
+  type EventText,
+  isEmptyPart,
+  type LogPart,
+  type MetaState,
+  type PastBeginning,
+  readLog,
+  type RetryScope,
+  ShardError,
+  shareWithin,
+  shippingThreadShare as threadShare,
+} from "../../../sharding/backup/mod.ts";
+import type { ArchiveGap, ArchivePhase, ShippingStatistics } from "./archive_admin.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
-import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
+import {
+  type ArchiveContext,
+  type ArchiveTarget,
+  isAnyDiskFull,
+  newestAppliedVersion,
+} from "./archive_context.ts";
 import { OffsetLog } from "../archived_offsets.ts";
 import { coverageKey, encodeCoverage } from "../record_coverage.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
 import { compareLog } from "./log_comparison.ts";
-import {
-  isEmptyPart,
-  type LogPart,
-  readLog,
-  shareWithin,
-  shippingThreadShare as threadShare,
-} from "./log_reader.ts";
-import { PatientStore } from "./patient_store.ts";
+import { StoreRetrier } from "./store_retrier.ts";
 import { PendingShipping } from "./pending_shipping.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
 
@@ -64,9 +71,9 @@ import type { WrittenBytes } from "./written_bytes.ts";
 export interface ShippingConfig {
   readonly archive: Omit<ArchiveTarget, "schedule">;
   /** The means of all jobs, but for those that the shipping itself gives. */
-  readonly work: Omit<ArchiveWork, "state" | "archived" | "isProtected" | "shippedBytes">;
+  readonly work: Omit<ArchiveContext, "state" | "archived" | "isProtected" | "shippedBytes">;
   /** Lowers the size of a piece of the log, on a node with little memory. */
-  readonly pieceSizeBytesMax?: number;
+  readonly segmentSizeBytesMax?: number;
   /** The state with which the work begins. */
   readonly state: ArchiveState;
   /** True in a past that has just begun: there is nothing to compare. */
@@ -76,15 +83,15 @@ export interface ShippingConfig {
   readonly written: WrittenBytes;
   retryScope(): RetryScope;
   /** Returns the free bytes of the data disk. */
-  roomBytes(): number;
-  /** Commits a change. @throws {PlaceLostError} @throws {ShardError} */
+  freeBytes(): number;
+  /** Commits a change. @throws {ArchiverReplacedError} @throws {ShardError} */
   change(state: ArchiveState, set: Partial<ArchiveState>, event?: EventText): Promise<ArchiveState>;
   /** Called once the archive is known to be that of this cluster: other jobs may begin. */
   compared(): void;
 }
 
 /** Another node is the archiver now, or the archive was forgotten. */
-export class PlaceLostError extends Error {
+export class ArchiverReplacedError extends Error {
   override readonly name = "PlaceLostError";
 }
 
@@ -164,7 +171,7 @@ export class LogShipping {
   readonly #waiters = new Set<Waiter>();
   #hasNewWaiter = false;
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
-  readonly #store: PatientStore;
+  readonly #store: StoreRetrier;
   readonly #offsets = new OffsetLog();
   readonly #configuration = new ConfigurationLog();
   /** Set from a full restart until the timeline has caught up. */
@@ -194,7 +201,7 @@ export class LogShipping {
       ends: new Set(),
       isFirst: state.isCompared,
     };
-    this.#store = new PatientStore({
+    this.#store = new StoreRetrier({
       ...work,
       failed: () => this.#waited(),
       pause: (delayMs) => this.#pause(delayMs),
@@ -219,7 +226,7 @@ export class LogShipping {
   /** Time for which every step has failed, at the store or here. */
   get #stuckMs(): number {
     const hereMs = this.#config.work.clock.monotonicMs() - this.#stuckSinceMs;
-    return Math.max(0, hereMs, this.#store.awayMs);
+    return Math.max(0, hereMs, this.#store.outageMs);
   }
 
   /** The state as this node knows it: the position may not be committed yet. */
@@ -241,14 +248,14 @@ export class LogShipping {
     return this.#counts.shippedBytes;
   }
 
-  get figures(): ShippingFigures {
+  get statistics(): ShippingStatistics {
     const { written, work: { replica } } = this.#config;
     const pending = this.#pending?.covered ?? 0;
     const isProtected = this.#isProtected && (this.#phase === "shipping" || pending > 0);
     const reached = isProtected ? Math.max(this.#shipped, this.#quiet, pending) : this.#restorable;
-    const isAllThere = isProtected && newestOf(this.#config.work) <= reached;
+    const isAllThere = isProtected && newestAppliedVersion(this.#config.work) <= reached;
     const ageMs = Math.max(0, Math.round((replica.versionNow - reached) / 1_000));
-    const phase = this.#store.isAway ? "waiting" : this.#phase;
+    const phase = this.#store.isUnavailable ? "waiting" : this.#phase;
     return {
       phase,
       waiting: this.#waitingIn(phase),
@@ -294,7 +301,7 @@ export class LogShipping {
    * Works until `signal` is aborted, and rejects with its reason then.
    *
    * @returns The state of the next past, once one has begun.
-   * @throws {PlaceLostError}
+   * @throws {ArchiverReplacedError}
    */
   async run(): Promise<ArchiveState> {
     try {
@@ -329,7 +336,7 @@ export class LogShipping {
     }
   }
 
-  /** Has the log shipped at once. See `ArchiveWork.archived`. */
+  /** Has the log shipped at once. See `ArchiveContext.archived`. */
   async archived(version: number): Promise<void> {
     const gap = this.#gaps.find(({ from, to }) => from < version && version < to);
     if (gap !== undefined) throw letGoFailure(version, gap);
@@ -344,7 +351,7 @@ export class LogShipping {
     await promise;
   }
 
-  /** See `ArchiveWork.isProtected`. */
+  /** See `ArchiveContext.isProtected`. */
   async isProtected(): Promise<boolean> {
     if (!this.#isProtected) await this.#survey();
     return this.#isProtected;
@@ -360,20 +367,20 @@ export class LogShipping {
       everyMs: this.#config.archive.everyMs,
       configuration: this.#configuration,
       closed: (wanted) => this.#closed(wanted),
-      encode: (piece, part) => this.#encode(piece, part),
+      encode: (segment, part) => this.#encode(segment, part),
     });
-    const known = new Set((await this.#logPieces(lastWindow)).map(pieceName));
+    const known = new Set((await this.#logPieces(lastWindow)).map(segmentName));
     const startVersion = replica.versionNow;
     const startMs = clock.monotonicMs();
     await this.#store.call(() => this.#survey());
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
       await this.#pause(watchPauseMs);
-      for (const piece of await this.#logPieces(lastWindow)) {
-        if (known.has(pieceName(piece))) continue;
-        known.add(pieceName(piece));
+      for (const segment of await this.#logPieces(lastWindow)) {
+        if (known.has(segmentName(segment))) continue;
+        known.add(segmentName(segment));
         // The first listing may have been old, and lack what this cluster has put.
         const isLate = clock.monotonicMs() - startMs >= staleMsMax;
-        if (isLate || piece.to > startVersion) await this.#endAsClone();
+        if (isLate || segment.to > startVersion) await this.#endAsClone();
       }
     }
     if (await this.#store.call(() => pending.hasEarlierClone())) await this.#endAsClone();
@@ -387,8 +394,8 @@ export class LogShipping {
     for (;;) {
       const { position: from } = this.#state;
       const found = await this.#untilCalm(async () => {
-        const pieces = await this.#logPieces(from);
-        return await this.#store.call(() => compareLog(this.#config.work, { pieces, from }));
+        const segments = await this.#logPieces(from);
+        return await this.#store.call(() => compareLog(this.#config.work, { segments, from }));
       });
       if (typeof found === "number") {
         this.#shipped = this.#look.to = Math.max(this.#shipped, found);
@@ -410,17 +417,17 @@ export class LogShipping {
   async #prepare(): Promise<void> {
     const { store, folder, source, cluster: { clusterId } } = this.#config.work;
     const { past: name, began: { at: beganAt, reason, origin, parent }, knownPast } = this.#state;
-    if (!await this.#store.call(() => hasPast(store, name))) {
+    if (!await this.#store.call(() => hasTimelineRecord(store, name))) {
       const past = { name, beganAt, clusterId, reason, origin, parent, source };
-      await this.#store.call(() => putPast(store, { ...past, answersPromotions: true }));
+      await this.#store.call(() => putTimelineRecord(store, { ...past, answersPromotions: true }));
     }
     if (knownPast !== name) await this.#untilCalm(() => this.#change({ knownPast: name }));
     const objects = await this.#store.call(() => store.list(folder));
     // What was set aside in folders of its own does not count.
-    const pieces = piecesIn(objects.map((object) => object.name))
-      .filter((piece) => piece.folder === folder);
-    this.#wholeFrom = wholeFrom(pieces, this.#shipped);
-    this.#noteReach(pieces);
+    const segments = segmentsIn(objects.map((object) => object.name))
+      .filter((segment) => segment.folder === folder);
+    this.#wholeFrom = wholeFrom(segments, this.#shipped);
+    this.#noteReach(segments);
   }
 
   /** Ships for ever. */
@@ -432,7 +439,8 @@ export class LogShipping {
       this.#hasNewWaiter = false;
       if (await this.#untilCalm(() => this.#shipNext())) continue;
       if (this.#shipped > this.#state.position) {
-        const isIdle = newestOf(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
+        const isIdle =
+          newestAppliedVersion(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
         if (isIdle || clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
       }
       // Writes may be paused until it has its answer.
@@ -469,11 +477,11 @@ export class LogShipping {
       this.#quiet = part.through;
       return false;
     }
-    const piece: Piece = { folder, from: after, to: part.through, job: undefined };
-    const sizeBytes = await this.#put(piece, part);
-    this.#shipped = piece.to;
-    configuration.release(piece.to);
-    if (piece.to === through) this.#pending = undefined;
+    const segment: Segment = { folder, from: after, to: part.through, job: undefined };
+    const sizeBytes = await this.#put(segment, part);
+    this.#shipped = segment.to;
+    configuration.release(segment.to);
+    if (segment.to === through) this.#pending = undefined;
     this.#putAtMs = clock.monotonicMs();
     this.#counts.shippedCount++;
     this.#counts.shippedBytes += sizeBytes;
@@ -489,12 +497,12 @@ export class LogShipping {
    * @param wanted Set to have it reach this version, and the present.
    */
   async #closed(wanted: number | undefined): Promise<number> {
-    const { replica, reach, present } = this.#config.work;
+    const { replica, awaitClosed, currentVersion } = this.#config.work;
     try {
       if (wanted !== undefined) {
-        await reach(Math.max(wanted, replica.versionNow - toleranceMicros));
-      } else if (newestOf(this.#config.work) > replica.closedVersion) {
-        await present();
+        await awaitClosed(Math.max(wanted, replica.versionNow - toleranceMicros));
+      } else if (newestAppliedVersion(this.#config.work) > replica.closedVersion) {
+        await currentVersion();
       }
     } catch (error) {
       // Without a leader the archive gets what is here.
@@ -510,28 +518,28 @@ export class LogShipping {
     await this.#store.call(() => this.#offsets.write(store, { folder, samples }));
   }
 
-  #encode(piece: Piece, { writes, records, changes }: LogPart): Promise<Uint8Array> {
+  #encode(segment: Segment, { writes, records, changes }: LogPart): Promise<Uint8Array> {
     const { scratch, clock, replica, cluster: { clusterId } } = this.#config.work;
-    const note = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
-    const from = records === undefined ? piece.to : piece.from;
+    const metadata = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
+    const from = records === undefined ? segment.to : segment.from;
     const value = encodeCoverage({ from, scope: this.#config.retryScope() });
-    const coverage = { key: coverageKey, version: piece.to, kind: EntryKind.value, value };
-    return writeLogPiece(piece, writes.concat(coverage, records ?? []), {
+    const coverage = { key: coverageKey, version: segment.to, kind: EntryKind.value, value };
+    return writeLogSegment(segment, writes.concat(coverage, records ?? []), {
       scratch,
       clock,
-      note,
+      metadata,
       threadShare,
     });
   }
 
-  async #put(piece: Piece, part: LogPart): Promise<number> {
+  async #put(segment: Segment, part: LogPart): Promise<number> {
     const { store } = this.#config.work;
-    const bytes = await this.#encode(piece, part);
+    const bytes = await this.#encode(segment, part);
     const isAlone = await this.#store.call(async () => {
-      if (!await this.#isAlone(piece.to)) return false;
-      await this.#configuration.write(store, { ...piece, from: 0 });
+      if (!await this.#isAlone(segment.to)) return false;
+      await this.#configuration.write(store, { ...segment, from: 0 });
       this.#hasTriedPut = true;
-      await store.put(pieceName(piece), bytes);
+      await store.put(segmentName(segment), bytes);
       return true;
     });
     if (!isAlone) await this.#endAsClone();
@@ -549,12 +557,12 @@ export class LogShipping {
     const nowMs = this.#config.work.clock.monotonicMs();
     look.ends.add(end);
     if (nowMs - look.atMs < lookMs) return true;
-    const pieces = await this.#listLog(look.to);
+    const segments = await this.#listLog(look.to);
     // What was gathered ends where one of its parts did.
-    if (!look.isFirst && pieces.some(({ to }) => !look.ends.has(to))) return false;
+    if (!look.isFirst && segments.some(({ to }) => !look.ends.has(to))) return false;
     look.isFirst = false;
     look.atMs = nowMs;
-    look.to = Math.max(this.#shipped, ...pieces.map(({ to }) => to));
+    look.to = Math.max(this.#shipped, ...segments.map(({ to }) => to));
     look.ends.clear();
     look.ends.add(end);
     return true;
@@ -568,7 +576,7 @@ export class LogShipping {
     }
   }
 
-  /** Moves the committed position, if the meta group takes it now. @throws {PlaceLostError} */
+  /** Moves the committed position, if the meta group takes it now. @throws {ArchiverReplacedError} */
   async #commit(): Promise<void> {
     try {
       const isCompared = this.#state.isCompared || this.#putAtMs > -Infinity;
@@ -602,7 +610,7 @@ export class LogShipping {
     }
   }
 
-  /** Goes on with what must not wait for the store. @throws {LetGoError} @throws {PlaceLostError} */
+  /** Goes on with what must not wait for the store. @throws {LetGoError} @throws {ArchiverReplacedError} */
   async #waited(): Promise<void> {
     const { clock } = this.#config.work;
     // Whoever sees the state change knows that some node was there all the time.
@@ -627,28 +635,28 @@ export class LogShipping {
 
   /** Says why the backlog is too large; undefined if it is not. */
   #excess(): string | undefined {
-    const { archive, written, roomBytes, work: { clock } } = this.#config;
+    const { archive, written, freeBytes, work: { clock } } = this.#config;
     const backlogBytes = written.since(this.#shipped);
     const size = `${Math.round(backlogBytes / 1_048_576)} MiB`;
     // Writes alone are no reason: a gap would follow the other, and no full backup would ever end.
     const answeredBytesMax = Math.max(archive.backlogBytesMax, answeredBytesMin);
-    const backlogBytesMax = this.#store.isAway ? archive.backlogBytesMax : answeredBytesMax;
+    const backlogBytesMax = this.#store.isUnavailable ? archive.backlogBytesMax : answeredBytesMax;
     if (backlogBytes > backlogBytesMax) return `the backlog reached ${size}`;
-    if (backlogBytes > Math.max(roomBytes(), backlogBytesMin)) {
+    if (backlogBytes > Math.max(freeBytes(), backlogBytesMin)) {
       return `the backlog reached ${size}, which is too much for the free disk space`;
     }
     const nowMs = clock.monotonicMs();
-    const isFull = isAnyFull(this.#config.work);
+    const isFull = isAnyDiskFull(this.#config.work);
     // Only VACUUM may make room.
     const isStuck = isFull && this.#stuckMs >= fullMs && nowMs - this.#letGoAtMs >= fullMs;
-    return isStuck && newestOf(this.#config.work) > this.#shipped
+    return isStuck && newestAppliedVersion(this.#config.work) > this.#shipped
       ? "the data disk is full"
       : undefined;
   }
 
   /** Gives the versions up to now up. @throws {LetGoError} always, or {ShardError}. */
   async #letGo(why: string): Promise<never> {
-    const { work: { clock, present } } = this.#config;
+    const { work: { clock, currentVersion } } = this.#config;
     const { target, isCompared, began } = this.#state;
     const from = this.#shipped;
     if (!isCompared) {
@@ -658,7 +666,7 @@ export class LogShipping {
       await this.#beginPast("commits_lost", `${target} ${reason}`);
     }
     // Not the newest version: what is on its way below that could still be written.
-    const to = await present();
+    const to = await currentVersion();
     // At its beginning, nobody has relied on the past yet. But an archiver before may have been beyond the position.
     const isTold = from > began.at || this.#hasTriedPut || !this.#config.isNew;
     const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${why}`;
@@ -699,9 +707,9 @@ export class LogShipping {
   }
 
   async #changePast(reason: PastBeginning["reason"], why: string): Promise<void> {
-    const { work: { present, random, replica } } = this.#config;
-    const at = await present();
-    const past = newPastName(replica.versionNow, random);
+    const { work: { currentVersion, random, replica } } = this.#config;
+    const at = await currentVersion();
+    const past = newTimelineName(replica.versionNow, random);
     const text =
       `${why}. Timeline ${past} starts at ${timeOf(at)} with a full backup; the previous ` +
       `timeline was ${this.#state.past}, up to ${timeOf(this.#shipped)}`;
@@ -712,32 +720,32 @@ export class LogShipping {
   }
 
   /** Lists the pieces of the log that end above a version, once the store answers. */
-  #logPieces(after: number): Promise<readonly Piece[]> {
+  #logPieces(after: number): Promise<readonly Segment[]> {
     return this.#store.call(() => this.#listLog(after));
   }
 
-  async #listLog(after: number): Promise<readonly Piece[]> {
+  async #listLog(after: number): Promise<readonly Segment[]> {
     const { store, folder } = this.#config.work;
     const prefix = `${folder}log/`;
     const objects = await store.list(prefix, { after: prefix + versionName(after) });
-    return piecesIn(objects.map(({ name }) => name)).filter(({ to }) => to > after);
+    return segmentsIn(objects.map(({ name }) => name)).filter(({ to }) => to > after);
   }
 
   /** Looks for a full backup that leads to now. @throws {ArchiveError} */
   async #survey(): Promise<void> {
     const { store, folder } = this.#config.work;
     const objects = await store.list(folder);
-    const pieces = piecesIn(objects.map(({ name }) => name))
-      .filter((piece) => piece.folder === folder);
+    const segments = segmentsIn(objects.map(({ name }) => name))
+      .filter((segment) => segment.folder === folder);
     // The listing at the start may have been old, and a backup that went on after a restart begins before it.
-    this.#wholeFrom = wholeFrom(pieces, this.#wholeFrom);
-    this.#noteReach(pieces);
+    this.#wholeFrom = wholeFrom(segments, this.#wholeFrom);
+    this.#noteReach(segments);
   }
 
-  #noteReach(pieces: readonly Piece[]): void {
+  #noteReach(segments: readonly Segment[]): void {
     const to = this.#shipped;
     const log = { folder: "", from: this.#wholeFrom, to, job: undefined };
-    const newest = reachOf([...pieces, log]).at(-1)?.to ?? 0;
+    const newest = restorableSpansOf([...segments, log]).at(-1)?.to ?? 0;
     this.#restorable = Math.max(this.#restorable, newest);
     this.#isProtected = newest >= to;
     this.#isSurveyed = true;
@@ -745,7 +753,7 @@ export class LogShipping {
 
   get #reading() {
     const { replica, placed, clock } = this.#config.work;
-    const share = shareWithin(this.#config.pieceSizeBytesMax);
+    const share = shareWithin(this.#config.segmentSizeBytesMax);
     return { replica, placed, clock, owner: this.#state.target, share };
   }
 
@@ -765,16 +773,16 @@ export class LogShipping {
 }
 
 /** Returns the name of a new past: the time of now, and something that no other one has. */
-export function newPastName(now: number, random: ArchiveWork["random"]): string {
+export function newTimelineName(now: number, random: ArchiveContext["random"]): string {
   return `${versionName(now).slice(0, 15)}-${random.bytes(4).toHex()}`;
 }
 
 /** Returns the version from which the pieces of a log lead to another without a gap. */
-function wholeFrom(pieces: readonly Piece[], to: number): number {
+function wholeFrom(segments: readonly Segment[], to: number): number {
   let from = to;
-  const log = pieces.filter(({ job }) => job === undefined);
-  for (const piece of log.sort((left, right) => right.to - left.to)) {
-    if (piece.to >= from) from = Math.min(from, piece.from);
+  const log = segments.filter(({ job }) => job === undefined);
+  for (const segment of log.sort((left, right) => right.to - left.to)) {
+    if (segment.to >= from) from = Math.min(from, segment.from);
   }
   return from;
 }

@@ -12,32 +12,37 @@ import {
   changesWithin,
   listPendingLogs,
   type ObjectStore,
-  type Piece,
-  piecesIn,
+  type Segment,
+  segmentsIn,
   StorageError,
   versionName,
 } from "../../../storage/mod.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
-import type { ArchiveWork } from "./archive_work.ts";
+import {
+  isEmptyPart,
+  type LogPart,
+  pause,
+  readLog,
+  ShardError,
+  unlessAborted,
+} from "../../../sharding/backup/mod.ts";
+import type { ArchiveContext } from "./archive_context.ts";
 import { OffsetLog } from "../archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
-import { endingStore, unlessAborted } from "../ending_store.ts";
-import { type ComparedWork, compareLog } from "./log_comparison.ts";
-import { isEmptyPart, type LogPart, readLog } from "./log_reader.ts";
+import { abortableStore } from "../abortable_store.ts";
+import { compareLog, type ComparisonContext } from "./log_comparison.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
   readonly work:
-    & ComparedWork
-    & Pick<ArchiveWork, "folder" | "random" | "logger" | "present" | "offsets">;
+    & ComparisonContext
+    & Pick<ArchiveContext, "folder" | "random" | "logger" | "currentVersion" | "offsets">;
   /** The committed archive position. */
   readonly position: number;
   readonly everyMs: number;
   readonly configuration: ConfigurationLog;
   /** Returns a closed version. With `wanted` it advances to the present even without writes. */
   closed(wanted: number | undefined): Promise<number>;
-  encode(piece: Piece, part: LogPart): Promise<Uint8Array>;
+  encode(segment: Segment, part: LogPart): Promise<Uint8Array>;
 }
 
 const retryMs = 500;
@@ -71,7 +76,7 @@ export class PendingShipping {
 
   constructor(config: PendingShippingConfig) {
     this.#config = config;
-    this.#store = endingStore(config.work.store, this.#stopping.signal);
+    this.#store = abortableStore(config.work.store, this.#stopping.signal);
     this.#running = this.#run();
     // `stop` rethrows it.
     this.#running.catch(() => {});
@@ -156,14 +161,14 @@ export class PendingShipping {
     const store = this.#store;
     const prefix = `${work.folder}log/`;
     const objects = await store.list(prefix, { after: prefix + versionName(from) });
-    const pieces = piecesIn(objects.map(({ name }) => name)).filter(({ to }) => to > from);
-    const reach = (version: number): Promise<void> =>
-      unlessAborted(this.#stopping.signal, () => work.reach(version));
-    const found = await compareLog({ ...work, store, reach }, { pieces, from });
+    const segments = segmentsIn(objects.map(({ name }) => name)).filter(({ to }) => to > from);
+    const awaitClosed = (version: number): Promise<void> =>
+      unlessAborted(this.#stopping.signal, () => work.awaitClosed(version));
+    const found = await compareLog({ ...work, store, awaitClosed }, { segments, from });
     this.#hasDiverged = typeof found !== "number";
     this.#base = typeof found === "number" ? found : from;
-    const present = await unlessAborted(this.#stopping.signal, work.present);
-    this.#start = Math.max(present, work.replica.versionNow);
+    const currentVersion = await unlessAborted(this.#stopping.signal, work.currentVersion);
+    this.#start = Math.max(currentVersion, work.replica.versionNow);
     const id = work.random.bytes(4).toHex();
     this.#name = `${versionName(this.#start)}-${versionName(this.#base)}-${id}`;
     return `${work.folder}pending/${this.#name}/`;

@@ -55,9 +55,9 @@ export interface ScheduleFacts {
   }[];
   /** A backup was read back, and nothing has expired since. */
   readonly isExpireDue: boolean;
-  readonly gatheredAtMs: number;
+  readonly consolidatedAtMs: number;
   /** Bytes of the log that were put since. */
-  readonly ungatheredBytes: number;
+  readonly unconsolidatedBytes: number;
   /** The last drill, if there was one. */
   readonly drilledAtMs: number | undefined;
 }
@@ -70,7 +70,7 @@ const gatheredBytesMax = 32 * 1_048_576;
 
 /** Returns the jobs that are due, the first one first. */
 export function dueJobs(schedule: BackupSchedule, facts: ScheduleFacts): JobKind[] {
-  const { nowMs, backups, gatheredAtMs, ungatheredBytes } = facts;
+  const { nowMs, backups, consolidatedAtMs, unconsolidatedBytes } = facts;
   const lastOf = (kinds: readonly string[]) =>
     Math.max(...backups.filter(({ kind }) => kinds.includes(kind)).map(({ atMs }) => atMs));
   const fullAtMs = lastOf(["full"]);
@@ -85,8 +85,8 @@ export function dueJobs(schedule: BackupSchedule, facts: ScheduleFacts): JobKind
     isDue(schedule[kind], lastOf(backupKinds.slice(place)))
   );
   if (scheduled !== undefined) due.push(scheduled);
-  const isLarge = ungatheredBytes >= gatheredBytesMax;
-  if (isLarge || nowMs - gatheredAtMs >= hourMs) due.push("gather");
+  const isLarge = unconsolidatedBytes >= gatheredBytesMax;
+  if (isLarge || nowMs - consolidatedAtMs >= hourMs) due.push("gather");
   if (isDue(schedule.drill, facts.drilledAtMs ?? fullAtMs)) due.push("drill");
   return due;
 }

@@ -5,20 +5,22 @@
  */
 import { type NodeId, peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { knownMembers } from "../../../sharding/cluster/parts.ts";
-import { machineOf } from "../../../sharding/cluster/state/machines.ts";
-import type { Member } from "../../../sharding/cluster/state/member.ts";
-import { hasCode } from "../../../sharding/shard/model/failures.ts";
-import { untilStopped } from "../../../sharding/shard/model/pause.ts";
-import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import {
+  hasCode,
+  jsonKind,
+  knownMembers,
+  machineOf,
+  type Member,
+  untilStopped,
+} from "../../../sharding/backup/mod.ts";
 import type { FlushProgress, FlushRequest } from "./archive_flush.ts";
-import type { ArchiverStanding, ArchivingNode } from "./archiver.ts";
-import type { HoldRequest, WriteHold } from "./write_hold.ts";
+import type { ArchiverReadiness, ArchivingNode } from "./archiver.ts";
+import type { PauseRequest, WritePause } from "./write_pause.ts";
 
 /** What a stopping node tells the others. On the wire. */
 export interface StopNotice {
   /** Absent if writes may continue. */
-  readonly hold?: HoldRequest;
+  readonly hold?: PauseRequest;
   /** By target: the version up to which the sender has completed the archive. */
   readonly archived?: Readonly<Record<string, number>>;
 }
@@ -30,7 +32,7 @@ export interface PeerState {
   readonly isWriting: boolean;
   readonly acknowledgedVersion: number;
   /** By target: the archives that the node can work for. */
-  readonly standings: Readonly<Record<string, ArchiverStanding>>;
+  readonly standings: Readonly<Record<string, ArchiverReadiness>>;
 }
 
 /** A connected member, or this node. */
@@ -49,7 +51,7 @@ export interface Peer {
 export interface StopPeersConfig {
   readonly node: ArchivingNode;
   readonly channel: { heardAtMs(nodeId: NodeId): number };
-  readonly writes: WriteHold;
+  readonly writes: WritePause;
   readonly archives: {
     standings(): PeerState["standings"];
     flush(request: FlushRequest): Promise<FlushProgress>;

@@ -10,20 +10,28 @@ import { Slices } from "../../../storage/env/mod.ts";
 import {
   changesWithin,
   EntryKind,
-  fetchPiece,
-  ifSound,
-  listPast,
+  fetchSegment,
+  ifIntact,
+  listSegments,
   type ObjectStore,
-  type Piece,
-  PieceMerge,
-  type PieceWrite,
   type Scratch,
+  type Segment,
+  SegmentMerge,
+  type SegmentWrite,
   type Span,
 } from "../../../storage/mod.ts";
-import { treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
-import { decodeValue, isPlainWriter, valueWriter } from "../../../sharding/shard/model/value.ts";
-import { type LogPart, type LogReading, type LogSpan, readLog } from "../archiving/log_reader.ts";
+import {
+  decodeValue,
+  isPlainWriter,
+  type LogPart,
+  type LogReadOptions,
+  type LogSpan,
+  readLog,
+  type StoredEntry,
+  treeRange,
+  userKeyOf,
+  valueWriter,
+} from "../../../sharding/backup/mod.ts";
 
 /** A write that the successor lacks. The key of a drop is its prefix. */
 export type DivergedWrite =
@@ -44,7 +52,7 @@ export interface DivergedPage {
 }
 
 /** The places that may have the writes. */
-export interface DivergedSources extends LogReading {
+export interface DivergedSources extends LogReadOptions {
   readonly store: ObjectStore;
   readonly timeline: string;
   /** The archive position. */
@@ -63,10 +71,10 @@ export async function readDiverged(sources: DivergedSources, span: LogSpan): Pro
   const local = await readLog(sources, span);
   if (local !== undefined) return pageOf(local, span);
   const { store, timeline, position } = sources;
-  const { pieces } = await listPast(store, `${timeline}/`, { above: after });
-  const log = pieces.filter(({ job }) => job === undefined);
-  for (const piece of log.filter(({ from }) => from <= after)) {
-    const part = await ifSound(readSegment(sources, { piece, after }));
+  const { segments } = await listSegments(store, `${timeline}/`, { above: after });
+  const log = segments.filter(({ job }) => job === undefined);
+  for (const segment of log.filter(({ from }) => from <= after)) {
+    const part = await ifIntact(readSegment(sources, { segment, after }));
     if (part !== undefined) return pageOf(part, span);
   }
   const to = [position, ...log.map(({ from }) => from)]
@@ -77,15 +85,15 @@ export async function readDiverged(sources: DivergedSources, span: LogSpan): Pro
 /** A segment is ordered by key, so the page is limited by lowering its last version whenever it grows too large. */
 async function readSegment(
   { store, clock, scratch: openScratch }: DivergedSources,
-  { piece, after }: { readonly piece: Piece; readonly after: number },
+  { segment, after }: { readonly segment: Segment; readonly after: number },
 ): Promise<LogPart> {
   const scratch = openScratch();
-  const fetched = await fetchPiece(piece, { store, scratch, clock });
+  const fetched = await fetchSegment(segment, { store, scratch, clock });
   try {
-    let [through, sizeBytes, limitBytes] = [piece.to, 0, pageSizeBytesMax];
-    let writes: PieceWrite[] = [];
+    let [through, sizeBytes, limitBytes] = [segment.to, 0, pageSizeBytesMax];
+    let writes: SegmentWrite[] = [];
     const options = { scratch, clock, keeps: "all", range: userKeys } as const;
-    using merge = await PieceMerge.open([{ fetched, after, to: through }], options);
+    using merge = await SegmentMerge.open([{ fetched, after, to: through }], options);
     const slices = new Slices(clock);
     for (; merge.cursor !== undefined; merge.next()) {
       if (slices.isOver) await slices.pause();
@@ -103,7 +111,7 @@ async function readSegment(
     return {
       writes,
       through,
-      changes: changesWithin(fetched.note.changes, { after, to: through }),
+      changes: changesWithin(fetched.metadata.changes, { after, to: through }),
     };
   } finally {
     fetched.remove();
@@ -133,7 +141,7 @@ function valueOf(envelope: Uint8Array, version: number): Omit<StoredEntry, "key"
   return { ...decodeValue(envelope, version), ...isPlain && { isPlain } };
 }
 
-function sizeOf({ key, value }: PieceWrite): number {
+function sizeOf({ key, value }: SegmentWrite): number {
   return key.length + value.length + writeOverheadBytes;
 }
 

@@ -7,15 +7,18 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import type { RoleState } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
-import type { FencingChange } from "../../../sharding/cluster/state/fencing_state.ts";
-import { applyMeta, type MetaState } from "../../../sharding/cluster/state/meta_state.ts";
-import { offerOf } from "../../../sharding/router/transaction_steps.ts";
-import type { ClusterFeatures } from "../../../sharding/shard/api/features.ts";
-import { resharding } from "../../../sharding/shard/model/failures.ts";
-import type { Leader } from "../../../sharding/shard/replica/leader.ts";
+import {
+  applyMeta,
+  type ClusterFeatures,
+  type ClusterState,
+  type FencingChange,
+  type MetaProposer,
+  type MetaState,
+  offerOf,
+  resharding,
+  type RoleState,
+  type ShardLeader,
+} from "../../../sharding/backup/mod.ts";
 
 /** The time limit of a call, on the monotonic clock. */
 export interface Deadline {
@@ -24,14 +27,14 @@ export interface Deadline {
 
 /** Dependencies of a {@linkcode FencingRecord}. */
 export interface FencingRecordConfig {
-  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly machine: ClusterState;
   readonly control: MetaProposer & {
     readonly features: Pick<ClusterFeatures, "isAvailable" | "enable">;
     refreshAccess(options: Deadline): Promise<void>;
   };
   readonly clock: Clock;
   /** Returns the leaders of all shards, wherever they are. */
-  leaders(): readonly Pick<Leader, "runStep">[];
+  leaders(): readonly ShardLeader[];
 }
 
 /** The fencing state as one node knows it. */

@@ -10,9 +10,9 @@ import {
   type ObjectStore,
   putStandbyPosition,
 } from "../../../storage/mod.ts";
-import { requireArchive } from "../archiving/found_store.ts";
+import { requireArchive } from "../archiving/mount_check.ts";
 import type { Standby } from "../standby/standby.ts";
-import { impatientStore } from "../standby/timeline_end.ts";
+import { withCallTimeout } from "../standby/timeline_end.ts";
 import type { SuccessionConfig } from "./succession.ts";
 
 /** Dependencies of a {@linkcode PositionPublisher}. */
@@ -69,6 +69,6 @@ export class PositionPublisher {
   }
 
   #storeOf(url: string): ObjectStore {
-    return impatientStore(this.#config.open(url), this.#config.clock);
+    return withCallTimeout(this.#config.open(url), this.#config.clock);
   }
 }

@@ -4,12 +4,15 @@
  * @module
  */
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
-import { ArchiveError, getPromotion, listPast, type ObjectStore } from "../../../storage/mod.ts";
-import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import type { FoundPromotion } from "../../../sharding/cluster/state/fencing_state.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
-import { requireArchive } from "../archiving/found_store.ts";
-import { endingStore, storeWithin } from "../ending_store.ts";
+import {
+  ArchiveError,
+  getPromotion,
+  listSegments,
+  type ObjectStore,
+} from "../../../storage/mod.ts";
+import { type ArchiveState, type FoundPromotion, pause } from "../../../sharding/backup/mod.ts";
+import { requireArchive } from "../archiving/mount_check.ts";
+import { abortableStore, wrapStore } from "../abortable_store.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
@@ -26,7 +29,7 @@ export interface PromotionWatchConfig {
 }
 
 /** A record without a decision. */
-export interface Finding {
+export interface UndecidedPromotion {
   readonly promotion: FoundPromotion;
   /** Undefined while the archive is searched for evidence. */
   readonly keptArchiving: boolean | undefined;
@@ -47,7 +50,7 @@ export class PromotionWatch {
   readonly #history = new WatchHistory();
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
-  #finding: Finding | undefined;
+  #finding: UndecidedPromotion | undefined;
   #silentSinceMs = 0;
   /** True if the last read took longer than a check should. */
   #isSlow = false;
@@ -59,7 +62,7 @@ export class PromotionWatch {
     this.#startedAt = config.versionNow();
   }
 
-  get finding(): Finding | undefined {
+  get finding(): UndecidedPromotion | undefined {
     if (this.#finding === undefined) return undefined;
     const { ownsTimeline, decidedCount } = this.#config;
     const { timeline, number } = this.#finding.promotion;
@@ -95,7 +98,7 @@ export class PromotionWatch {
 
   /** Returns a store that checks before it uploads, so that a fenced cluster does not extend its timeline. */
   guard(store: ObjectStore): ObjectStore {
-    const guarded = storeWithin(store, (call) => call());
+    const guarded = wrapStore(store, (call) => call());
     guarded.put = async (name, bytes): Promise<void> => {
       if (this.#config.wasSuspended()) this.noteOutage();
       if (this.ageMs > freshMs) await this.check();
@@ -142,8 +145,8 @@ export class PromotionWatch {
   async #firstRead(): Promise<number> {
     const { clock, signal } = this.#config;
     const losers = new AbortController();
-    const ending = endingStore(endingStore(this.#config.store, losers.signal), signal);
-    const store = storeWithin(ending, async (call) => {
+    const ending = abortableStore(abortableStore(this.#config.store, losers.signal), signal);
+    const store = wrapStore(ending, async (call) => {
       const result = await call();
       this.#noteResponse();
       return result;
@@ -203,9 +206,9 @@ export class PromotionWatch {
     try {
       if (keptArchiving || promotedAt === 0 || (!isEmpty && above >= this.#startedAt)) return;
       // An earlier process may have gone on archiving. What this one has uploaded since its start proves nothing.
-      const listing = listPast(endingStore(store, signal), `${timeline}/`, { above });
-      const { pieces = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
-      keptArchiving = pieces.some(({ to }) => to > above && (isEmpty || to <= this.#startedAt));
+      const listing = listSegments(abortableStore(store, signal), `${timeline}/`, { above });
+      const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
+      keptArchiving = segments.some(({ to }) => to > above && (isEmpty || to <= this.#startedAt));
     } finally {
       this.#finding = { ...finding, keptArchiving };
       onFinding();

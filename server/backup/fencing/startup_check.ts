@@ -6,8 +6,7 @@
  */
 import { peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
-import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { ArchivingNode } from "../archiving/archiver.ts";
 import type { FencingRecordConfig } from "./fencing_record.ts";
 import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";

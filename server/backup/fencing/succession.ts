@@ -12,12 +12,11 @@ import {
   putPromotion,
   type TimelineParent,
 } from "../../../storage/mod.ts";
-import { roleOf, type RoleState } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { Failover } from "../../../sharding/cluster/state/fencing_state.ts";
-import { requireArchive } from "../archiving/found_store.ts";
-import { impatientStore } from "../standby/timeline_end.ts";
+import { type Failover, roleOf, type RoleState } from "../../../sharding/backup/mod.ts";
+import { requireArchive } from "../archiving/mount_check.ts";
+import { withCallTimeout } from "../standby/timeline_end.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
-import { type Branching, type Rival, RivalWatch } from "./rival_watch.ts";
+import { type BranchPoint, type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
 
 /** Dependencies of a {@linkcode Succession}. */
 export interface SuccessionConfig {
@@ -34,7 +33,7 @@ export interface SuccessionConfig {
   open(url: string): ObjectStore;
 }
 
-type Writers = Awaited<ReturnType<RivalWatch["survey"]>>;
+type Writers = Awaited<ReturnType<SplitBrainWatch["survey"]>>;
 
 /** An old primary is most likely to show itself soon after the promotion. */
 const recentMicros = 300_000_000;
@@ -44,7 +43,7 @@ const periodMs = 30_000;
 /** Records a promotion, and looks for other primaries. */
 export class Succession {
   readonly #config: SuccessionConfig;
-  readonly #watch: RivalWatch;
+  readonly #watch: SplitBrainWatch;
   /** The promotion that this node carried out. A cluster with an older member has no replicated record of it. */
   #announced: TimelineParent | undefined;
   /** The timeline in which this node has found the record. */
@@ -58,7 +57,7 @@ export class Succession {
     this.#config = config;
     const isOwn = (timeline: string): boolean =>
       config.state().archives.flatMap(timelinesOf).includes(timeline);
-    this.#watch = new RivalWatch({ ...config, isOwn });
+    this.#watch = new SplitBrainWatch({ ...config, isOwn });
   }
 
   /** False if the cluster has taken no part in a promotion. */
@@ -67,7 +66,7 @@ export class Succession {
   }
 
   /** The other primaries that no operator has dismissed. */
-  get rivals(): readonly Rival[] {
+  get rivals(): readonly OtherPrimary[] {
     const failover = this.#failover;
     const writers = [this.#parent, failover]
       .flatMap((branching) => this.#writers.get(branching?.timeline ?? "") ?? []);
@@ -148,7 +147,7 @@ export class Succession {
     const { open, state, clock, clusterId: successorId, url, versionNow } = this.#config;
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
     const target = state().standby?.from ?? "";
-    const store = impatientStore(open(target), clock);
+    const store = withCallTimeout(open(target), clock);
     await requireArchive(store, { target, knownPast: () => timeline });
     return await putPromotion(store, {
       ...{ timeline, version, promotedAt, successorId, successor: url() },
@@ -157,9 +156,9 @@ export class Succession {
     });
   }
 
-  async #survey(url: string, branching: Branching): Promise<void> {
+  async #survey(url: string, branching: BranchPoint): Promise<void> {
     const { open, clock } = this.#config;
-    await this.#watch.survey(impatientStore(open(url), clock), branching)
+    await this.#watch.survey(withCallTimeout(open(url), clock), branching)
       .then((writers) => this.#writers.set(branching.timeline, writers), ignoreArchiveError);
   }
 }

@@ -8,7 +8,7 @@
  */
 import {
   configurationsIn,
-  getSoundNote,
+  getIntactMetadata,
   listConfigurations,
   type ListedConfiguration,
   listPendingLogs,
@@ -17,12 +17,13 @@ import {
   pendingBase,
   timelineNames,
 } from "../../../storage/mod.ts";
-import { isNamingKey, type MadeToken } from "../../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
   inheritedFeatures,
+  isNamingKey,
+  type MadeToken,
   nothingImported,
-} from "../../../sharding/cluster/state/imported_configuration.ts";
+} from "../../../sharding/backup/mod.ts";
 
 /** The recovery target whose configuration is read. */
 export interface ConfigurationRequest {
@@ -165,7 +166,7 @@ async function readSnapshot(
   { name }: ListedConfiguration,
   cache: Map<string, Configuration>,
 ): Promise<Configuration | undefined> {
-  const found = cache.get(name) ?? await getSoundNote<Configuration>(store, name);
+  const found = cache.get(name) ?? await getIntactMetadata<Configuration>(store, name);
   // A note without a checksum is accepted as it is, so its shape is checked here.
   const isValid = typeof found?.settings?.autoReplaceAfterMs === "number" &&
     Array.isArray(found.quotas) && Array.isArray(found.tokens) &&

@@ -7,24 +7,26 @@ import type { Clock, Disk } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   EntryKind,
-  followRoute,
+  fetchRoute,
   type ObjectStore,
   openScratch,
-  PieceMerge,
   planRoute,
+  SegmentMerge,
   versionName,
 } from "../../../storage/mod.ts";
-import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
 import {
+  decodeValue,
+  isPlainWriter,
   prefixRange,
+  type StoredEntry,
   treeKeyOf,
   treeRange,
   userKeyOf,
-} from "../../../sharding/shard/model/key_codec.ts";
-import { decodeValue, isPlainWriter, valueWriter } from "../../../sharding/shard/model/value.ts";
+  valueWriter,
+} from "../../../sharding/backup/mod.ts";
 
 /** An archive, and a place for the pieces on their way out of it. */
-export interface ArchiveReading {
+export interface ArchiveReadOptions {
   readonly store: ObjectStore;
   /** The past in the store, with a "/" at its end. */
   readonly folder: string;
@@ -37,7 +39,7 @@ export interface ArchiveReading {
 }
 
 /** The size of what such a reading needs. */
-export interface ReadingPlan {
+export interface ArchiveReadPlan {
   readonly pieceCount: number;
   readonly totalBytes: number;
   /** Of the archived cluster. */
@@ -45,7 +47,7 @@ export interface ReadingPlan {
 }
 
 /** A state in an archive. */
-export interface ArchivedState {
+export interface KeySelection {
   readonly to: number;
   /** Only keys that begin so, one character a byte. */
   readonly prefix?: string;
@@ -54,10 +56,10 @@ export interface ArchivedState {
 }
 
 /** Returns what a restore of a state reads, from listing and manifests alone. @throws {ArchiveError} */
-export async function planArchived(
-  { store, folder }: Pick<ArchiveReading, "store" | "folder">,
-  { to, prefix = "" }: ArchivedState,
-): Promise<ReadingPlan> {
+export async function planArchiveRead(
+  { store, folder }: Pick<ArchiveReadOptions, "store" | "folder">,
+  { to, prefix = "" }: KeySelection,
+): Promise<ArchiveReadPlan> {
   const asked = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
   const { steps, totalBytes, cluster } = await planRoute(asked);
   return { pieceCount: steps.length, totalBytes, shardCount: cluster?.shardCount ?? 1 };
@@ -70,14 +72,14 @@ export async function planArchived(
  * @throws {ArchiveError} `not_covered` if the archive does not reach the version; what the store throws.
  */
 export async function* archivedKeys(
-  reading: ArchiveReading,
-  { to, prefix = "", isExactKey = false }: ArchivedState,
+  reading: ArchiveReadOptions,
+  { to, prefix = "", isExactKey = false }: KeySelection,
 ): AsyncGenerator<StoredEntry, void, undefined> {
   const { store, folder, disk, scratchDirectory: directory, clock } = reading;
   const scratch = openScratch({ disk, directory });
   try {
     const asked = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
-    const route = await followRoute(asked, { ...reading, scratch });
+    const route = await fetchRoute(asked, { ...reading, scratch });
     if (route.reached < to) {
       throw new ArchiveError(
         "not_covered",
@@ -88,7 +90,7 @@ export async function* archivedKeys(
       isExactKey ? { start: prefix, end: `${prefix}\0` } : prefixRange(prefix),
     );
     const drops = route.changes?.drops;
-    using merge = await PieceMerge.open(route.steps, {
+    using merge = await SegmentMerge.open(route.steps, {
       scratch,
       clock,
       keeps: "newest",

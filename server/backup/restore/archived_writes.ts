@@ -9,24 +9,26 @@
 import {
   changesWithin,
   EntryKind,
-  type FetchedPiece,
-  fetchPiece,
-  ifSound,
+  type FetchedSegment,
+  fetchSegment,
+  ifIntact,
   openScratch,
-  type Piece,
-  PieceMerge,
-  piecesIn,
+  type Segment,
+  SegmentMerge,
+  segmentsIn,
   type Span,
   touchesPrefix,
 } from "../../../storage/mod.ts";
-import { type KeyRange, treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import {
   decodeTombstone,
+  type KeyRange,
+  treeRange,
+  userKeyOf,
   valueWriter,
   type WriterNames,
   writerNames,
-} from "../../../sharding/shard/model/value.ts";
-import type { ArchiveReading } from "./archived_keys.ts";
+} from "../../../sharding/backup/mod.ts";
+import type { ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A write in the archived log. */
 export interface ArchivedWrite extends WriterNames {
@@ -60,19 +62,19 @@ const pieceCountMax = 16;
 
 /** A piece, and the versions that are taken from it: those in (after, to]. */
 interface SearchStep {
-  readonly piece: Piece;
+  readonly segment: Segment;
   readonly after: number;
   readonly to: number;
 }
 
 /** Finds the newest writes of a range. @throws {ArchiveError} What the store throws, but for damaged pieces. */
 export async function findWrites(
-  reading: ArchiveReading,
+  reading: ArchiveReadOptions,
   search: WriteSearch,
 ): Promise<FoundWrites> {
   const { store, folder, disk, scratchDirectory: directory, signal, onProgress } = reading;
   const names = (await store.list(`${folder}log/`)).map(({ name }) => name);
-  const { steps, gaps } = stepsBack(piecesIn(names), search.after);
+  const { steps, gaps } = stepsBack(segmentsIn(names), search.after);
   const scratch = openScratch({ disk, directory });
   const writes: ArchivedWrite[] = [];
   let searchedAfter = steps.at(0)?.to ?? search.after;
@@ -81,9 +83,9 @@ export async function findWrites(
       const few = steps.slice(start, start + pieceCountMax);
       start += few.length;
       const fetched = await Promise.all(few.map(async (step) => {
-        const piece = await ifSound(fetchPiece(step.piece, { store, scratch, signal }));
-        if (piece === undefined) gaps.push({ from: step.after, to: step.to });
-        return piece && { ...step, fetched: piece };
+        const segment = await ifIntact(fetchSegment(step.segment, { store, scratch, signal }));
+        if (segment === undefined) gaps.push({ from: step.after, to: step.to });
+        return segment && { ...step, fetched: segment };
       }));
       const sound = fetched.filter((step) => step !== undefined);
       writes.push(...await writesIn(sound, { scratch, reading, search }));
@@ -103,23 +105,23 @@ export async function findWrites(
 
 /** Returns the way from the end of the log back to a version, and what no piece has on it. */
 function stepsBack(
-  pieces: readonly Piece[],
+  segments: readonly Segment[],
   after: number,
 ): { readonly steps: readonly SearchStep[]; readonly gaps: Span[] } {
   const steps: SearchStep[] = [];
   const gaps: Span[] = [];
   // From the newest end on: of those that reach as far, the longest comes first.
-  const sorted = pieces.filter(({ from, to }) => to > from && to > after)
+  const sorted = segments.filter(({ from, to }) => to > from && to > after)
     .sort((left, right) => right.to - left.to || left.from - right.from);
   let end = sorted.at(0)?.to ?? after;
   for (let next = 0; end > after;) {
-    let best: Piece | undefined;
+    let best: Segment | undefined;
     for (; next < sorted.length && sorted[next].to >= end; next++) {
       if (sorted[next].from < (best?.from ?? end)) best = sorted[next];
     }
     if (best !== undefined) {
       const start = Math.max(best.from, after);
-      steps.push({ piece: best, after: start, to: end });
+      steps.push({ segment: best, after: start, to: end });
       end = start;
     } else {
       const start = sorted.at(next)?.to ?? after;
@@ -133,19 +135,19 @@ function stepsBack(
 
 /** Returns the newest writes in some pieces, newest first. */
 async function writesIn(
-  steps: readonly (SearchStep & { readonly fetched: FetchedPiece })[],
+  steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
   { scratch, reading, search }: {
     readonly scratch: ReturnType<typeof openScratch>;
-    readonly reading: ArchiveReading;
+    readonly reading: ArchiveReadOptions;
     readonly search: WriteSearch;
   },
 ): Promise<ArchivedWrite[]> {
   const { clock } = reading;
   const { limit, kind: wanted } = search;
   const range = treeRange(search.range);
-  const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all", range });
+  const merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
   let found: ArchivedWrite[] = (wanted === "put" ? [] : steps)
-    .flatMap((step) => changesWithin(step.fetched.note.changes, step)?.drops ?? [])
+    .flatMap((step) => changesWithin(step.fetched.metadata.changes, step)?.drops ?? [])
     .filter(({ prefix }) => touchesPrefix(range, prefix))
     .map(({ prefix, version }) => ({
       key: userKeyOf(prefix),

@@ -29,45 +29,52 @@ import {
   indexSpace,
   type ObjectStore,
   openScratch,
-  piecesIn,
   planRoute,
   removeFolderSync,
   type RetentionRule,
+  segmentsIn,
   StorageError,
   treeOptions,
   versionName,
 } from "../../../storage/mod.ts";
 import {
+  type AbandonedSpan,
+  carriedKeyOf,
+  type Configuration,
   dataGroupIds,
+  encodeMachineState,
+  expiryFlag,
+  expiryTreeKey,
   groupDirectory,
+  indexWarnings,
+  isRestoring,
+  type Keeping,
+  layoutFrom,
+  leaseOf,
   lockDataFolder,
   logDirectory,
+  loneIdentity,
   makeFolders,
   metaGroupId,
-} from "../../../sharding/cluster/directory/data_folder.ts";
-import {
-  loneIdentity,
+  MetaMachine,
+  type PartitionKeyRule,
+  removeUnfinished,
+  RestoredCatalog,
+  restoredMetaState,
   restoreMarkName,
+  restoreScratchName,
+  type ShardLayout,
+  ShardMap,
+  treeKeyOf,
+  userKeyOf,
+  withLaterExpiry,
   writeIdentity,
   writeText,
-} from "../../../sharding/cluster/directory/identity.ts";
-import type { Configuration } from "../../../sharding/cluster/state/imported_configuration.ts";
-import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import { restoredMetaState } from "../../../sharding/cluster/state/meta_state.ts";
-import { layoutFrom, type ShardLayout } from "../../../sharding/cluster/state/shard_layout.ts";
-import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
-import { expiryTreeKey } from "../../../sharding/shard/model/expiry_index.ts";
-import type { Keeping } from "../../../sharding/shard/model/catalog_journal.ts";
-import { carriedKeyOf, treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import { encodeMachineState } from "../../../sharding/shard/replica/machine_state.ts";
-import { type PartitionKeyRule, ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { expiryFlag, leaseOf, withLaterExpiry } from "../../../sharding/shard/model/value.ts";
-import { isRestoring, removeUnfinished, restoreScratchName } from "./restore_target.ts";
-import { indexWarnings, RestoredCatalog } from "./restored_catalog.ts";
-import type { ArchiveReading } from "./archived_keys.ts";
+} from "../../../sharding/backup/mod.ts";
+import type { ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A restore into a folder. */
-export interface RestoreRequest extends Omit<ArchiveReading, "scratchDirectory"> {
+export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirectory"> {
   /** The version that comes back, itself included. */
   readonly to: number;
   /** Restores only keys that begin so, one character a byte. Those attached to leases are left out. */
@@ -82,11 +89,11 @@ export interface RestoreRequest extends Omit<ArchiveReading, "scratchDirectory">
   readonly configuration?: Configuration;
   readonly random: Random;
   readonly logger: Logger;
-  /** Any folder without a node's data (`restore_target.ts`). */
+  /** Any folder without a node's data (`restore_directory.ts`). */
   readonly dataDirectory: string;
   readonly nodeName: string;
   /** A node has its data on the same disk: so there must be room for twice as much. */
-  readonly isBesideNode?: boolean;
+  readonly sharesDiskWithNode?: boolean;
   /** Part of the thread's time that it takes; all by default. */
   readonly threadShare?: number;
 }
@@ -138,7 +145,9 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     partition: cluster.partition as PartitionKeyRule,
   });
   // A run that was broken off has taken its room already.
-  if (!isBegun) checkRoom(disk, dataDirectory, request.isBesideNode ? 2 * totalBytes : totalBytes);
+  if (!isBegun) {
+    checkRoom(disk, dataDirectory, request.sharesDiskWithNode ? 2 * totalBytes : totalBytes);
+  }
   await using opened = new AsyncDisposableStack();
   const lock = await lockDataFolder(request);
   opened.defer(() => lock.release());
@@ -173,7 +182,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const built = await buildTrees({
     ...request,
     prefix,
-    scratch: openScratch({ disk, directory: scratchDirectory, isKept: true }),
+    scratch: openScratch({ disk, directory: scratchDirectory, isResumable: true }),
     directories: groupIds.map((groupId) => groupDirectory(dataDirectory, groupId)),
     treeOf: (treeKey) =>
       map.shardOf((treeKey[0] === indexSpace ? indexedKeyOf : carriedKeyOf)(treeKey)),
@@ -235,7 +244,7 @@ function checkRoom(disk: Disk, dataDirectory: string, neededBytes: number): void
 /** Returns the newest version in the store. The cluster may have later pasts than the one that comes back. */
 export async function newestVersion(store: ObjectStore): Promise<number> {
   const names = (await store.list("")).map(({ name }) => name);
-  return piecesIn(names).reduce((newest, { to }) => Math.max(newest, to), 0);
+  return segmentsIn(names).reduce((newest, { to }) => Math.max(newest, to), 0);
 }
 
 /** Returns the first version of the new cluster: the old one has given none at or above it. */

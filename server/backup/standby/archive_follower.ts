@@ -20,22 +20,26 @@
  */
 import {
   ArchiveError,
-  type FollowedRoute,
-  followRoute,
+  type FetchedRoute,
+  fetchRoute,
   planRoute,
   versionMax,
   versionName,
 } from "../../../storage/mod.ts";
-import { replayTermsOf, type StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import {
+  replayTermsOf,
+  shardCallMsMax,
+  type StandbyState,
+  type StepSpan,
+} from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import type { StepSpan } from "./import_feed.ts";
-import type { ReplayPlace } from "./promotion_check.ts";
+import type { ReplayPosition } from "./promotion_check.ts";
 import { hasUnusedPendingLog, PromotionRun } from "./promotion_run.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { historyBytesMax } from "./kept_history.ts";
-import { impatientStore } from "./timeline_end.ts";
+import { historyBytesMax } from "./replay_history.ts";
+import { withCallTimeout } from "./timeline_end.ts";
 import type { FollowerConfig } from "./follower_config.ts";
-import { askMsMax, catchUp, nothing, ShardImports } from "./shard_imports.ts";
+import { catchUp, emptySpan, ShardImports } from "./shard_imports.ts";
 import { ShardRelease } from "./shard_release.ts";
 import { StepImport } from "./step_import.ts";
 
@@ -120,7 +124,7 @@ export class ArchiveFollower {
         following?.historyFrom ?? following?.target ?? 0
       ),
     );
-    await this.#imports.end("none", { span: nothing });
+    await this.#imports.end("none", { span: emptySpan });
   }
 
   /** Backfills indexes, or sweeps claims, for a short time. Returns false if there is no such work. */
@@ -142,7 +146,7 @@ export class ArchiveFollower {
   }
 
   /** Takes the next step of a standby. Returns false once it has moved to another timeline. */
-  async #replay(standby: StandbyState, place: ReplayPlace): Promise<boolean> {
+  async #replay(standby: StandbyState, place: ReplayPosition): Promise<boolean> {
     const { branches } = this.#config;
     const limit = this.#limitOf(standby);
     const mayBranch = limit > 0 && standby.pendingLog === undefined;
@@ -157,7 +161,7 @@ export class ArchiveFollower {
 
   #beginPromotion(standby: StandbyState): PromotionRun {
     const { promotion, store, clock, signal } = this.#config;
-    const advance = (place: ReplayPlace, to: number) => this.#advance(standby, place, to);
+    const advance = (place: ReplayPosition, to: number) => this.#advance(standby, place, to);
     return new PromotionRun({ ...promotion, store, clock, signal, advance });
   }
 
@@ -178,7 +182,9 @@ export class ArchiveFollower {
   async #begin(): Promise<boolean> {
     const { shards } = this.#config;
     const isOnItsOwn = async () => {
-      await catchUp(this.#config, { deadlineMs: this.#config.clock.monotonicMs() + askMsMax });
+      await catchUp(this.#config, {
+        deadlineMs: this.#config.clock.monotonicMs() + shardCallMsMax,
+      });
       return shards.some(({ replica: { following } }) => following === undefined);
     };
     if (!await isOnItsOwn()) {
@@ -195,7 +201,7 @@ export class ArchiveFollower {
   /** Brings the next step into all shards, up to `limit` at most. Returns false if the archive has none. */
   async #advance(
     standby: StandbyState,
-    { position, target }: ReplayPlace,
+    { position, target }: ReplayPosition,
     limit: number,
   ): Promise<boolean> {
     const to = Math.max(target, limit);
@@ -226,12 +232,12 @@ export class ArchiveFollower {
   async #findRoute(
     folder: string,
     { from, to, isEnding }: StepSpan & { readonly isEnding: boolean },
-  ): Promise<FollowedRoute | undefined> {
+  ): Promise<FetchedRoute | undefined> {
     const { store, clock, pace } = this.#config;
     // A promotion also takes a backup that no log segment follows.
     if (from > 0 && !isEnding) {
       const after = `${folder}log/${versionName(from)}~`;
-      const later = await impatientStore(store, clock).list(`${folder}log/`, { after });
+      const later = await withCallTimeout(store, clock).list(`${folder}log/`, { after });
       if (later.length === 0) return this.#gap = undefined;
       const isSoon = clock.monotonicMs() < (this.#gap?.retryAtMs ?? 0) && !pace.isHurried;
       if (isSoon) return undefined;
@@ -255,7 +261,7 @@ export class ArchiveFollower {
   }
 
   /** Notes that the archive continues, but not from a version. The pause between attempts doubles. */
-  #noteGap({ reached, leftOut }: Pick<FollowedRoute, "reached" | "leftOut">): void {
+  #noteGap({ reached, leftOut }: Pick<FetchedRoute, "reached" | "leftOut">): void {
     const pauseMs = Math.min(2 * (this.#gap?.pauseMs ?? lookMs / 2), gapLookMs);
     const cause = leftOut.at(0) ?? "a log segment is missing";
     const gap = reached === 0 ? "no usable full backup" : `a gap after ${timeOf(reached)}`;
@@ -263,7 +269,7 @@ export class ArchiveFollower {
     this.#gap = { reason, pauseMs, retryAtMs: this.#config.clock.monotonicMs() + pauseMs };
   }
 
-  #fetch(folder: string, span: { from: number; to: number }): Promise<FollowedRoute> {
+  #fetch(folder: string, span: { from: number; to: number }): Promise<FetchedRoute> {
     const { store, scratch, clock, signal, progress } = this.#config;
     // An interrupted step must reach its target again, perhaps through a backup.
     const targets = this.#config.shards.map(({ replica }) => replica.following?.target ?? 0);
@@ -271,7 +277,7 @@ export class ArchiveFollower {
     const logBytesMax = this.#imports.historyFrom === undefined
       ? undefined
       : this.#config.historyBytesMax ?? historyBytesMax;
-    return followRoute({ store, folder, ...span, logBytesMax, logEndMin }, {
+    return fetchRoute({ store, folder, ...span, logBytesMax, logEndMin }, {
       scratch,
       clock,
       signal,

@@ -6,34 +6,19 @@
 import type { Feature } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { ObjectStore, Scratch } from "../../../storage/mod.ts";
-import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
-import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
-import type { VersionGiver } from "../../../sharding/shard/replica/given_versions.ts";
-import type { GroupCalls, GroupView } from "../../../sharding/shard/rpc/group_calls.ts";
-import type { Leader } from "../../../sharding/shard/replica/leader.ts";
-import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import type { Replica } from "../../../sharding/shard/replica/replica.ts";
-import type { ReplayedData } from "./replayed_data.ts";
-import type { PromotionMeans } from "./promotion_run.ts";
+import type {
+  FollowingShard,
+  NextTimeline,
+  PeerCalls,
+  ReplayedData,
+  ShardMap,
+  StandbyState,
+  VersionOracle,
+} from "../../../sharding/backup/mod.ts";
+import type { PromotionContext } from "./promotion_run.ts";
 import type { RetryScopeStore } from "./record_import.ts";
 import type { ReplayPace } from "./replay_pace.ts";
 import type { TimelineBranches } from "./timeline_branches.ts";
-
-/** A shard, as the worker uses it. */
-export interface FollowingShard {
-  readonly replica: Pick<
-    Replica,
-    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
-  >;
-  readonly leader: Pick<Leader, "run" | "runStep">;
-  /** Makes one attempt to bring `replica` up to date with the shard's leader. */
-  catchUp(options: { readonly deadlineMs: number }): Promise<void>;
-}
-
-/** A shard whose leader can be called. */
-export interface StandbyShard extends FollowingShard {
-  readonly group: GroupView;
-}
 
 /** Work on a step, for whoever waits. */
 export interface FollowerProgress {
@@ -49,10 +34,10 @@ export interface FollowerConfig {
   /** See `ImportFeedConfig`. */
   readonly importSizeBytes?: number;
   readonly clusterId: string;
-  readonly calls: Pick<GroupCalls, "retry">;
+  readonly calls: Pick<PeerCalls, "retry">;
   readonly data: ReplayedData;
   /** The source of versions if there are several shards. */
-  readonly oracle: VersionGiver | undefined;
+  readonly oracle: VersionOracle | undefined;
   readonly store: ObjectStore;
   readonly scratch: Scratch;
   readonly clock: Clock;
@@ -62,13 +47,13 @@ export interface FollowerConfig {
   readonly signal: AbortSignal;
   readonly progress: FollowerProgress;
   readonly pace: ReplayPace;
-  readonly promotion: PromotionMeans;
+  readonly promotion: PromotionContext;
   /** Without it the worker stays on its timeline. */
   readonly branches?: Pick<TimelineBranches, "find"> & {
     /** Commits the move to another timeline, which the next worker replays. */
     follow(next: NextTimeline, position: number): Promise<void>;
   };
-  /** Replaces the default of `kept_history.ts`. */
+  /** Replaces the default of `replay_history.ts`. */
   readonly historyBytesMax?: number;
   readonly retryScope: RetryScopeStore;
   /** Returns the state as this node knows it now; undefined once the replay has ended. */

@@ -8,27 +8,23 @@
 import { type Clock, DiskError } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
-  type FollowedRoute,
-  followRoute,
+  type FetchedRoute,
+  fetchRoute,
   type ObjectStore,
-  PieceMerge,
   planRoute,
   type Scratch,
+  SegmentMerge,
   selectPendingLogs,
   StorageError,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import type {
-  PromotionRefusal,
-  ReplayTarget,
-  StandbyState,
-} from "../../../sharding/cluster/state/standby_state.ts";
-import { endingStore } from "../ending_store.ts";
+import type { PromotionRefusal, ReplayTarget, StandbyState } from "../../../sharding/backup/mod.ts";
+import { abortableStore } from "../abortable_store.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { endBeyond, impatientStore, successorsOf, timelineEnd } from "./timeline_end.ts";
+import { endBeyond, successorsOf, timelineEnd, withCallTimeout } from "./timeline_end.ts";
 
 /** What the shards of a standby have. */
-export interface ReplayPlace {
+export interface ReplayPosition {
   /** All shards have everything up to this version. */
   readonly position: number;
   /** The end of a step that was begun, which must be completed; otherwise the position. */
@@ -42,7 +38,7 @@ export interface CheckRequest {
   readonly scratch: Scratch;
   readonly clock: Clock;
   readonly standby: Pick<StandbyState, "past" | "pendingLog" | "until" | "isPaused">;
-  readonly place: ReplayPlace;
+  readonly place: ReplayPosition;
   readonly target: ReplayTarget;
   /** False if a member is too old to read a pending log. */
   readonly readsPendingLog: boolean;
@@ -74,7 +70,8 @@ interface Walk {
 }
 
 /** The warning about a primary that was seen to archive. */
-export const stillWriting = "the primary is still writing to the archive: stop it, or the two " +
+export const stillWritingWarning =
+  "the primary is still writing to the archive: stop it, or the two " +
   "clusters diverge and its later writes are lost";
 
 /** Segments that cannot be read in this time are judged by their names. The replay itself reads them all. */
@@ -140,7 +137,7 @@ class PromotionCheck {
 
   constructor(request: CheckRequest) {
     this.#request = request;
-    this.#store = impatientStore(request.store, request.clock);
+    this.#store = withCallTimeout(request.store, request.clock);
     this.#reaches = request.place.position;
   }
 
@@ -222,10 +219,11 @@ class PromotionCheck {
     unusable: readonly { name: string; base: number; end: number }[];
   }> {
     const { standby: { past, pendingLog, until }, place, readsPendingLog } = this.#request;
-    const viewOf = (name: string): ObjectStore => withPendingLog(this.#store, { past, name });
+    const viewOf = (name: string): ObjectStore =>
+      withPendingLog(this.#store, { timeline: past, name });
     const chosen = pendingLog === undefined ? this.#store : viewOf(pendingLog);
     if (until !== undefined) return { store: chosen, unusable: [] };
-    const { selected, ambiguous } = await selectPendingLogs(this.#store, { past });
+    const { selected, ambiguous } = await selectPendingLogs(this.#store, { timeline: past });
     const next = pendingLog === undefined && readsPendingLog
       ? selected.find(({ base }) => place.target <= base)
       : undefined;
@@ -296,8 +294,8 @@ class PromotionCheck {
     const request = { folder: `${past}/`, from, to };
     try {
       return await runScratchJob(async () => {
-        const ending = endingStore(store, signal);
-        const route = await followRoute({ ...request, store: ending }, { scratch, clock, signal });
+        const ending = abortableStore(store, signal);
+        const route = await fetchRoute({ ...request, store: ending }, { scratch, clock, signal });
         try {
           const hasWrites = !seeksWrite || await this.#containsWrite(route, from);
           return { reached: route.reached, hasWrites, damage: route.leftOut.at(0) };
@@ -314,11 +312,11 @@ class PromotionCheck {
     }
   }
 
-  async #containsWrite({ steps, changes }: FollowedRoute, after: number): Promise<boolean> {
+  async #containsWrite({ steps, changes }: FetchedRoute, after: number): Promise<boolean> {
     const declared = [...changes?.drops ?? [], ...changes?.declarations ?? []];
     if (declared.some(({ version }) => version > after)) return true;
     const { scratch, clock } = this.#request;
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "newest" });
+    const merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "newest" });
     const hasEntry = merge.cursor !== undefined;
     merge.close();
     return hasEntry;

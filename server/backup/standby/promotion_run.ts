@@ -9,31 +9,31 @@
  */
 import { type Clock, errorText } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, pendingBase, versionMax } from "../../../storage/mod.ts";
-import { defaultTarget } from "../../../sharding/cluster/state/standby_control.ts";
-import type {
-  Promotion,
-  PromotionDecision,
-  ReplayTarget,
-  StandbyState,
-} from "../../../sharding/cluster/state/standby_state.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
+import {
+  defaultTarget,
+  pause,
+  type Promotion,
+  type PromotionDecision,
+  type ReplayTarget,
+  ShardError,
+  type StandbyState,
+} from "../../../sharding/backup/mod.ts";
 import {
   type Assessment,
   lostWrites,
   refusalOf,
-  type ReplayPlace,
-  stillWriting,
+  type ReplayPosition,
+  stillWritingWarning,
 } from "./promotion_check.ts";
-import { impatientStore, laterEnd, timelineEnd, type TimelinePosition } from "./timeline_end.ts";
+import { laterEnd, timelineEnd, type TimelinePosition, withCallTimeout } from "./timeline_end.ts";
 
 /** What a promotion needs from the worker's node. */
-export interface PromotionMeans {
+export interface PromotionContext {
   /** Tells whether the promotion is that of a switchover: the standby has the primary's last commit. */
   isSwitchover(): boolean;
   /** Returns true if a pending log continues the timeline. The next worker reads it. @throws {ArchiveError} */
   selectPendingLog(place: { readonly position: number; readonly to: number }): Promise<boolean>;
-  assess(place: ReplayPlace, target: ReplayTarget): Promise<Assessment>;
+  assess(place: ReplayPosition, target: ReplayTarget): Promise<Assessment>;
   /** Commits a decision, and waits until this node has applied it. */
   decide(number: number, decision: PromotionDecision): Promise<void>;
   /** Returns to the timeline after a refused promotion, and waits until this node has applied that. */
@@ -43,12 +43,12 @@ export interface PromotionMeans {
 }
 
 /** Dependencies of a {@linkcode PromotionRun}. */
-export interface PromotionRunConfig extends PromotionMeans {
+export interface PromotionRunConfig extends PromotionContext {
   readonly store: ObjectStore;
   readonly clock: Clock;
   readonly signal: AbortSignal;
   /** Replays one step up to a version at most. Returns false if the archive has none. */
-  advance(place: ReplayPlace, to: number): Promise<boolean>;
+  advance(place: ReplayPosition, to: number): Promise<boolean>;
 }
 
 const retryMs = 1_000;
@@ -70,7 +70,7 @@ export class PromotionRun {
   }
 
   /** Takes the next step. Returns true once the shards are to be released. Otherwise the state must be read again. */
-  async step(standby: StandbyState, place: ReplayPlace): Promise<boolean> {
+  async step(standby: StandbyState, place: ReplayPosition): Promise<boolean> {
     const { promotion } = standby;
     if (promotion?.leftBehind !== undefined) {
       if (place.position === place.target) return true;
@@ -107,14 +107,14 @@ export class PromotionRun {
   /** Returns false if there is nothing more to replay. */
   async #replay(
     { past, promotion }: StandbyState,
-    { place, target }: { readonly place: ReplayPlace; readonly target: ReplayTarget },
+    { place, target }: { readonly place: ReplayPosition; readonly target: ReplayTarget },
   ): Promise<boolean> {
     const { store, clock, advance, selectPendingLog } = this.#config;
     const { position } = place;
     let goal = typeof target === "number" ? target : place.target;
     // The replay's own calls have no time limit, so this also finds an archive that does not respond.
     if (target === "latest" || position < goal) {
-      this.#end ??= (await timelineEnd(impatientStore(store, clock), { past, position })).end;
+      this.#end ??= (await timelineEnd(withCallTimeout(store, clock), { past, position })).end;
     }
     if (target === "latest") goal = Math.max(goal, this.#end ?? 0, promotion?.reaches ?? 0);
     const to = target === "latest" ? versionMax : goal;
@@ -126,7 +126,7 @@ export class PromotionRun {
   async #conclude(
     { promotion }: StandbyState,
     { place, target, failure }: {
-      readonly place: ReplayPlace;
+      readonly place: ReplayPosition;
       readonly target: ReplayTarget;
       readonly failure: string | undefined;
     },
@@ -164,7 +164,7 @@ export class PromotionRun {
 /** Tells whether a standby has selected a pending log, and replayed nothing of it. */
 export function hasUnusedPendingLog(
   { pendingLog, until }: StandbyState,
-  { target }: ReplayPlace,
+  { target }: ReplayPosition,
 ): boolean {
   return until === undefined && pendingLog !== undefined && target <= pendingBase(pendingLog);
 }
@@ -184,5 +184,5 @@ export async function finalReport(
   const to = target === "latest" && lost.length === 0 ? await laterEnd(store, timeline) : undefined;
   if (to === undefined) return { lost, warnings };
   const late = lostWrites({ from: timeline.position, to }, "they arrived during the promotion");
-  return { lost: [late.reason], warnings: [...new Set([...warnings, stillWriting])] };
+  return { lost: [late.reason], warnings: [...new Set([...warnings, stillWritingWarning])] };
 }

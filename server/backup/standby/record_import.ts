@@ -7,27 +7,31 @@
  *
  * @module
  */
-import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import {
-  type RetryScope,
-  retryScopeId,
-  retryScopeOf,
-} from "../../../sharding/cluster/state/retry_scope.ts";
-import { importedName, type ImportedWrite } from "../../../sharding/shard/commands/import.ts";
-import { isClientRecord, requestTreeKey } from "../../../sharding/shard/model/request_memory.ts";
 import { type Clock, latin1Bytes } from "../../../storage/env/mod.ts";
 import {
   EntryKind,
-  type FollowedRoute,
-  isFull,
-  mergeRecords,
-  PieceMerge,
+  type FetchedRoute,
+  isBaseBackup,
+  mergeIdempotencyRecords,
   requestMemoryMicros,
   type Scratch,
+  SegmentMerge,
   versionMax,
 } from "../../../storage/mod.ts";
+import {
+  type GateSources,
+  importedName,
+  type ImportedWrite,
+  isClientRecord,
+  isInUse,
+  type MetaCommand,
+  type ReplayedData,
+  requestTreeKey,
+  type RetryScope,
+  retryScopeId,
+  retryScopeOf,
+  whyUnavailable,
+} from "../../../sharding/backup/mod.ts";
 import {
   coverageKey,
   decodeCoverage,
@@ -35,7 +39,6 @@ import {
   type RecordCoverage,
 } from "../record_coverage.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import type { ReplayedData } from "./replayed_data.ts";
 
 /** The retry scope in the meta group. */
 export interface RetryScopeStore {
@@ -83,13 +86,13 @@ export function retryScopeStore(
 /** Passes the records of a route above `from` to `add`, and then the marker. */
 export async function importRecords(
   config: RecordImportConfig,
-  route: FollowedRoute,
+  route: FetchedRoute,
   { from, add }: { readonly from: number; add(write: ImportedWrite): Promise<void> },
 ): Promise<void> {
   const { scratch, clock, signal, retryScope } = config;
   if (!await retryScope.enable()) return;
   const coverage = await coverageAfter(config, route, from);
-  using merge = await runScratchJob(() => mergeRecords(route.steps, { scratch, clock }));
+  using merge = await runScratchJob(() => mergeIdempotencyRecords(route.steps, { scratch, clock }));
   let lastKey = coverageKey;
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
     if (count % recordsPerTurn === 0) {
@@ -133,17 +136,17 @@ export async function chooseRetryScope(
 /** Returns the standby's coverage once it has imported a route. */
 async function coverageAfter(
   config: RecordImportConfig,
-  route: FollowedRoute,
+  route: FetchedRoute,
   position: number,
 ): Promise<RecordCoverage> {
   const spans = await coverageEntries(config, route);
   const marker = await markerAt(config, position);
-  const { piece } = route.steps[0].fetched;
+  const { segment } = route.steps[0].fetched;
   const scope = spans.at(-1)?.scope;
   // A former primary has its own records, and a full backup has the tables with all of them.
   const hasOwn = marker === undefined && scope?.id === config.retryScope.get().id;
   let from = hasOwn ? 0 : marker?.from ?? position;
-  let to = isFull(piece) ? piece.to : position;
+  let to = isBaseBackup(segment) ? segment.to : position;
   for (const span of spans) {
     if (span.from > to) from = span.from;
     to = Math.max(to, span.to);
@@ -154,7 +157,7 @@ async function coverageAfter(
 /** Returns the coverage entries for the last ten minutes of a route, oldest first. */
 async function coverageEntries(
   { scratch, clock }: RecordImportConfig,
-  { steps, reached }: FollowedRoute,
+  { steps, reached }: FetchedRoute,
 ): Promise<(RecordCoverage & { readonly to: number })[]> {
   // A route can end within a segment, below the version of its entry.
   const uncut = steps.map(({ fetched, after }) => ({
@@ -164,7 +167,7 @@ async function coverageEntries(
   }));
   const range = { start: coverageKey, end: `${coverageKey}\0` };
   using merge = await runScratchJob(() =>
-    PieceMerge.open(uncut, { scratch, clock, keeps: "all", range })
+    SegmentMerge.open(uncut, { scratch, clock, keeps: "all", range })
   );
   const spans: (RecordCoverage & { readonly to: number })[] = [];
   for (; merge.cursor !== undefined; merge.next()) {

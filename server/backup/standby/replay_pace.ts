@@ -4,7 +4,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
+import { pause } from "../../../sharding/backup/mod.ts";
 
 const hurriedPollMs = 50;
 

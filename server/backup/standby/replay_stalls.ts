@@ -13,15 +13,15 @@
 import type { Clock, Logger } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
-  isFull,
+  isBaseBackup,
   listPendingLogs,
   type ObjectStore,
-  type Piece,
+  type Segment,
 } from "../../../storage/mod.ts";
-import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import type { StandbyState } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { branchesOf, type TimelineBranches } from "./timeline_branches.ts";
-import { impatientStore, successorsOf, timelineEnd } from "./timeline_end.ts";
+import { successorsOf, timelineEnd, withCallTimeout } from "./timeline_end.ts";
 
 /** The state of the replay at one look. */
 export interface WatchedReplay {
@@ -82,7 +82,7 @@ export class ReplayStalls {
   /** Examines the archive and the progress of the replay. */
   async look(store: ObjectStore, replay: WatchedReplay): Promise<void> {
     try {
-      this.set("archive", await this.#look(impatientStore(store, this.#clock), replay));
+      this.set("archive", await this.#look(withCallTimeout(store, this.#clock), replay));
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
       this.set("archive", error.message);
@@ -97,7 +97,7 @@ export class ReplayStalls {
     }
     const { ahead, obstacle } = replay.branches ?? {};
     if (ahead !== undefined || obstacle !== undefined) return obstacle;
-    const { pieces, end } = await timelineEnd(store, { past, position });
+    const { segments, end } = await timelineEnd(store, { past, position });
     const [successor] = await successorsOf(store, { past, end });
     if (successor !== undefined) {
       // A paused or delayed worker has not looked for it yet.
@@ -106,18 +106,18 @@ export class ReplayStalls {
       return `The archive has the newer timeline ${successor.name} since ` +
         `${timeOf(successor.beganAt)}: create a new standby to follow it`;
     }
-    if (position === 0 && !pieces.some(isFull)) {
+    if (position === 0 && !segments.some(isBaseBackup)) {
       return `The archive has no full backup of timeline ${past} to start from`;
     }
     const logs = await listPendingLogs(store, past);
-    this.#noteEnd(Math.max(end, ...logs.map((log) => log.end)), { pieces, versionNow });
+    this.#noteEnd(Math.max(end, ...logs.map((log) => log.end)), { segments, versionNow });
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#grownAtMs > Math.max(silenceMsMin, 1.5 * Math.min(...this.#segmentsMs))) {
       return `The archive has received nothing since ${timeOf(this.#end)}: the primary may be ` +
         "down, unable to archive, or replaced by one with another archive";
     }
     const progress = `${position} ${replay.doneBytes}`;
-    if (progress !== this.#progress || !isDue(replay, pieces)) this.#movedAtMs = nowMs;
+    if (progress !== this.#progress || !isDue(replay, segments)) this.#movedAtMs = nowMs;
     this.#progress = progress;
     if (nowMs - this.#movedAtMs <= silenceMsMin) return undefined;
     return "Replay makes no progress, although the archive has newer segments";
@@ -125,14 +125,17 @@ export class ReplayStalls {
 
   #noteEnd(
     end: number,
-    { pieces, versionNow }: { readonly pieces: readonly Piece[]; readonly versionNow: number },
+    { segments, versionNow }: {
+      readonly segments: readonly Segment[];
+      readonly versionNow: number;
+    },
   ): void {
     if (end <= this.#end) return;
     // Only the first look relies on the clocks of both clusters.
     const ageMs = this.#end === 0 ? Math.max(0, versionNow - end) / 1_000 : 0;
     this.#grownAtMs = this.#clock.monotonicMs() - ageMs;
     this.#end = end;
-    const newest = pieces.find(({ to, job }) => to === end && job === undefined);
+    const newest = segments.find(({ to, job }) => to === end && job === undefined);
     if (newest !== undefined) this.#segmentsMs = [this.#segmentsMs[1], (end - newest.from) / 1_000];
   }
 }
@@ -140,11 +143,11 @@ export class ReplayStalls {
 /** Tells whether the archive has something that the standby should replay now. */
 function isDue(
   { standby: { delayMs, isPaused }, position, versionNow }: WatchedReplay,
-  pieces: readonly Piece[],
+  segments: readonly Segment[],
 ): boolean {
   const limit = delayMs === 0 ? Infinity : versionNow - delayMs * 1_000;
   return isPaused !== true &&
-    pieces.some((piece) =>
-      piece.to > position && piece.to <= limit && (position > 0 || isFull(piece))
+    segments.some((segment) =>
+      segment.to > position && segment.to <= limit && (position > 0 || isBaseBackup(segment))
     );
 }

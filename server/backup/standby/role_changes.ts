@@ -5,15 +5,19 @@
  */
 import type { Clock, Random } from "../../../storage/env/mod.ts";
 import type { TimelineParent } from "../../../storage/mod.ts";
-import { featureRefusal, isInUse } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import type { NewTimeline, StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
-import { offerOf } from "../../../sharding/router/transaction_steps.ts";
-import { isFollowing } from "../../../sharding/shard/commands/following.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { whyUnconfirmed } from "../../../sharding/cluster/features.ts";
-import { newPastName } from "../archiving/log_shipping.ts";
+import {
+  featureRefusal,
+  type GateSources,
+  isFollowing,
+  isInUse,
+  type MetaCommand,
+  type NewTimeline,
+  offerOf,
+  ShardError,
+  type StandbyState,
+  whyUnconfirmed,
+} from "../../../sharding/backup/mod.ts";
+import { newTimelineName } from "../archiving/log_shipping.ts";
 import type { FollowerConfig } from "./follower_config.ts";
 import { catchUp } from "./shard_imports.ts";
 
@@ -84,6 +88,6 @@ export function timelineAfter(
     promotedAt,
     ...takeover && { switchoverId: takeover.id },
   };
-  const archives = targets.map((target) => ({ target, past: newPastName(promotedAt, random) }));
+  const archives = targets.map((target) => ({ target, past: newTimelineName(promotedAt, random) }));
   return { parent, archives, archiverId };
 }

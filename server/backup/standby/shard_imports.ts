@@ -4,21 +4,22 @@
  * @module
  */
 import { type Catalog, type Declared, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
-import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import type { ImportedWrite, ImportEnd } from "../../../sharding/shard/commands/import.ts";
-import type { Following } from "../../../sharding/shard/commands/following.ts";
-import { noKeys } from "../../../sharding/shard/commands/footprint.ts";
-import { valueBodyStart } from "../../../sharding/shard/model/value.ts";
-import { ImportFeed, type StepSpan } from "./import_feed.ts";
-import type { ReplayPlace } from "./promotion_check.ts";
-import { StandbyIndexes } from "./standby_indexes.ts";
+import {
+  type Following,
+  type ImportedWrite,
+  type ImportEnd,
+  ImportFeed,
+  shardCallMsMax,
+  ShardError,
+  StandbyIndexes,
+  type StepSpan,
+  valueBodyStart,
+} from "../../../sharding/backup/mod.ts";
+import type { ReplayPosition } from "./promotion_check.ts";
 import type { FollowerConfig } from "./follower_config.ts";
 
-/** The time limit of one request to a shard. */
-export const askMsMax = 5_000;
 /** The span of an import that belongs to no step. */
-export const nothing: StepSpan = { from: 0, to: 0 };
+export const emptySpan: StepSpan = { from: 0, to: 0 };
 
 /** The imports of one worker. */
 export class ShardImports {
@@ -47,9 +48,9 @@ export class ShardImports {
     return this.#config.shards[0].replica.horizons.catalog?.declarations ?? [];
   }
 
-  async place(): Promise<ReplayPlace> {
-    const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
-    const place = await replayPlace(this.#config, { deadlineMs });
+  async place(): Promise<ReplayPosition> {
+    const deadlineMs = this.#config.clock.monotonicMs() + shardCallMsMax;
+    const place = await replayPosition(this.#config, { deadlineMs });
     if (place !== undefined) return place;
     throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
   }
@@ -91,7 +92,7 @@ export class ShardImports {
     // Only the leader of the first shard may.
     signal.throwIfAborted();
     if (oracle === undefined) return shards[0].replica.drawAbove(version);
-    await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + askMsMax });
+    await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + shardCallMsMax });
   }
 
   get versionNow(): number {
@@ -111,20 +112,11 @@ export async function catchUp(
   );
 }
 
-/** Waits until a replica on this node has applied all that its leader has committed. */
-export async function applyCommitted(
-  { leader, group }: Pick<RoutedShard, "leader" | "group">,
-  options: { readonly deadlineMs: number },
-): Promise<void> {
-  const { index } = await leader.reads.readIndex({ version: 0, keys: noKeys }, options);
-  await group.whenApplied(index, options);
-}
-
 /** Returns what all shards have; undefined once one was released. @throws {ShardError} */
-export async function replayPlace(
+export async function replayPosition(
   config: Pick<FollowerConfig, "shards" | "calls">,
   options: { readonly deadlineMs: number },
-): Promise<ReplayPlace | undefined> {
+): Promise<ReplayPosition | undefined> {
   await catchUp(config, options);
   const places = config.shards.map(({ replica }) => replica.following)
     .filter((following): following is Following => following !== undefined);

@@ -4,23 +4,26 @@
  * @module
  */
 import { ArchiveError, type Catalog, emptyCatalog, hasLinks } from "../../../storage/mod.ts";
-import { isBeingBuilt } from "../../../sharding/shard/model/declarations.ts";
-import { isFollowing } from "../../../sharding/shard/commands/following.ts";
 import {
   catalogOf,
+  enforcedIndexes,
+  type FollowingShard,
+  type ImportFeed,
+  indexWarnings,
+  isBeingBuilt,
+  isFollowing,
   keepingsAt,
+  pause,
+  pausedRuleWarning,
   restoredJournal,
-} from "../../../sharding/shard/model/catalog_journal.ts";
-import { withNewPast } from "../../../sharding/shard/conflicts/settings.ts";
-import type { ImportFeed } from "./import_feed.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
+  shardCallMsMax,
+  withNewPast,
+} from "../../../sharding/backup/mod.ts";
 import { chooseRetryScope } from "./record_import.ts";
-import { indexWarnings, pausedText } from "../restore/restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
-import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
-import { impatientStore } from "./timeline_end.ts";
-import type { FollowerConfig, FollowingShard } from "./follower_config.ts";
-import { askMsMax, catchUp, nothing, type ShardImports } from "./shard_imports.ts";
+import { withCallTimeout } from "./timeline_end.ts";
+import type { FollowerConfig } from "./follower_config.ts";
+import { catchUp, emptySpan, type ShardImports } from "./shard_imports.ts";
 
 const builtLookMs = 25;
 
@@ -61,7 +64,7 @@ export class ShardRelease {
     const span = released && { from: released.after, to: released.before - 1 };
     const catalog = span && this.#releasedCatalog(span.from);
     await this.#imports.end(this.#isLossless ? "takeover" : "release", {
-      span: span ?? nothing,
+      span: span ?? emptySpan,
       feeds: this.#followers(),
       catalog,
     });
@@ -141,12 +144,12 @@ export class ShardRelease {
       onAttempt("indexes are being built");
       await pause(builtLookMs, { clock, signal });
       signal.throwIfAborted();
-      await catchUp(this.#config, { deadlineMs: clock.monotonicMs() + askMsMax });
+      await catchUp(this.#config, { deadlineMs: clock.monotonicMs() + shardCallMsMax });
     }
     await end(
       [
         "the cluster no longer follows an archive",
-        ...this.#pausedAt(position).map(pausedText),
+        ...this.#pausedAt(position).map(pausedRuleWarning),
         ...indexWarnings(shards[0].replica.horizons.catalog),
       ].join("; "),
       position,
@@ -156,7 +159,7 @@ export class ShardRelease {
   /** Returns the newest version in the archive. The old cluster may have told clients of it. */
   async #newestArchived(): Promise<number> {
     try {
-      return await newestVersion(impatientStore(this.#config.store, this.#config.clock));
+      return await newestVersion(withCallTimeout(this.#config.store, this.#config.clock));
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
       return 0;

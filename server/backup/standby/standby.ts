@@ -20,44 +20,47 @@ import {
   removeFolder,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import { type AdminOutcome, refused } from "../../../sharding/cluster/state/member.ts";
-import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import {
-  type FollowRequest,
-  type NewTimeline,
-  type PromotionRefusal,
-  replayTermsOf,
-  type StandbyChange,
-  type StandbyState,
-} from "../../../sharding/cluster/state/standby_state.ts";
-import {
+  type AdminOutcome,
   type ClusterRole,
-  replayOf,
-  roleOf,
-  startingStandby,
-} from "../../../sharding/cluster/state/cluster_role.ts";
-import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import type { VersionGiver } from "../../../sharding/shard/replica/given_versions.ts";
-import {
-  type GroupCalls,
+  type ClusterState,
+  type FeatureSources,
+  type FollowRequest,
+  type GateSources,
   type GroupView,
+  isInUse,
   jsonKind,
-} from "../../../sharding/shard/rpc/group_calls.ts";
-import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import type { ReplicaView } from "../../../sharding/shard/replica/replica_view.ts";
-import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import { type FeatureSources, knownOlderMember } from "../../../sharding/cluster/features.ts";
+  knownOlderMember,
+  type MetaCommand,
+  type MetaProposer,
+  type NewTimeline,
+  type NodeIdentity,
+  pause,
+  type PeerCalls,
+  type PromotionRefusal,
+  refused,
+  replayOf,
+  replayTermsOf,
+  type ReplicaView,
+  roleOf,
+  ShardError,
+  type ShardMap,
+  type StandbyChange,
+  type StandbyShard,
+  type StandbyState,
+  startingStandby,
+  unbuiltIndexes,
+  unlessAborted,
+  untilStopped,
+  type VersionOracle,
+  whyUnavailable,
+} from "../../../sharding/backup/mod.ts";
 import { ArchiveFollower } from "./archive_follower.ts";
-import type { FollowerConfig, FollowerProgress, StandbyShard } from "./follower_config.ts";
-import { catchUp, replayPlace } from "./shard_imports.ts";
+import type { FollowerConfig, FollowerProgress } from "./follower_config.ts";
+import { catchUp, replayPosition } from "./shard_imports.ts";
 import { neverArchived } from "../restore/archived_configuration.ts";
-import { endingStore, unlessAborted } from "../ending_store.ts";
+import { abortableStore } from "../abortable_store.ts";
 import { lazyStore } from "../lazy_store.ts";
-import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
 import { assessPromotion } from "./promotion_check.ts";
 import { finalReport } from "./promotion_run.ts";
 import { retryScopeStore } from "./record_import.ts";
@@ -75,8 +78,7 @@ import { findSource, type OpenedArchive } from "./standby_source.ts";
 import { StartupDelay } from "./startup_delay.ts";
 import { enableTimelinesForAll, rejoinShards, timelineAfter } from "./role_changes.ts";
 import { TimelineBranches } from "./timeline_branches.ts";
-import { impatientStore } from "./timeline_end.ts";
-import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
+import { withCallTimeout } from "./timeline_end.ts";
 
 /** Opens the store of an archive by its URL. @throws {ArchiveError} */
 export type OpenArchive = (url: string) => Promise<OpenedArchive>;
@@ -90,7 +92,7 @@ export interface FollowedArchive {
 
 /** Dependencies of a {@linkcode Standby}. */
 export interface StandbyConfig {
-  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly machine: ClusterState;
   readonly control: MetaProposer & {
     refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
   };
@@ -106,8 +108,8 @@ export interface StandbyConfig {
   readonly map: ShardMap;
   /** All shards, as this node knows them. */
   readonly replica: ReplicaView;
-  readonly oracle: VersionGiver | undefined;
-  readonly calls: GroupCalls;
+  readonly oracle: VersionOracle | undefined;
+  readonly calls: PeerCalls;
   readonly channel: FeatureSources["channel"];
   readonly metaGroup: GateSources["metaGroup"];
   readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
@@ -204,9 +206,9 @@ export class Standby {
       sources: config,
       directory: `${config.directory}/${checkFolder}`,
       standby: () => this.#state,
-      isToFollow: () => this.#isToFollow,
-      open: (url) => endingStore(this.#storeOf(url), this.#stopping.signal),
-      place: (options) => replayPlace(config, options),
+      isStartingStandby: () => this.#isToFollow,
+      open: (url) => abortableStore(this.#storeOf(url), this.#stopping.signal),
+      place: (options) => replayPosition(config, options),
       reach: (version, options) => this.reach(version, options),
       commit: (command, options) => this.#commit(command, options),
     });
@@ -267,7 +269,7 @@ export class Standby {
     this.#delay.stop();
     this.#stopping.abort(new ShardError("stopped", "Cannot check: the node is shutting down"));
     this.#aborter.abort();
-    await this.#commands.inTurn(() => Promise.resolve());
+    await this.#commands.withScratchLock(() => Promise.resolve());
     await this.#running;
   }
 
@@ -565,7 +567,7 @@ export class Standby {
   async #tidy(): Promise<void> {
     const { disk, clock, directory, logger } = this.#config;
     try {
-      await this.#commands.inTurn(() => removeFolder({ disk, clock, directory }));
+      await this.#commands.withScratchLock(() => removeFolder({ disk, clock, directory }));
     } catch (error) {
       logger.log("warn", "standby_folder_left", { directory, reason: errorText(error) });
     }
@@ -609,7 +611,7 @@ export class Standby {
     const standby = replayOf(machine.state);
     const group = firstGroup();
     if (standby === undefined || group === undefined) return;
-    const store = endingStore(this.#storeOf(standby.from), signal);
+    const store = abortableStore(this.#storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
     const worker = group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax;
     await rejoinShards(standby, { ...this.#config, worker });
@@ -634,14 +636,16 @@ export class Standby {
       archive: { url: standby.from, store },
       other: follow === undefined || follow.url === standby.from
         ? undefined
-        : { url: follow.url, store: endingStore(this.#storeOf(follow.url), signal) },
+        : { url: follow.url, store: abortableStore(this.#storeOf(follow.url), signal) },
     });
     let leftBehind: readonly string[] = [];
     const isSwitchover = (): boolean => this.#state?.isSwitchover === true;
     const polling = new AbortController();
     const follower = new ArchiveFollower({
       ...this.#config,
-      store: pendingLog === undefined ? store : withPendingLog(store, { past, name: pendingLog }),
+      store: pendingLog === undefined
+        ? store
+        : withPendingLog(store, { timeline: past, name: pendingLog }),
       signal,
       scratch,
       worker,
@@ -690,7 +694,7 @@ export class Standby {
         polling.abort();
         await polled;
         const omitted = position === undefined ? undefined : await metadata.finish(position);
-        const { lost, warnings } = await finalReport(impatientStore(store, clock), {
+        const { lost, warnings } = await finalReport(withCallTimeout(store, clock), {
           ...{ past, position: position ?? 0, leftBehind },
           promotion: machine.state.standby?.promotion,
         });
@@ -742,7 +746,7 @@ export class Standby {
   /** Looks for the reasons of a stall that the worker does not see, until the signal is aborted. */
   async #watch(store: ObjectStore, signal: AbortSignal, branches: TimelineBranches): Promise<void> {
     const { clock, replica } = this.#config;
-    const ending = endingStore(store, signal);
+    const ending = abortableStore(store, signal);
     for (;;) {
       await pause(watchPeriodMs, { clock, signal });
       const standby = this.#state;

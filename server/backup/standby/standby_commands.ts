@@ -14,32 +14,32 @@ import {
   removeFolder,
   withSelectedLogs,
 } from "../../../storage/mod.ts";
-import { FeatureGate, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
-import { type AdminOutcome, refused } from "../../../sharding/cluster/state/member.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
 import {
+  type AdminOutcome,
   beingPromoted,
   defaultTarget,
+  FeatureGate,
+  type GateSources,
+  type MetaCommand,
+  type MetaProposer,
   notStandby,
-  type StandbyControlChange,
-} from "../../../sharding/cluster/state/standby_control.ts";
-import {
   type PromotionRefusal,
+  refused,
   type ReplayTarget,
+  type StandbyControlChange,
   type StandbyState,
-} from "../../../sharding/cluster/state/standby_state.ts";
+  whyUnavailable,
+} from "../../../sharding/backup/mod.ts";
 import { versionOfWallTime } from "../archived_offsets.ts";
 import {
   type Assessment,
   assessPromotion,
   exactTime,
   refusalOf,
-  type ReplayPlace,
-  stillWriting,
+  type ReplayPosition,
+  stillWritingWarning,
 } from "./promotion_check.ts";
-import { impatientStore, laterEnd } from "./timeline_end.ts";
+import { laterEnd, withCallTimeout } from "./timeline_end.ts";
 
 interface Deadline {
   readonly deadlineMs: number;
@@ -56,11 +56,11 @@ export interface StandbyCommandsConfig {
   /** Returns the state as this node knows it. */
   standby(): StandbyState | undefined;
   /** Tells whether the cluster is configured as a standby, and has not started following. */
-  isToFollow(): boolean;
+  isStartingStandby(): boolean;
   /** A failure to open the archive is reported by the store's calls. */
   open(url: string): ObjectStore;
   /** Returns what all shards have; undefined once one was released. */
-  place(options: Deadline): Promise<ReplayPlace | undefined>;
+  place(options: Deadline): Promise<ReplayPosition | undefined>;
   reach(version: number, options: Deadline): Promise<number>;
   commit(command: MetaCommand, options: Deadline): Promise<AdminOutcome>;
 }
@@ -186,7 +186,7 @@ export class StandbyCommands {
   }
 
   /** Runs work that needs the scratch folder, after all such work before it. */
-  inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+  withScratchLock<Result>(work: () => Promise<Result>): Promise<Result> {
     const result = this.#scratchUse.then(work);
     this.#scratchUse = result.catch(() => {});
     return result;
@@ -194,7 +194,7 @@ export class StandbyCommands {
 
   /** The refusal in a cluster that follows no archive. */
   get #absence(): PromotionRefusal {
-    return this.#config.isToFollow() ? notStarted : notStandby;
+    return this.#config.isStartingStandby() ? notStarted : notStandby;
   }
 
   /** Older members know only a promotion that cannot be refused, so the replay comes first. */
@@ -230,7 +230,7 @@ export class StandbyCommands {
     const target = await this.#targetOf(request, { standby, store });
     if (typeof target === "object") return target;
     const readsPendingLog = this.#gate.isAvailable("configurationImport");
-    const assessment = await this.inTurn(async () => {
+    const assessment = await this.withScratchLock(async () => {
       const scratch = openScratch({ disk, directory });
       try {
         const means = { store, scratch, clock };
@@ -244,7 +244,7 @@ export class StandbyCommands {
     const notes: string[] = [];
     const isWatched = archiveEnd !== undefined && standby.until === undefined && !request.rehearsal;
     if (isWatched && await this.#isGrowing(store, { past: standby.past, position: archiveEnd })) {
-      warnings.push(stillWriting);
+      warnings.push(stillWritingWarning);
     } else if (isWatched && clock.wallMicros() - archiveEnd < idleSilenceMicrosMax) {
       notes.push(
         "the primary may be idle rather than stopped: an idle one archives once a minute, and " +
@@ -279,8 +279,8 @@ export class StandbyCommands {
     const { micros: wallMicros, isTime, mayBeCommitTime } = to;
     if (isTime !== true) return wallMicros;
     try {
-      const view = await withSelectedLogs(impatientStore(store, this.#config.clock));
-      return await versionOfWallTime(view, { wallMicros, mayBeCommitTime, past: standby.past });
+      const view = await withSelectedLogs(withCallTimeout(store, this.#config.clock));
+      return await versionOfWallTime(view, { wallMicros, mayBeCommitTime, timeline: standby.past });
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
       const reason = `Cannot translate the time, so give a versionstamp: ${error.message}`;
@@ -296,7 +296,7 @@ export class StandbyCommands {
     const { clock } = this.#config;
     const isRecent = clock.wallMicros() - timeline.position < recentMicros;
     const endMs = clock.monotonicMs() + (isRecent ? watchMs : 0);
-    while (await laterEnd(impatientStore(store, clock), timeline) === undefined) {
+    while (await laterEnd(withCallTimeout(store, clock), timeline) === undefined) {
       if (clock.monotonicMs() >= endMs) return false;
       await clock.sleep(watchStepMs);
     }

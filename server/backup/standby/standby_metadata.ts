@@ -12,28 +12,32 @@ import {
   selectPendingLogs,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import { emptyAccess, type MadeToken } from "../../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
+  emptyAccess,
+  type GateSources,
   inheritedFeatures,
+  isConfirmed,
+  isInUse,
+  knownOlderMember,
+  type MadeToken,
+  type MetaCommand,
   nothingImported,
+  pause,
+  replayOf,
+  ShardError,
+  type StandbyState,
+  unlessAborted,
+  whyUnavailable,
   withImport,
-} from "../../../sharding/cluster/state/imported_configuration.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import { replayOf } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { pause } from "../../../sharding/shard/model/pause.ts";
-import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import { isConfirmed, knownOlderMember } from "../../../sharding/cluster/features.ts";
+} from "../../../sharding/backup/mod.ts";
 import {
   type ArchivedConfiguration,
   neverArchived,
   readConfiguration,
   tokenReport,
 } from "../restore/archived_configuration.ts";
-import { storeWithin, unlessAborted } from "../ending_store.ts";
+import { wrapStore } from "../abortable_store.ts";
 
 /** Dependencies of {@linkcode StandbyMetadata}. */
 export type StandbyMetadataConfig = GateSources & {
@@ -67,7 +71,7 @@ export class StandbyMetadata {
 
   constructor(config: StandbyMetadataConfig) {
     this.#config = config;
-    this.#store = storeWithin(config.store, (call) => this.#request(call));
+    this.#store = wrapStore(config.store, (call) => this.#request(call));
   }
 
   /** Keeps the configuration of a standby current, until the signal is aborted. */
@@ -103,7 +107,7 @@ export class StandbyMetadata {
   ): Promise<boolean> {
     const { standby: { past, pendingLog, until }, commit } = this.#config;
     if (pendingLog !== undefined || until !== undefined) return false;
-    const { selected } = await selectPendingLogs(this.#store, { past });
+    const { selected } = await selectPendingLogs(this.#store, { timeline: past });
     // After the base, this standby may have applied the writes of another cluster.
     const log = selected.find(({ base }) => position <= base && base < to);
     // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.

@@ -4,18 +4,18 @@
  * @module
  */
 import {
+  listTimelineRecords,
   type ObjectStore,
-  pasts,
   planRoute,
+  readInventory,
   selectPendingLogs,
-  surveyArchive,
   unrelatedTimelines,
   versionMax,
   versionName,
   whyNotLatest,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import type { FollowRequest } from "../../../sharding/cluster/state/standby_state.ts";
+import type { FollowRequest } from "../../../sharding/backup/mod.ts";
 import { versionOfWallTime } from "../archived_offsets.ts";
 import { idleMicrosMax } from "./timeline_end.ts";
 
@@ -38,11 +38,14 @@ export async function findSource(
   Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
 > {
   if (asked === undefined) return await findPast(archive, { past, freeBytes });
-  const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
+  const { selected, ambiguous } = await selectPendingLogs(archive.store, {
+    timeline: past,
+    choice,
+  });
   const store = selected.reduce(withPendingLog, archive.store);
-  const only = choice === undefined ? past : selected.at(0)?.past ?? past;
+  const only = choice === undefined ? past : selected.at(0)?.timeline ?? past;
   const until = isWallTime === true
-    ? await versionOfWallTime(store, { wallMicros: asked, mayBeCommitTime, past: only })
+    ? await versionOfWallTime(store, { wallMicros: asked, mayBeCommitTime, timeline: only })
     : asked;
   const found = await findPast({ store }, { past: only, until, freeBytes });
   if ("reason" in found) return found;
@@ -53,7 +56,7 @@ export async function findSource(
         "name that ankylo restore --dry-run lists",
     );
   }
-  const log = selected.find(({ past, base }) => past === found.past && base < reached);
+  const log = selected.find(({ timeline, base }) => timeline === found.past && base < reached);
   return { ...found, ...log && { pendingLog: log.name } };
 }
 
@@ -66,7 +69,9 @@ async function findPast(
     readonly freeBytes: number;
   },
 ): Promise<Pick<FollowRequest, "past" | "until"> | { code: string; reason: string }> {
-  const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
+  const names = past === undefined
+    ? (await listTimelineRecords(store)).map(({ name }) => name)
+    : [past];
   if (names.length === 0) return notCovered("The archive contains no cluster yet");
   if (until === undefined) {
     const [name] = names;
@@ -131,7 +136,10 @@ async function rivalTimelines(
 
 /** Returns the version that another timeline must reach to count as running beside this one. */
 async function concurrentFrom(store: ObjectStore, folder: string): Promise<number> {
-  const surveyed = await surveyArchive(store, { prefix: folder });
-  const reach = surveyed.find((one) => one.folder === folder)?.reach ?? [];
-  return Math.max(reach.at(0)?.from ?? 1, (reach.at(-1)?.to ?? 0) - idleMicrosMax);
+  const surveyed = await readInventory(store, { prefix: folder });
+  const restorableSpans = surveyed.find((one) => one.folder === folder)?.restorableSpans ?? [];
+  return Math.max(
+    restorableSpans.at(0)?.from ?? 1,
+    (restorableSpans.at(-1)?.to ?? 0) - idleMicrosMax,
+  );
 }

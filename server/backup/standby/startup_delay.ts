@@ -13,15 +13,14 @@ import {
   PeriodicTask,
   type RunResult,
 } from "../../../storage/env/mod.ts";
-import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import type { ClusterState, StandbyState } from "../../../sharding/backup/mod.ts";
 import type { StandbyCommands } from "./standby_commands.ts";
 
 /** Dependencies of a {@linkcode StartupDelay}. */
 export interface StartupDelayConfig {
   /** The setting of this node. */
   readonly delayMs: number;
-  readonly machine: Pick<MetaMachine, "state">;
+  readonly machine: Pick<ClusterState, "state">;
   readonly commands: Pick<StandbyCommands, "change">;
   readonly clock: Clock;
   readonly logger: Logger;

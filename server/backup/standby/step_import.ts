@@ -12,41 +12,49 @@ import {
   type Drop,
   emptyCatalog,
   EntryKind,
-  type FollowedRoute,
+  type FetchedRoute,
   hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
-  isFull,
-  type Piece,
-  PieceMerge,
+  isBaseBackup,
   type RetentionRule,
+  type Segment,
+  SegmentMerge,
 } from "../../../storage/mod.ts";
-import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { type Command, encodeCommand } from "../../../sharding/shard/commands/command.ts";
-import { importedName, type ImportedWrite } from "../../../sharding/shard/commands/import.ts";
-import { noKeys } from "../../../sharding/shard/commands/footprint.ts";
-import { catalogOf, shortened } from "../../../sharding/shard/model/catalog_journal.ts";
-import { treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import { type Links, linksOf, mayRenew } from "../../../sharding/shard/conflicts/settings.ts";
-import type { RetentionTerm } from "../../../sharding/shard/model/retention_rules.ts";
 import {
+  archivedDeclarations,
+  catalogOf,
+  claimWrites,
+  type Command,
+  encodeCommand,
   encodeTombstone,
+  enforcedIndexes,
+  type EntryBatch,
+  type FollowingShard,
+  importedName,
+  type ImportedWrite,
+  type Links,
+  linksOf,
+  mayRenew,
+  noKeys,
+  ReplayedChanges,
+  type RetentionTerm,
+  shardCallMsMax,
+  ShardError,
+  shortened,
+  type StandbyState,
   TombstoneCause,
+  treeKeyOf,
+  userKeyOf,
   valueExpiry,
   withLaterExpiry,
-} from "../../../sharding/shard/model/value.ts";
-import { archivedJournal } from "../archived_journal.ts";
+} from "../../../sharding/backup/mod.ts";
 import { importRecords } from "./record_import.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
-import { historyStartOf, stepsWithin } from "./kept_history.ts";
-import { ReplayedChanges } from "./replayed_changes.ts";
-import type { EntryBatch } from "./replayed_data.ts";
-import { claimWrites } from "./standby_indexes.ts";
-import type { FollowerConfig, FollowingShard } from "./follower_config.ts";
-import { askMsMax, type ShardImports } from "./shard_imports.ts";
+import { historyStartOf, stepsWithin } from "./replay_history.ts";
+import type { FollowerConfig } from "./follower_config.ts";
+import type { ShardImports } from "./shard_imports.ts";
 
 /**
  * Without change records, a longer step brings only the newest write of each key: its history begins at the step's end. An idle cluster
@@ -70,10 +78,10 @@ export class StepImport {
 
   /** Brings what a route has above `from` into all shards. */
   async run(
-    route: FollowedRoute,
+    route: FetchedRoute,
     { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
   ): Promise<void> {
-    const { steps, reached, note, changes } = route;
+    const { steps, reached, metadata, changes } = route;
     const catalog = this.#catalogAfter(route, from);
     // What is imported lies below the versions of its commands.
     if (reached >= this.#imports.versionNow) await this.#imports.drawAbove(reached);
@@ -89,10 +97,10 @@ export class StepImport {
     const add = this.#adderFor(isIndexing ? current : emptyCatalog);
     const links = linksOf(current);
     if (!isWhole) {
-      const { piece } = steps[0].fetched;
+      const { segment } = steps[0].fetched;
       await this.#importWrites(stepsWithin(steps, { after: 0, to: cut }), {
         from,
-        first: isFull(piece) ? piece : undefined,
+        first: isBaseBackup(segment) ? segment : undefined,
         keeps: "newest",
         // History shows what was dropped later.
         drops: changes?.drops.filter(({ version }) => version <= cut),
@@ -119,7 +127,7 @@ export class StepImport {
       await this.#imports.end("cut", cut < reached ? { span: { from, to: cut } } : {});
       this.#imports.beginStep({ from, to: reached });
     }
-    if (note !== undefined) await this.#setRules(note.rules, isWhole);
+    if (metadata !== undefined) await this.#setRules(metadata.rules, isWhole);
     const abandoned = Math.min(this.#config.standby()?.branch?.abandonedThrough ?? 0, reached);
     // A watch from before a failover may have seen lost writes, so a later switchover must not revive it.
     if (this.#imports.historyFrom !== undefined && abandoned > this.#imports.historyFrom) {
@@ -136,14 +144,14 @@ export class StepImport {
    * worker before has brought only the newest write, older ones cannot follow it.
    */
   #cutOf(
-    { steps, reached }: FollowedRoute,
+    { steps, reached }: FetchedRoute,
     { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
   ): number {
     if (this.#imports.historyFrom !== undefined) {
       const start = historyStartOf(steps, this.#config.historyBytesMax);
       return Math.min(reached, Math.max(from, this.#imports.historyFrom, start));
     }
-    const isWhole = !isBegun && steps.every(({ fetched }) => fetched.piece.job === undefined) &&
+    const isWhole = !isBegun && steps.every(({ fetched }) => fetched.segment.job === undefined) &&
       reached - from <= historyMicrosMax;
     return isWhole ? from : reached;
   }
@@ -162,8 +170,8 @@ export class StepImport {
   }
 
   /** Returns the catalog at the end of a route, with its new drops; undefined if the shards have that. */
-  #catalogAfter({ steps, changes }: FollowedRoute, from: number): Catalog | undefined {
-    const isAnew = isFull(steps[0].fetched.piece);
+  #catalogAfter({ steps, changes }: FetchedRoute, from: number): Catalog | undefined {
+    const isAnew = isBaseBackup(steps[0].fetched.segment);
     const hasAny = this.#config.shards.some(({ replica }) =>
       replica.horizons.catalog !== undefined
     );
@@ -186,15 +194,15 @@ export class StepImport {
     const { journal } = this.#imports;
     const before = isAnew ? [] : journal.filter(({ version }) => version <= from);
     const drops = changes?.drops.filter(({ version }) => version > from) ?? [];
-    return { ...catalogOf(shortened([...before, ...archivedJournal(changes)], from)), drops };
+    return { ...catalogOf(shortened([...before, ...archivedDeclarations(changes)], from)), drops };
   }
 
   async #importWrites(
-    steps: FollowedRoute["steps"],
+    steps: FetchedRoute["steps"],
     { from, first, keeps, drops, links, add }: {
       readonly from: number;
       /** Set if the steps begin with a full backup, which replaces what is here. */
-      readonly first?: Piece;
+      readonly first?: Segment;
       readonly keeps: "newest" | "all";
       readonly drops: readonly Drop[] | undefined;
       readonly links: Links | undefined;
@@ -204,7 +212,7 @@ export class StepImport {
     const { scratch, clock, signal } = this.#config;
     const standby = this.#config.standby();
     const merge = await runScratchJob(() =>
-      PieceMerge.open(steps, { scratch, clock, keeps, drops })
+      SegmentMerge.open(steps, { scratch, clock, keeps, drops })
     );
     const own = first && this.#ownKeys();
     const bury = (treeKey: string): Promise<void> => add(tombstoneOf(treeKey, first?.to ?? 0));
@@ -270,7 +278,7 @@ export class StepImport {
       for (const { prefix, isRetired } of replica.horizons.rules) {
         if (!isRetired && !isWanted(prefix)) await this.#setRule(leader, prefix, undefined);
       }
-      for (const rule of wanted) await this.#setRule(leader, rule.prefix, termOf(rule));
+      for (const rule of wanted) await this.#setRule(leader, rule.prefix, retentionTermOf(rule));
     }
     this.#rules = text;
   }
@@ -287,12 +295,12 @@ export class StepImport {
       probe: () => {},
       // The same rule twice is one.
       isRemembered: true,
-    }, { deadlineMs: this.#config.clock.monotonicMs() + askMsMax });
+    }, { deadlineMs: this.#config.clock.monotonicMs() + shardCallMsMax });
   }
 }
 
 /** Returns the term of a rule. */
-export function termOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
+export function retentionTermOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
   return retentionMicros === undefined
     ? { kind: "versions", versionCount }
     : { kind: "duration", retentionMicros };

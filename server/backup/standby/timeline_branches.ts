@@ -11,19 +11,19 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
-  followRoute,
+  fetchRoute,
+  listTimelineRecords,
   type ObjectStore,
-  type Past,
-  pasts,
-  PieceMerge,
   planRoute,
   type Scratch,
+  SegmentMerge,
   type TimelineParent,
+  type TimelineRecord,
 } from "../../../storage/mod.ts";
-import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
+import type { NextTimeline } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { endBeyond, impatientStore } from "./timeline_end.ts";
+import { endBeyond, withCallTimeout } from "./timeline_end.ts";
 
 /** An archive, and the URL that opens it. */
 export interface NamedArchive {
@@ -67,10 +67,11 @@ export async function branchesOf(
   { url: from, store }: NamedArchive,
   timeline: string,
 ): Promise<readonly Branch[]> {
-  const all: readonly Pick<Past, "name" | "parent" | "answersPromotions">[] = await pasts(store, {
-    since: timeline,
-    isLenient: true,
-  });
+  const all: readonly Pick<TimelineRecord, "name" | "parent" | "answersPromotions">[] =
+    await listTimelineRecords(store, {
+      since: timeline,
+      isLenient: true,
+    });
   const isPrompt = all.some((past) => past.name === timeline && past.answersPromotions === true);
   const waitMs = isPrompt ? graceMs : olderGraceMs;
   return all.flatMap(({ name, parent }) =>
@@ -103,7 +104,7 @@ export class TimelineBranches {
 
   constructor(config: TimelineBranchesConfig) {
     this.#config = config;
-    this.#store = impatientStore(config.archive.store, config.clock);
+    this.#store = withCallTimeout(config.archive.store, config.clock);
   }
 
   /** The result of the last poll. */
@@ -163,7 +164,7 @@ export class TimelineBranches {
     const found = await branchesOf({ ...archive, store: this.#store }, timeline);
     if (found.length > 0 || other === undefined) return found;
     try {
-      return await branchesOf({ ...other, store: impatientStore(other.store, clock) }, timeline);
+      return await branchesOf({ ...other, store: withCallTimeout(other.store, clock) }, timeline);
     } catch (error) {
       // An outdated `--follow` must not stop the replay.
       if (error instanceof ArchiveError) return [];
@@ -192,9 +193,9 @@ export class TimelineBranches {
       const span = { from: Math.max(from, step.from), to: Math.min(to, step.to) };
       const isEmpty = await runScratchJob(async () => {
         await using opened = new AsyncDisposableStack();
-        const route = await followRoute({ ...request, ...span }, { scratch, clock });
+        const route = await fetchRoute({ ...request, ...span }, { scratch, clock });
         opened.defer(() => route.remove());
-        const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest" });
+        const merge = await SegmentMerge.open(route.steps, { scratch, clock, keeps: "newest" });
         opened.defer(() => merge.close());
         while (merge.cursor !== undefined && merge.cursor.version <= from) merge.next();
         const { declarations = [], drops = [] } = route.changes ?? {};

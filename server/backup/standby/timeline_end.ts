@@ -6,18 +6,18 @@
 import {
   ArchiveError,
   fetchManifest,
-  isFull,
-  listPast,
+  isBaseBackup,
   listPendingLogs,
+  listSegments,
+  listTimelineRecords,
   type ObjectStore,
-  type Past,
-  pasts,
-  type Piece,
-  pieceName,
+  type Segment,
+  segmentName,
+  type TimelineRecord,
 } from "../../../storage/mod.ts";
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import { storeWithin } from "../ending_store.ts";
+import { wrapStore } from "../abortable_store.ts";
 
 /** A timeline, and the version up to which a standby has replayed it. */
 export interface TimelinePosition {
@@ -28,7 +28,7 @@ export interface TimelinePosition {
 /** The end of a timeline, as its listing shows it. */
 export interface TimelineEnd {
   /** The segments and backups that end at or after the position. */
-  readonly pieces: readonly Piece[];
+  readonly segments: readonly Segment[];
   /** The newest version in them; 0 if there is none. */
   readonly end: number;
 }
@@ -48,10 +48,10 @@ const answerMsMax = 10_000;
 export const idleMicrosMax = 120_000_000;
 
 /** Returns a store whose calls fail with `store_unavailable` after ten seconds. */
-export function impatientStore(store: ObjectStore, clock: Clock): ObjectStore {
+export function withCallTimeout(store: ObjectStore, clock: Clock): ObjectStore {
   const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
   const failure = (): ArchiveError => new ArchiveError("store_unavailable", message);
-  return storeWithin(
+  return wrapStore(
     store,
     (call) => withTimeLimit(call(), { clock, limitMs: answerMsMax, failure }),
   );
@@ -67,15 +67,15 @@ export async function timelineEnd(
   store: ObjectStore,
   { past, position }: TimelinePosition,
 ): Promise<TimelineEnd> {
-  const { pieces } = await listPast(store, `${past}/`, { above: Math.max(0, position - 1) });
-  if (pieces.length === 0 && position > 0) {
+  const { segments } = await listSegments(store, `${past}/`, { above: Math.max(0, position - 1) });
+  if (segments.length === 0 && position > 0) {
     throw new ArchiveError(
       "store_unavailable",
       `The archive no longer contains timeline ${past} up to ${timeOf(position)}, which was ` +
         "replayed from it: it may be unmounted, emptied or replaced by an older copy",
     );
   }
-  return { pieces, end: endOf(pieces) };
+  return { segments, end: endOf(segments) };
 }
 
 /** Returns the end of a timeline, or the position if that is later. @throws {ArchiveError} */
@@ -83,8 +83,8 @@ export async function endBeyond(
   store: ObjectStore,
   { past, position }: TimelinePosition,
 ): Promise<number> {
-  const { pieces } = await listPast(store, `${past}/`, { above: position });
-  return Math.max(position, endOf(pieces));
+  const { segments } = await listSegments(store, `${past}/`, { above: position });
+  return Math.max(position, endOf(segments));
 }
 
 /** Returns the end of a timeline and its pending logs, if the archive can be read and continues beyond the position. */
@@ -115,25 +115,26 @@ export async function successorsOf(
   store: ObjectStore,
   { past, end }: { readonly past: string; readonly end: number },
 ): Promise<readonly Successor[]> {
-  const all: readonly (Partial<Past> & Pick<Past, "name" | "beganAt">)[] = await pasts(store, {
-    since: past,
-    isLenient: true,
-  });
+  const all: readonly (Partial<TimelineRecord> & Pick<TimelineRecord, "name" | "beganAt">)[] =
+    await listTimelineRecords(store, {
+      since: past,
+      isLenient: true,
+    });
   const own = all.find(({ name }) => name === past);
   const successors: Successor[] = [];
   for (const { name, beganAt, clusterId, origin, parent } of all) {
     // Names begin with the time, and a bucket's lifecycle rule may have deleted the timeline's own record.
     const isLater = own?.clusterId === undefined ? name > past : beganAt > own.beganAt;
     if (!isLater) continue;
-    const { pieces } = await listPast(store, `${name}/`, { above: end });
+    const { segments } = await listSegments(store, `${name}/`, { above: end });
     const isSameCluster = origin === past ||
       (clusterId !== undefined && clusterId === own?.clusterId);
     const hasReplaced = end < (parent?.promotedAt ?? beganAt) + idleMicrosMax &&
       (isSameCluster || parent !== undefined || end <= beganAt ||
         !await beganEmpty(store, { name, beganAt }));
-    if (hasReplaced || (isSameCluster && pieces.length > 0)) {
+    if (hasReplaced || (isSameCluster && segments.length > 0)) {
       const branch = parent?.timeline === past && { branchVersion: parent.version };
-      successors.push({ name, beganAt, end: Math.max(beganAt, endOf(pieces)), ...branch });
+      successors.push({ name, beganAt, end: Math.max(beganAt, endOf(segments)), ...branch });
     }
   }
   return successors;
@@ -142,13 +143,13 @@ export async function successorsOf(
 /** Tells whether a timeline is known to have no older writes. A restore and a promotion preserve versions. */
 async function beganEmpty(
   store: ObjectStore,
-  { name, beganAt }: Pick<Past, "name" | "beganAt">,
+  { name, beganAt }: Pick<TimelineRecord, "name" | "beganAt">,
 ): Promise<boolean> {
-  const { pieces } = await listPast(store, `${name}/`);
-  const [first] = pieces.filter(isFull).sort((left, right) => left.to - right.to);
+  const { segments } = await listSegments(store, `${name}/`);
+  const [first] = segments.filter(isBaseBackup).sort((left, right) => left.to - right.to);
   if (first === undefined) return false;
   try {
-    const { tables } = await fetchManifest(pieceName(first), store);
+    const { tables } = await fetchManifest(segmentName(first), store);
     return tables.every(({ meta }) => meta.oldestVersion >= beganAt);
   } catch (error) {
     if (error instanceof ArchiveError) return false;
@@ -156,6 +157,6 @@ async function beganEmpty(
   }
 }
 
-function endOf(pieces: readonly Piece[]): number {
-  return pieces.reduce((end, { to }) => Math.max(end, to), 0);
+function endOf(segments: readonly Segment[]): number {
+  return segments.reduce((end, { to }) => Math.max(end, to), 0);
 }

@@ -13,22 +13,24 @@ import {
   PeriodicTask,
   type RunResult,
 } from "../../../storage/env/mod.ts";
-import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
-import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
-import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import type { NextTimeline } from "../../../sharding/cluster/state/role_transitions.ts";
-import type { SwitchoverState } from "../../../sharding/cluster/state/switchover_state.ts";
-import { endingStore } from "../ending_store.ts";
+import {
+  type ClusterState,
+  type GateSources,
+  type MetaCommand,
+  type NextTimeline,
+  roleOf,
+  type SwitchoverState,
+} from "../../../sharding/backup/mod.ts";
+import { abortableStore } from "../abortable_store.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { OpenArchive } from "../standby/standby.ts";
 import { branchesOf } from "../standby/timeline_branches.ts";
-import { impatientStore } from "../standby/timeline_end.ts";
+import { withCallTimeout } from "../standby/timeline_end.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Rejoin}. */
 export type RejoinConfig = GateSources & {
-  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly machine: ClusterState;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The archives of this node. */
@@ -116,8 +118,8 @@ export class Rejoin {
     for (const url of new Set([...archiveUrls, followUrl, archive])) {
       if (url === undefined || open === undefined) continue;
       try {
-        const ending = endingStore((await open(url)).store, this.#stopping.signal);
-        const branches = await branchesOf({ url, store: impatientStore(ending, clock) }, timeline);
+        const ending = abortableStore((await open(url)).store, this.#stopping.signal);
+        const branches = await branchesOf({ url, store: withCallTimeout(ending, clock) }, timeline);
         const found = branches.find(({ parent }) => parent.switchoverId === id);
         if (found !== undefined) return found.next;
         findings.push(`it is not in ${url}`);

@@ -7,30 +7,30 @@
  */
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type Catalog, hasLinks } from "../../../storage/mod.ts";
-import { featureRefusal, isInUse } from "../../../sharding/cluster/feature_gate.ts";
-import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
-import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import { replayOf, roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
-import type { MetaCommand, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import {
-  lastSwitchoverId,
-  switchoverObstacle,
-} from "../../../sharding/cluster/state/role_transitions.ts";
-import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
-import type {
-  SwitchoverChange,
-  SwitchoverState,
-} from "../../../sharding/cluster/state/switchover_state.ts";
-import { offerOf } from "../../../sharding/router/transaction_steps.ts";
-import type { WriteFence } from "../../../sharding/shard/model/write_fence.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { answerMsMax, resharding } from "../../../sharding/shard/model/failures.ts";
-import type { Leader } from "../../../sharding/shard/replica/leader.ts";
-import {
-  type GroupCalls,
+  answerMsMax,
+  type ArchiveState,
+  endWarningsOf,
+  featureRefusal,
   type GroupView,
+  isInUse,
   jsonKind,
-} from "../../../sharding/shard/rpc/group_calls.ts";
+  lastSwitchoverId,
+  type MetaCommand,
+  type MetaProposer,
+  type MetaState,
+  offerOf,
+  type PeerCalls,
+  replayOf,
+  resharding,
+  roleOf,
+  ShardError,
+  type ShardLeader,
+  type SwitchoverChange,
+  switchoverObstacle,
+  type SwitchoverState,
+  type WriteFence,
+} from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import { Rejoin, type RejoinConfig } from "./rejoin.ts";
@@ -51,13 +51,13 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
     refreshAccess(options: Deadline): Promise<void>;
     nowMicros(): number;
   };
-  readonly calls: GroupCalls;
+  readonly calls: PeerCalls;
   readonly clock: Clock;
   readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
   readonly hasRootToken: boolean;
   readonly standby: Pick<Standby, "here" | "reach" | "isIndexing" | "isRejoining">;
   /** Returns the leaders of all shards, wherever they are. */
-  leaders(): readonly Pick<Leader, "runStep">[];
+  leaders(): readonly ShardLeader[];
   catalog(): Catalog | undefined;
   /** Tells whether a shard still follows an archive. */
   isFollowing(): boolean;

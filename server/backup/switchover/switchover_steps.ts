@@ -5,10 +5,7 @@
  *
  * @module
  */
-import type {
-  SwitchoverState,
-  SwitchoverTarget,
-} from "../../../sharding/cluster/state/switchover_state.ts";
+import type { SwitchoverState, SwitchoverTarget } from "../../../sharding/backup/mod.ts";
 
 /** A step on the primary. */
 export type PrimaryStep =

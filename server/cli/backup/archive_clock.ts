@@ -6,7 +6,7 @@
 import {
   distinctVersions,
   type ObjectStore,
-  type SurveyedPast,
+  type TimelineInventory,
   translateTime,
 } from "../../node/mod.ts";
 import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
@@ -31,7 +31,7 @@ const notedMicrosMin = 1_000;
  */
 export async function placeTime(
   store: ObjectStore,
-  past: SurveyedPast,
+  past: TimelineInventory,
   asked: { readonly text: string; readonly version: number },
 ): Promise<PlacedTime> {
   const text = asked.text.trim();
@@ -47,7 +47,7 @@ export async function placeTime(
   if (!isMoved && isSingle) return { version };
   // Commands print commit times in these forms, to be pasted.
   const isCommitTime = time % 1_000 !== 0 && [localTimeText(time), timeText(time)].includes(text);
-  if (isCommitTime && past.reach.some(({ from, to }) => from <= time && time <= to)) {
+  if (isCommitTime && past.restorableSpans.some(({ from, to }) => from <= time && time <= to)) {
     const wall = isMoved ? `; as a time of day it is ${choice(version)}` : "";
     const clockNote = `the cluster's clock was changed: ${text} is taken as a commit time${wall}`;
     return { version: time, clockNote };

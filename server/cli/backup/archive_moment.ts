@@ -4,12 +4,12 @@
  * @module
  */
 import {
-  getPoint,
+  getRestorePoint,
+  listRestorePoints,
+  listTimelineRecords,
   type ObjectStore,
-  pasts as readPasts,
-  points,
-  surveyArchive,
-  type SurveyedPast,
+  readInventory,
+  type TimelineInventory,
   unrelatedTimelines,
   whyNotLatest,
 } from "../../node/mod.ts";
@@ -45,7 +45,7 @@ export interface OpenArchive {
 /** A moment that the archive has. */
 export interface FoundMoment extends PlacedTime {
   /** The past that has it; its folder ends with "/". */
-  readonly past: SurveyedPast;
+  readonly past: TimelineInventory;
 }
 
 /**
@@ -56,9 +56,11 @@ export interface FoundMoment extends PlacedTime {
  */
 export async function surveyPasts(
   { store, past, own }: OpenArchive,
-): Promise<readonly SurveyedPast[]> {
-  const pasts = await surveyArchive(store, { prefix: past === undefined ? "" : `${past}/` });
-  const isOwn = ({ folder }: SurveyedPast) => folder === `${own}/`;
+): Promise<readonly TimelineInventory[]> {
+  const pasts = await readInventory(store, {
+    prefix: past === undefined ? "" : `${past}/`,
+  });
+  const isOwn = ({ folder }: TimelineInventory) => folder === `${own}/`;
   return [...pasts.filter((other) => !isOwn(other)), ...pasts.filter(isOwn)];
 }
 
@@ -74,10 +76,12 @@ export async function findMoment(
 ): Promise<FoundMoment> {
   const { store, target } = archive;
   let asked = readMoment(text, Date.now());
-  const pasts = (await surveyPasts(archive)).filter(({ reach }) => reach.length > 0);
+  const pasts = (await surveyPasts(archive)).filter(({ restorableSpans }) =>
+    restorableSpans.length > 0
+  );
   if (pasts.length === 0) {
     // Its error says more, if the archive began without a key.
-    await readPasts(store);
+    await listTimelineRecords(store);
     const place = archive.past ?? "it";
     const message = `Cannot restore from ${target}: there is no complete full backup in ${place}`;
     throw new UncoveredError(message);
@@ -85,17 +89,24 @@ export async function findMoment(
   if (asked.kind === "version" && asked.name !== undefined) {
     const { name } = asked;
     for (const { folder } of pasts) {
-      if (await getPoint(store, folder, name) !== undefined) asked = { kind: "point", name };
+      if (await getRestorePoint(store, folder, name) !== undefined) asked = { kind: "point", name };
     }
   }
   if (asked.kind !== "point") await refuseShadowed(archive, pasts, text);
   if (asked.kind === "latest") {
-    const past = pasts.find(({ folder }) => folder === `${archive.own}/`) ?? latestOf(pasts);
-    const end = endOf(past.reach);
+    const past = pasts.find(({ folder }) => folder === `${archive.own}/`) ??
+      latestOf(pasts);
+    const end = endOf(past.restorableSpans);
     // A quiet cluster writes once a minute.
-    const isAlive = ({ reach }: SurveyedPast) => endOf(reach) > end - quietMicros;
-    const isBeside = ({ reach }: SurveyedPast) => endOf(reach) > past.reach[0].from;
-    refuseDoubt(archive, past, pasts.filter((other) => isAlive(other) && isBeside(other)));
+    const isAlive = ({ restorableSpans }: TimelineInventory) =>
+      endOf(restorableSpans) > end - quietMicros;
+    const isBeside = ({ restorableSpans }: TimelineInventory) =>
+      endOf(restorableSpans) > past.restorableSpans[0].from;
+    refuseDoubt(
+      archive,
+      past,
+      pasts.filter((other) => isAlive(other) && isBeside(other)),
+    );
     const unrelated = await unrelatedTo(archive, past);
     if (unrelated.length > 0) {
       const message =
@@ -120,7 +131,7 @@ export async function findMoment(
     placed.push({ ...time, past });
   }
   const found = placed.filter(({ past, version }) =>
-    past.reach.some(({ from, to }) => version >= from && version <= to)
+    past.restorableSpans.some(({ from, to }) => version >= from && version <= to)
   );
   const best = found.at(-1);
   if (best !== undefined) {
@@ -142,8 +153,8 @@ export async function findMoment(
  */
 function refuseDoubt(
   archive: OpenArchive,
-  { folder }: SurveyedPast,
-  found: readonly SurveyedPast[],
+  { folder }: TimelineInventory,
+  found: readonly TimelineInventory[],
 ): void {
   // What was kept is a copy of its past.
   const distinct = [...new Map(found.map((past) => [timelineOf(past.folder), past])).values()];
@@ -156,14 +167,17 @@ function refuseDoubt(
 /** Refuses a time, or `latest`, that is also the name of a kept moment. @throws {CliError} `not_covered` */
 async function refuseShadowed(
   archive: OpenArchive,
-  pasts: readonly SurveyedPast[],
+  pasts: readonly TimelineInventory[],
   text: string,
 ): Promise<void> {
-  const folder = pasts.find(({ folder }) => folder.endsWith(`/kept/${text}/`))?.folder;
-  const point = folder === undefined ? undefined : await getPoint(archive.store, folder, text);
+  const folder = pasts.find(({ folder }) => folder.endsWith(`/kept/${text}/`))
+    ?.folder;
+  const point = folder === undefined
+    ? undefined
+    : await getRestorePoint(archive.store, folder, text);
   if (point === undefined) return;
   const asked = readMoment(text, Date.now());
-  const version = asked.kind === "version" ? asked.version : endOf(latestOf(pasts).reach);
+  const version = asked.kind === "version" ? asked.version : endOf(latestOf(pasts).restorableSpans);
   if (version === point.version) return;
   const message = `Ambiguous recovery target: ${text} is also the name of a kept backup; choose ` +
     `--to "${localTimeText(point.version)}" for that backup, or --to ` +
@@ -174,15 +188,18 @@ async function refuseShadowed(
 /** Returns the earlier timelines that one does not continue; none if the user has chosen it. */
 export async function unrelatedTo(
   { store, past }: OpenArchive,
-  { folder }: SurveyedPast,
-): Promise<readonly SurveyedPast[]> {
+  { folder }: TimelineInventory,
+): Promise<readonly TimelineInventory[]> {
   return past === undefined ? await unrelatedTimelines(store, folder) : [];
 }
 
 /** Returns the options that select each of some timelines. */
-export function choicesText(archive: OpenArchive, pasts: readonly SurveyedPast[]): string {
-  return pasts.map(({ folder, reach }) =>
-    `${fromOption(archive, folder)} (up to ${localTimeText(endOf(reach))})`
+export function choicesText(
+  archive: OpenArchive,
+  pasts: readonly TimelineInventory[],
+): string {
+  return pasts.map(({ folder, restorableSpans }) =>
+    `${fromOption(archive, folder)} (up to ${localTimeText(endOf(restorableSpans))})`
   ).join(" or ");
 }
 
@@ -195,24 +212,26 @@ function timelineOf(folder: string): string {
 }
 
 /** Returns the past with the newest moment: a copy that was tried out a month ago is not the latest. */
-function latestOf(pasts: readonly SurveyedPast[]): SurveyedPast {
-  return pasts.reduce((best, past) => endOf(past.reach) >= endOf(best.reach) ? past : best);
+function latestOf(pasts: readonly TimelineInventory[]): TimelineInventory {
+  return pasts.reduce((best, past) =>
+    endOf(past.restorableSpans) >= endOf(best.restorableSpans) ? past : best
+  );
 }
 
-function endOf(reach: SurveyedPast["reach"]): number {
-  return reach.at(-1)?.to ?? 0;
+function endOf(restorableSpans: TimelineInventory["restorableSpans"]): number {
+  return restorableSpans.at(-1)?.to ?? 0;
 }
 
 /** Returns the version of a restore point, and its past with what was kept of it: others may have the same time. */
 async function findPoint(
   archive: OpenArchive,
-  pasts: readonly SurveyedPast[],
+  pasts: readonly TimelineInventory[],
   name: string,
-): Promise<{ readonly version: number; readonly among: readonly SurveyedPast[] }> {
+): Promise<{ readonly version: number; readonly among: readonly TimelineInventory[] }> {
   const { store, own } = archive;
   const found: { readonly timeline: string; readonly version: number }[] = [];
   for (const { folder } of pasts) {
-    const point = await getPoint(store, folder, name);
+    const point = await getRestorePoint(store, folder, name);
     if (point !== undefined) found.push({ timeline: timelineOf(folder), version: point.version });
   }
   const owned = found.filter(({ timeline }) => timeline === `${own}/`);
@@ -231,11 +250,14 @@ async function findPoint(
   }
   if (choices.size === 1) {
     const [{ timeline, version }] = candidates;
-    return { version, among: pasts.filter(({ folder }) => timelineOf(folder) === timeline) };
+    return {
+      version,
+      among: pasts.filter(({ folder }) => timelineOf(folder) === timeline),
+    };
   }
   const names: string[] = [];
   for (const { folder } of pasts.toReversed()) {
-    names.push(...(await points(store, folder)).map((other) => other.name));
+    names.push(...(await listRestorePoints(store, folder)).map((other) => other.name));
   }
   const known = names.length === 0
     ? "the archive has no restore points"
@@ -244,8 +266,8 @@ async function findPoint(
 }
 
 /** Names the moments around one that cannot be had. */
-function nearestText(pasts: readonly SurveyedPast[], version: number): string {
-  const spans = pasts.flatMap(({ reach }) => reach);
+function nearestText(pasts: readonly TimelineInventory[], version: number): string {
+  const spans = pasts.flatMap(({ restorableSpans }) => restorableSpans);
   const before = Math.max(...spans.map(({ to }) => to).filter((to) => to < version));
   const after = Math.min(...spans.map(({ from }) => from).filter((from) => from > version));
   return [

@@ -7,7 +7,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { archivedKeys, planArchived } from "../../node/mod.ts";
+import { archivedKeys, planArchiveRead } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -46,7 +46,7 @@ export async function showPlan(
     prefix: prefixText(options.prefix, options.keyBase64),
     isExactKey: options.isExactKey,
   };
-  const { totalBytes, pieceCount, shardCount } = await planArchived({
+  const { totalBytes, pieceCount, shardCount } = await planArchiveRead({
     store: archive.store,
     folder,
   }, state);

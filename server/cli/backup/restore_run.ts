@@ -6,7 +6,7 @@
 import {
   type ArchivedConfiguration,
   ArchiveError,
-  pausedText,
+  pausedRuleWarning,
   readConfiguration,
   restoreFolder,
 } from "../../node/mod.ts";
@@ -119,7 +119,7 @@ async function restoreInto(
   progress.stop();
   for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
   if (report.leasedCount > 0) io.writeError(`${leasedText(report.leasedCount)}\n`);
-  for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
+  for (const rule of report.paused) io.writeError(`${pausedRuleWarning(rule)}\n`);
   for (const warning of report.warnings) io.writeError(`${warning}\n`);
   const { notRestored, tokens } = options.configuration;
   printNotRestored(io, notRestored);

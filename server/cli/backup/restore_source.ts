@@ -54,13 +54,13 @@ export async function openRestoreSource(
       `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,
     );
   }
-  if (version === past.reach.at(-1)?.to && past.logEnd > version) {
+  if (version === past.restorableSpans.at(-1)?.to && past.logEnd > version) {
     io.writeError(
       `the cluster ran until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
         "later writes are not restored\n",
     );
   }
-  const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
+  const aheadMs = (past.restorableSpans.at(-1)?.to ?? 0) / 1_000 - Date.now();
   if (aheadMs > aheadMsMax && moment.clockNote === undefined) {
     const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
     io.writeError(`${note}: --to refers to the archive's timestamps\n`);
@@ -77,7 +77,10 @@ export async function findRestoreSource(
   // A running cluster means its own history, and a pending log may be that of its clone.
   const choice = options.pendingLog ?? (archive.own === undefined ? undefined : "none");
   const { past } = archive;
-  const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
+  const { selected, ambiguous } = await selectPendingLogs(archive.store, {
+    timeline: past,
+    choice,
+  });
   for (const { name, start, end } of ambiguous) {
     io.writeError(
       `a cluster that may be a clone archived from ${localTimeText(start)} to ` +
@@ -85,7 +88,7 @@ export async function findRestoreSource(
     );
   }
   const store = selected.reduce(withPendingLog, archive.store);
-  const only = options.pendingLog === undefined ? past : selected.at(0)?.past ?? past;
+  const only = options.pendingLog === undefined ? past : selected.at(0)?.timeline ?? past;
   const moment = await findMoment({ ...archive, store, past: only }, options.to);
   if (moment.clockNote !== undefined) io.writeError(`${moment.clockNote}\n`);
   if (
@@ -96,8 +99,8 @@ export async function findRestoreSource(
       `--pending-log none to stop at ${localTimeText(moment.version)}`;
     throw new CliError("not_covered", message);
   }
-  const log = selected.find(({ past, base }) =>
-    `${past}/` === moment.past.folder && base < moment.version
+  const log = selected.find(({ timeline, base }) =>
+    `${timeline}/` === moment.past.folder && base < moment.version
   );
   if (log !== undefined) {
     io.writeError(`includes the pending log of the restart at ${localTimeText(log.start)}\n`);

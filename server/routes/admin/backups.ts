@@ -5,10 +5,10 @@
  */
 import {
   type ArchiveState,
-  deletePoint,
+  deleteRestorePoint,
+  listRestorePoints,
   type ObjectStore,
-  points,
-  putPoint,
+  putRestorePoint,
 } from "../../node/mod.ts";
 import { archiveTasks, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
 import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
@@ -149,7 +149,10 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       problems: ["not_found", "no_leader", "archive_failed"],
       handle: (exchange, { target }) =>
         archivers.answer(exchange, target, async (archive) => {
-          const found = await points(storeOf(exchange.context, archive), `${archive.past}/`);
+          const found = await listRestorePoints(
+            storeOf(exchange.context, archive),
+            `${archive.past}/`,
+          );
           return exchange.answerObject({
             points: found.map(({ name, version }) => ({ name, time: timeText(version) })),
           });
@@ -176,7 +179,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           if (before?.isProtected !== true) {
             throw refused("the first full backup has not completed");
           }
-          if ((await points(store, folder)).some((point) => point.name === name)) {
+          if ((await listRestorePoints(store, folder)).some((point) => point.name === name)) {
             throw refused(`${name} already exists; delete it first`);
           }
           const version = await archives.archived(archive.target, { deadlineMs });
@@ -184,7 +187,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           if (after?.gapCount !== before.gapCount || after.state.past !== archive.past) {
             throw refused("log archiving was interrupted; try again");
           }
-          await putPoint(store, folder, { name, version });
+          await putRestorePoint(store, folder, { name, version });
           return exchange.answerObject({ name, time: timeText(version) });
         }),
     }),
@@ -202,7 +205,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       handle: (exchange, { name, target }) =>
         archivers.answer(exchange, target, async (archive) => {
           const store = storeOf(exchange.context, archive);
-          const deleted = await deletePoint(store, `${archive.past}/`, name);
+          const deleted = await deleteRestorePoint(store, `${archive.past}/`, name);
           return exchange.answerObject({ deleted });
         }),
     }),

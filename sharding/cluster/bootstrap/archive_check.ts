@@ -9,10 +9,10 @@
 import { type Clock, errorText, type Logger } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
+  listTimelineRecords,
   type ObjectStore,
-  type Past,
-  pasts,
   timelineNames,
+  type TimelineRecord,
 } from "../../../storage/mod.ts";
 
 /** An archive in a founder's settings. */
@@ -31,7 +31,7 @@ export interface ArchiveCheckConfig {
 }
 
 /** A timeline, whose record may be damaged or encrypted with another key. */
-type Timeline = Pick<Past, "name"> & Partial<Past>;
+type Timeline = Pick<TimelineRecord, "name"> & Partial<TimelineRecord>;
 
 const unreadableMsMin = 10_000;
 const retryMs = 2_000;
@@ -90,7 +90,9 @@ export class ArchiveCheck {
       name = (await timelineNames(this.#store)).at(-1);
       if (name === undefined) return this.#conclude(undefined);
       this.#state = "listed";
-      this.#conclude((await pasts(this.#store, { since: name, isLenient: true })).at(0));
+      this.#conclude(
+        (await listTimelineRecords(this.#store, { since: name, isLenient: true })).at(0),
+      );
     } catch (error) {
       if (error instanceof ArchiveError && error.isBucketMissing) return this.#conclude(undefined);
       if (name !== undefined) this.#timeline ??= { name };

@@ -38,8 +38,8 @@ import {
   hasCompoundUnique,
   hasExactIndexes,
   indexSpace,
-  joinedChanges,
   linkSpace,
+  mergeCatalogChanges,
   requestSpace,
   userSpace,
   versionMax,
@@ -260,7 +260,10 @@ function maintainsIndexes({ following }: Commit): boolean {
 function takeCatalog(imported: Catalog | undefined, commit: Commit): void {
   if (imported === undefined) return;
   const catalog = maintainsIndexes(commit) ? withOwnProgress(imported, commit) : imported;
-  commit.catalog = { ...catalog, drops: joinedChanges([commit.catalog, catalog])?.drops ?? [] };
+  commit.catalog = {
+    ...catalog,
+    drops: mergeCatalogChanges([commit.catalog, catalog])?.drops ?? [],
+  };
 }
 
 function takeWrite({ key, entry, version, kind, value }: ImportedWrite, commit: Commit): void {

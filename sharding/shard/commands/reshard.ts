@@ -29,7 +29,7 @@ import {
   encodeHorizons,
   EntryKind,
   type Horizons,
-  joinedChanges,
+  mergeCatalogChanges,
   noHorizons,
   writeOverheadBytes,
 } from "../../../storage/mod.ts";
@@ -171,7 +171,8 @@ export function sizeOf({ key, value }: ContentEntry): number {
 
 function addDrops(commit: Commit, added: readonly Drop[]): void {
   if (added.length === 0) return;
-  const drops = joinedChanges([{ drops: commit.catalog.drops }, { drops: added }])?.drops ?? added;
+  const drops = mergeCatalogChanges([{ drops: commit.catalog.drops }, { drops: added }])?.drops ??
+    added;
   commit.catalog = { ...commit.catalog, drops };
 }
 

@@ -38,10 +38,10 @@ import {
   exactIndexFlag,
   indexPrefix,
   isCompoundUnique,
-  joinedChanges,
   type LocalPartition,
   localPartitionEndMs,
   localPartitionOf,
+  mergeCatalogChanges,
   type Partitioning,
   partitionUnits,
 } from "../../../storage/mod.ts";
@@ -409,7 +409,7 @@ export function joinedCatalog(all: readonly (Catalog | undefined)[]): Catalog | 
     ...new Map(items.map((item) => [nameOf(item), item])).values(),
   ];
   const partitionings = catalogs.flatMap(({ partitionings }) => partitionings);
-  const { drops = [], declarations = [] } = joinedChanges(catalogs) ?? {};
+  const { drops = [], declarations = [] } = mergeCatalogChanges(catalogs) ?? {};
   return {
     ...declarations.length > 0 && { declarations },
     indexes: byVersion([...ofVersion.values()].map((parts) => joinedIndex(parts, all.length))),

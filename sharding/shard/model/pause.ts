@@ -35,3 +35,19 @@ export async function untilStopped<Answer>(
     signal.removeEventListener("abort", stop);
   }
 }
+
+/** Waits for a call, but no longer than until the signal. Rejects with its reason then. */
+export async function unlessAborted<Result>(
+  signal: AbortSignal,
+  call: () => Promise<Result>,
+): Promise<Result> {
+  signal.throwIfAborted();
+  const aborted = Promise.withResolvers<never>();
+  const end = () => aborted.reject(signal.reason);
+  signal.addEventListener("abort", end);
+  try {
+    return await Promise.race([call(), aborted.promise]);
+  } finally {
+    signal.removeEventListener("abort", end);
+  }
+}

@@ -39,7 +39,7 @@ Deno.test("a listed test that passes or does not exist fails the compat task", (
 Deno.test("bridges follow internal names, and hide no loss of a public one", () => {
   const sources = {
     "tests/a_test.ts": [
-      'import { kept, moved as alias, removed, type Gone } from "../server/old.ts";',
+      'import { kept, moved as alias, pieceName, removed, type Gone } from "../server/old.ts";',
       'import { connect } from "../client/mod.ts";',
       'import { start, stop } from "./harness.ts";',
       'import { examples } from "./examples.ts";',
@@ -49,7 +49,7 @@ Deno.test("bridges follow internal names, and hide no loss of a public one", () 
     "current_tests/harness.ts": "export async function start() {}",
     "current_tests/examples.ts": "export const examples = [];",
     "server/old.ts": 'export { other as kept } from "./other.ts";',
-    "server/cli/new.ts": "export class moved {}",
+    "server/cli/new.ts": "export class moved {}\nexport function segmentName() {}",
     "client/mod.ts": "",
     "client/private.ts": "export const connect = 1;\nexport const removed = 1;",
   };
@@ -58,6 +58,7 @@ Deno.test("bridges follow internal names, and hide no loss of a public one", () 
   deepEqual([...bridges.values()].flatMap((code) => code.split("\n")), [
     'export * from "../server/old.ts";',
     'export { moved } from "../server/cli/new.ts";',
+    'export { segmentName as pieceName } from "../server/cli/new.ts";',
     'export function removed() { throw new Error("server/old.ts no longer exports removed"); }',
     'export * from "../current_tests/harness.ts";',
     'export { stop } from "../tests/harness.ts";',

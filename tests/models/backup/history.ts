@@ -32,7 +32,7 @@
  * @module
  */
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { Piece } from "../../../storage/archive/piece.ts";
+import type { Segment } from "../../../storage/archive/segment.ts";
 import { Cluster, type Member, type Write } from "./cluster.ts";
 import * as jobs from "./jobs.ts";
 import { type PendingLog, recover } from "./pending.ts";
@@ -184,7 +184,7 @@ class History {
         const wrong = this.#judge(past, pieces, { to, isPromised });
         if (wrong !== undefined) return `past ${past}, ${wrong}`;
       }
-      const isBroken = (piece: Piece) =>
+      const isBroken = (piece: Segment) =>
         piece.to > promises.from && readPiece(this.#store, piece) === undefined;
       if (!this.#store.isLying && pieces.some(isBroken)) return "a backup is listed, and not whole";
       for (const to of promises.kept) {
@@ -198,7 +198,7 @@ class History {
 
   #judge(
     past: number,
-    pieces: readonly Piece[],
+    pieces: readonly Segment[],
     { to, isPromised = false }: { readonly to: number; readonly isPromised?: boolean },
   ): string | undefined {
     const found = restore(this.#store, pieces, to);

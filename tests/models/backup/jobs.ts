@@ -5,7 +5,12 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { findRoute, isFull, type Piece, pieceName } from "../../../storage/archive/piece.ts";
+import {
+  findRoute,
+  isBaseBackup,
+  type Segment,
+  segmentName,
+} from "../../../storage/archive/segment.ts";
 import type { Archive, Cluster, Member, Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
 import type { PendingLog } from "./pending.ts";
@@ -149,7 +154,7 @@ function* putPiece(
   const { store, now } = setting;
   const folder = folderOf(archive.past);
   const own = archive.claims.at(-1) ?? 0;
-  const name = pieceName({ ...span, folder, job: undefined });
+  const name = segmentName({ ...span, folder, job: undefined });
   for (;;) {
     const isQuiet = now() - putAt > quietSteps && !has("unlooked");
     const known = [...claims, own];
@@ -169,7 +174,7 @@ function hasStrangers(
 ): boolean {
   return listPieces(store, folderOf(past), { isFresh: true }).some((piece) =>
     piece.job === undefined && piece.to > after &&
-    !claims.includes(makers.get(pieceName(piece)) ?? 0)
+    !claims.includes(makers.get(segmentName(piece)) ?? 0)
   );
 }
 
@@ -445,7 +450,7 @@ export function* backUpNewer(setting: Setting, member: Member): Job {
   const pieces = listPieces(store, folder);
   const isDifferential = random.below(2) === 0;
   const bases = pieces.filter((piece) =>
-    isFull(piece) || (piece.job !== undefined && !isDifferential)
+    isBaseBackup(piece) || (piece.job !== undefined && !isDifferential)
   );
   if (bases.length === 0) return;
   const from = Math.max(...bases.map(({ to }) => to));
@@ -488,13 +493,13 @@ export function* gather(setting: Setting, member: Member): Job {
   }
   const newest = has("gathered_newest") ? [...unite(contents, { from, to }).values()] : undefined;
   const writes = newest ?? contents.flat();
-  const large = pieceName({ folder, from, to, job: undefined });
+  const large = segmentName({ folder, from, to, job: undefined });
   setting.makers.set(large, archive.claims.at(-1) ?? 0);
   if (!has("gathered_early")) yield* put(setting, large, writes);
   for (const piece of pieces) {
-    if (piece.from < from || piece.to > to || pieceName(piece) === large) continue;
+    if (piece.from < from || piece.to > to || segmentName(piece) === large) continue;
     yield;
-    while (!store.delete(pieceName(piece))) yield;
+    while (!store.delete(segmentName(piece))) yield;
   }
   if (has("gathered_early")) yield* put(setting, large, writes);
 }
@@ -532,16 +537,16 @@ export function* expire(setting: Setting, member: Member): Job {
   const promises = setting.promisesOf(past);
   promises.from = Math.max(promises.from, windowStart);
   const logEnd = has("expire_to_window") ? windowStart : reached;
-  const isGone = ({ job, from, to }: Piece): boolean => {
+  const isGone = ({ job, from, to }: Segment): boolean => {
     const end = has("expire_by_start") ? from : to;
     return job === undefined ? end <= logEnd : end < full.to;
   };
   const gone = [`${folder}log/`, `${folder}backup/`].flatMap((place) => store.list(place))
-    .filter((name) => isGone(parseName(name).piece));
+    .filter((name) => isGone(parseName(name).segment));
   // Manifests first, seen or not, so that nothing is listed of which a part is gone.
   const manifests = new Set<string>();
   for (const name of gone) {
-    const { piece } = parseName(name);
+    const { segment: piece } = parseName(name);
     if (piece.job !== undefined) manifests.add(partName(piece));
   }
   for (const name of [...manifests, ...gone]) {
@@ -565,7 +570,7 @@ export function* keep(setting: Setting, member: Member): Job {
     if (writes === undefined) return;
     const job = step.job === undefined ? undefined : String(setting.newId());
     const copy = { ...step, folder: `${folder}kept/${to}/`, job };
-    if (job === undefined) yield* put(setting, pieceName(copy), writes);
+    if (job === undefined) yield* put(setting, segmentName(copy), writes);
     else yield* putBackup(setting, copy, writes);
     if (readPiece(store, copy) === undefined) return;
   }
@@ -599,7 +604,7 @@ export function* standBy(setting: Setting, member: Member): Job {
   }
 }
 
-function* putBackup(setting: Setting, piece: Piece, writes: readonly Write[]): Job {
+function* putBackup(setting: Setting, piece: Segment, writes: readonly Write[]): Job {
   const middle = Math.ceil(writes.length / 2);
   const tables = [partName(piece, "1.sst"), partName(piece, "2.sst")];
   if (has("manifest_first")) yield* put(setting, partName(piece), tables);

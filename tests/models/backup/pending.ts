@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { findRoute, type Piece } from "../../../storage/archive/piece.ts";
+import { findRoute, type Segment } from "../../../storage/archive/segment.ts";
 import type { Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
 import { type Content, folderOf, listPieces, readPiece, restore, unite } from "./repository.ts";
@@ -17,7 +17,7 @@ export interface PendingLog {
   readonly base: number;
   /** The commits of the cluster that wrote it. */
   readonly truth: readonly Write[];
-  readonly pieces: Map<Piece, readonly Write[]>;
+  readonly pieces: Map<Segment, readonly Write[]>;
 }
 
 /**

@@ -1,14 +1,14 @@
 /**
- * Reads pieces of the archive, and unites them to a state. Names and routes are those of `storage/archive/piece.ts`.
+ * Reads pieces of the archive, and unites them to a state. Names and routes are those of `storage/archive/segment.ts`.
  *
  * @module
  */
 import {
   findRoute,
-  parsePieceName,
-  type Piece,
-  pieceName,
-} from "../../../storage/archive/piece.ts";
+  parseSegmentName,
+  type Segment,
+  segmentName,
+} from "../../../storage/archive/segment.ts";
 import { invariant } from "../../../storage/env/mod.ts";
 import type { Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
@@ -25,15 +25,15 @@ export function folderOf(past: number): string {
 }
 
 /** Returns the name of an object of a backup. */
-export function partName(piece: Piece, part = manifest): string {
-  return pieceName(has("names_shared") ? { ...piece, job: "0" } : piece) + part;
+export function partName(piece: Segment, part = manifest): string {
+  return segmentName(has("names_shared") ? { ...piece, job: "0" } : piece) + part;
 }
 
-const parsedNames = new Map<string, NonNullable<ReturnType<typeof parsePieceName>>>();
+const parsedNames = new Map<string, NonNullable<ReturnType<typeof parseSegmentName>>>();
 
 /** Reads the name of an object of a piece. Histories have the same few names again and again. */
-export function parseName(name: string): NonNullable<ReturnType<typeof parsePieceName>> {
-  const known = parsedNames.get(name) ?? parsePieceName(name);
+export function parseName(name: string): NonNullable<ReturnType<typeof parseSegmentName>> {
+  const known = parsedNames.get(name) ?? parseSegmentName(name);
   invariant(known !== undefined, () => `${name} is the name of a piece`);
   parsedNames.set(name, known);
   return known;
@@ -44,11 +44,11 @@ export function listPieces(
   store: Store<Content>,
   folder: string,
   { isFresh, mark = manifest }: { readonly isFresh?: boolean; readonly mark?: string } = {},
-): Piece[] {
-  const pieces: Piece[] = [];
+): Segment[] {
+  const pieces: Segment[] = [];
   for (const place of [`${folder}log/`, `${folder}backup/`]) {
     for (const name of store.list(place, { isFresh })) {
-      const { piece, part = mark } = parseName(name);
+      const { segment: piece, part = mark } = parseName(name);
       if (part === mark) pieces.push(piece);
     }
   }
@@ -56,8 +56,8 @@ export function listPieces(
 }
 
 /** Returns the writes of a piece; undefined where something of it is missing. */
-export function readPiece(store: Store<Content>, piece: Piece): readonly Write[] | undefined {
-  if (piece.job === undefined) return store.get(pieceName(piece)) as readonly Write[] | undefined;
+export function readPiece(store: Store<Content>, piece: Segment): readonly Write[] | undefined {
+  if (piece.job === undefined) return store.get(segmentName(piece)) as readonly Write[] | undefined;
   const tables = store.get(partName(piece)) as readonly string[] | undefined;
   if (tables === undefined) return undefined;
   const writes: Write[] = [];
@@ -90,7 +90,7 @@ export function unite(
 /** Returns the newest write of each key as of a version, deletes too, or how far one can get. */
 export function restore(
   store: Store<Content>,
-  listed: readonly Piece[],
+  listed: readonly Segment[],
   to: number,
 ): Map<number, Write> | number {
   let pieces = listed;

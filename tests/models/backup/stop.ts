@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { outlookOf } from "../../../server/backup/archiving/stop_outlook.ts";
+import { quorumImpactOf } from "../../../server/backup/archiving/quorum_impact.ts";
 
 /** Deliberate faults, each of which loses a write. */
 export const stopMistakes = {
@@ -89,7 +89,7 @@ function stopStep(
       return node.isWriting ? undefined : changed(state, id, { phase: "asking" });
     case "asking": {
       if (other === undefined) {
-        const isLast = outlookOf(groups, node) === "ends";
+        const isLast = quorumImpactOf(groups, node) === "ends";
         return changed(state, id, isLast ? { phase: "holding", next: 0 } : closing);
       }
       const isUnmarked = other.phase === "running" ||

@@ -6,8 +6,8 @@
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { type Backup, encodeManifest } from "../../../storage/archive/manifest.ts";
 import type { ObjectStore } from "../../../storage/archive/object_store.ts";
-import { putPast } from "../../../storage/archive/past.ts";
-import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
+import { putTimelineRecord } from "../../../storage/archive/timeline.ts";
+import { type Segment, segmentName } from "../../../storage/archive/segment.ts";
 import type { Disk } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
@@ -26,22 +26,27 @@ export async function smallArchive(
 ): Promise<ObjectStore> {
   const store = new FolderStore(disk, directory);
   const table = new Uint8Array(1_000);
-  const putBackup = async (piece: Piece, tableNames: readonly string[], isWhole = true) => {
-    const folder = pieceName(piece);
+  const putBackup = async (segment: Segment, tableNames: readonly string[], isWhole = true) => {
+    const folder = segmentName(segment);
     if (isWhole) { for (const name of tableNames) await store.put(folder + name, table); }
     await store.put(
       `${folder}manifest.json`,
-      manifestOf(`${folder}manifest.json`, piece, tableNames),
+      manifestOf(`${folder}manifest.json`, segment, tableNames),
     );
     if (isWhole) await store.put(`${folder}verified`, new Uint8Array());
   };
-  await putPast(store, { name: past, beganAt: december(1), clusterId: "c1", reason: "new" });
+  await putTimelineRecord(store, {
+    name: past,
+    beganAt: december(1),
+    clusterId: "c1",
+    reason: "new",
+  });
   const folder = `${past}/`;
   await putBackup({ folder, from: 0, to: december(3), job: "aaaa" }, ["1.sst", "2.sst"]);
   await putBackup({ folder, from: december(3), to: december(4), job: "bbbb" }, ["1.sst"]);
   await putBackup({ folder, from: december(4), to: december(5), job: "cccc" }, ["1.sst"], false);
   for (const [from, to] of [[december(3), december(4, 12)], [december(5), december(6)]]) {
-    await store.put(pieceName({ folder, from, to, job: undefined }), table);
+    await store.put(segmentName({ folder, from, to, job: undefined }), table);
   }
   const kept = { folder: `${folder}kept/year/`, from: 0, to: december(3), job: "aaaa" };
   await putBackup(kept, ["1.sst"]);
@@ -51,7 +56,7 @@ export async function smallArchive(
 /** Returns the manifest of a backup. */
 export function manifestOf(
   name: string,
-  { from, to }: Piece,
+  { from, to }: Segment,
   names: readonly string[] = [],
 ): Uint8Array<ArrayBuffer> {
   return new Uint8Array(encodeManifest(name, {

@@ -8,7 +8,12 @@ import {
 } from "../../../server/archive/archive_tasks.ts";
 import { openScratch } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { pieceName, putPast, SealedStore, versionName } from "../../../storage/mod.ts";
+import {
+  EncryptedStore,
+  putTimelineRecord,
+  segmentName,
+  versionName,
+} from "../../../storage/mod.ts";
 import { folder, HandArchive, write } from "../backup/hand_archive.ts";
 import { ringOf } from "../../support/storage/key_fixture.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
@@ -62,11 +67,11 @@ Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has
   const own = folder.slice(0, -1);
   const to = december(3);
   await archive.full([write("a", to, "1")], to);
-  await putPast(store, { name: own, beganAt: 1, clusterId: "a", reason: "new" });
+  await putTimelineRecord(store, { name: own, beganAt: 1, clusterId: "a", reason: "new" });
   const copy = { folder: `${past}/`, from: 0, to, job: "b" };
-  const manifest = `${pieceName(copy)}manifest.json`;
+  const manifest = `${segmentName(copy)}manifest.json`;
   await store.put(manifest, manifestOf(manifest, copy));
-  await putPast(store, { name: past, beganAt: 2, clusterId: "b", reason: "new" });
+  await putTimelineRecord(store, { name: past, beganAt: 2, clusterId: "b", reason: "new" });
   for (const at of [undefined, givenMoment.parse(versionstampText(to))]) {
     const name = `year-${at?.micros}`;
     await run("keep", { name, at }, { store, past: own });
@@ -102,12 +107,12 @@ Deno.test("runArchiveTask() checks a store without its keys and says so, except 
   for (const one of [tables, objects]) await one.full([write("a", december(3), "1")], december(3));
   const options = { random: new SeededRandom(1), clock: new ManualClock() };
   const keys = [{ id: "objects", bytes: new Uint8Array(32) }];
-  const sealed = new SealedStore(objects.store, { ...options, keys });
+  const sealed = new EncryptedStore(objects.store, { ...options, keys });
   for (const { name } of await objects.store.list("")) {
     await sealed.put(name, await objects.store.get(name) ?? new Uint8Array());
   }
   deepEqual((await run("check", {}, { store: sealed })).remarks, []);
-  const keyless = new SealedStore(objects.store, { ...options, keys: [] });
+  const keyless = new EncryptedStore(objects.store, { ...options, keys: [] });
   for (const store of [tables.store, keyless]) {
     match(String((await run("check", {}, { store })).remarks), /^Its contents were not read/);
     await rejects(run("check", {}, { store, past: folder.slice(0, -1) }), { code: "key_missing" });

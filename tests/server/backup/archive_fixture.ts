@@ -4,14 +4,14 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
-import { type Piece, piecesIn } from "../../../storage/archive/piece.ts";
-import { fetchPiece } from "../../../storage/archive/fetched_piece.ts";
-import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
+import { type Segment, segmentsIn } from "../../../storage/archive/segment.ts";
+import { fetchSegment } from "../../../storage/archive/fetched_segment.ts";
+import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
@@ -60,8 +60,8 @@ export class TestStore implements ObjectStore {
   }
 
   /** Returns the pieces of the log of a past, in order. */
-  async pieces(past: string): Promise<Piece[]> {
-    return piecesIn((await this.#inner.list(`${past}/log/`)).map(({ name }) => name));
+  async segments(past: string): Promise<Segment[]> {
+    return segmentsIn((await this.#inner.list(`${past}/log/`)).map(({ name }) => name));
   }
 
   /** Returns `key@version` of every write in the log of a past, in order of versions. */
@@ -69,12 +69,12 @@ export class TestStore implements ObjectStore {
     const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
     const clock = new SystemClock();
     const steps = [];
-    for (const piece of await this.pieces(past)) {
-      const fetched = await fetchPiece(piece, { store: this.#inner, scratch });
-      steps.push({ fetched, after: piece.from, to: piece.to });
+    for (const segment of await this.segments(past)) {
+      const fetched = await fetchSegment(segment, { store: this.#inner, scratch });
+      steps.push({ fetched, after: segment.from, to: segment.to });
     }
     const found: [number, string][] = [];
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all" });
+    const merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all" });
     for (; merge.cursor !== undefined; merge.next()) {
       found.push([merge.cursor.version, merge.cursor.key.slice(1)]);
     }

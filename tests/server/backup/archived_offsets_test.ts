@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { OffsetLog, versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
-import { backUpFull } from "../../../server/backup/archiving/full_backup.ts";
+import { takeBaseBackup } from "../../../server/backup/archiving/base_backup.ts";
 import { placeTime } from "../../../server/cli/backup/archive_clock.ts";
-import type { SurveyedPast } from "../../../server/node/mod.ts";
+import type { TimelineInventory } from "../../../server/node/mod.ts";
 import { timeText, versionstampText } from "../../../server/wire/times.ts";
 import { versionOfMoment } from "../../../server/wire/wall_times.ts";
 import { givenMoment } from "../../../server/wire/fields.ts";
@@ -25,10 +25,10 @@ async function writeAround(cluster: ArchivedCluster) {
 }
 
 /** Returns the timeline as if a full backup made it restorable from a version on. */
-function timelineOf(cluster: ArchivedCluster, from: number): SurveyedPast {
+function timelineOf(cluster: ArchivedCluster, from: number): TimelineInventory {
   const folder = `${cluster.state().past}/`;
-  const reach = [{ from, to: cluster.member().node.database.versionNow }];
-  return { folder, reach, backups: [], logEnd: 0, logCount: 0, logSizeBytes: 0 };
+  const restorableSpans = [{ from, to: cluster.member().node.database.versionNow }];
+  return { folder, restorableSpans, backups: [], logEnd: 0, logCount: 0, logSizeBytes: 0 };
 }
 
 async function openWrong(names: readonly string[], clockAheadMs: number) {
@@ -201,7 +201,10 @@ Deno.test("A precise target that is both a commit time and a wall time is ambigu
   await using driven = await DrivenArchive.open();
   const [past, offsetMicros] = ["past-00000000", 8_000_000];
   await driven.churn("a");
-  const { to: first } = await backUpFull(driven.work, { bytesPerSecond: 0, onProgress: () => {} });
+  const { to: first } = await takeBaseBackup(driven.work, {
+    bytesPerSecond: 0,
+    onProgress: () => {},
+  });
   const samples = [{ version: first - 1, offsetMicros }];
   await new OffsetLog().write(driven.store, { folder: `${past}/`, samples });
   await driven.clock.sleep(20_000);
@@ -210,7 +213,7 @@ Deno.test("A precise target that is both a commit time and a wall time is ambigu
   const resolve = (micros: number) => {
     const given = givenMoment.parse(timeText(micros));
     ok(given?.isTime);
-    return versionOfWallTime(driven.store, { ...given, wallMicros: given.micros, past });
+    return versionOfWallTime(driven.store, { ...given, wallMicros: given.micros, timeline: past });
   };
   const time = first - first % 1_000 + 1_000_000;
   ok(await resolve(time) > time + 7_000_000);

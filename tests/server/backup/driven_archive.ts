@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ArchiveWork } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveContext } from "../../../server/backup/archiving/archive_context.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
@@ -23,11 +23,11 @@ import {
   versionMax,
 } from "../../../storage/mod.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
-import { fetchPiece } from "../../../storage/archive/fetched_piece.ts";
+import { fetchSegment } from "../../../storage/archive/fetched_segment.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
-import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
-import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
-import { type PieceWrite, writeLogPiece } from "../../../storage/archive/piece_table.ts";
+import { type Segment, segmentName } from "../../../storage/archive/segment.ts";
+import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
+import { type SegmentWrite, writeLogSegment } from "../../../storage/archive/log_segment.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
@@ -121,7 +121,7 @@ export class DrivenArchive {
   position = 0;
   readonly #indexes = [0, 0];
   /** All since the beginning. */
-  readonly #writes: PieceWrite[] = [];
+  readonly #writes: SegmentWrite[] = [];
   #abort = new AbortController();
   #scratch = openScratch({ disk: this.disk, directory: "/data/archive/scratch" });
 
@@ -163,7 +163,7 @@ export class DrivenArchive {
   }
 
   /** The means of a job. */
-  get work(): ArchiveWork {
+  get work(): ArchiveContext {
     const { clock, disk, store, random, replicas, engines } = this;
     const { signal } = this.#abort;
     return {
@@ -187,27 +187,27 @@ export class DrivenArchive {
       shippedBytes: 0,
       signal,
       state: () => ({ position: this.position }) as ArchiveState,
-      present: () => {
+      currentVersion: () => {
         this.onPresent();
         return Promise.resolve(this.close());
       },
-      reach: () => Promise.resolve(),
+      awaitClosed: () => Promise.resolve(),
       archived: async (version) => {
         await this.shipping;
         const { position: from } = this;
         if (version <= from) return;
         clock.micros = Math.max(clock.micros, version);
         const to = this.close();
-        const piece = { folder, from, to, job: undefined };
+        const segment = { folder, from, to, job: undefined };
         const writes = this.#writes.filter((write) => write.version > from && write.version <= to);
-        const note = { clusterId: "c", rules: [] };
+        const metadata = { clusterId: "c", rules: [] };
         const scratch = openScratch({ disk, directory: "/shipping" });
-        const bytes = await writeLogPiece(piece, writes, { scratch, clock, note });
-        await store.put(pieceName(piece), bytes);
+        const bytes = await writeLogSegment(segment, writes, { scratch, clock, metadata });
+        await store.put(segmentName(segment), bytes);
         this.position = to;
       },
       isProtected: () => Promise.resolve(this.isProtected),
-      tell: ({ kind, reason }) => void this.told.push(`${kind}: ${reason}`),
+      reportEvent: ({ kind, reason }) => void this.told.push(`${kind}: ${reason}`),
     };
   }
 
@@ -284,12 +284,12 @@ export class DrivenArchive {
   }
 
   /** The texts that a full backup gives back. */
-  async restored(piece: Piece): Promise<Record<string, string>> {
+  async restored(segment: Segment): Promise<Record<string, string>> {
     const { store, clock, disk } = this;
     const scratch = openScratch({ disk, directory: "/restored" });
-    const fetched = await fetchPiece(piece, { store, scratch });
-    const steps = [{ fetched, after: 0, to: piece.to }];
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "newest" });
+    const fetched = await fetchSegment(segment, { store, scratch });
+    const steps = [{ fetched, after: 0, to: segment.to }];
+    const merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "newest" });
     const found: Record<string, string> = {};
     for (; merge.cursor !== undefined; merge.next()) {
       const { key, kind, source, valueStart, valueEnd } = merge.cursor;

@@ -13,8 +13,8 @@ import type {
 import { changesWithin, EntryKind } from "../../../storage/mod.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { encodeManifest } from "../../../storage/archive/manifest.ts";
-import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
-import { type PieceWrite, writeLogPiece } from "../../../storage/archive/piece_table.ts";
+import { type Segment, segmentName } from "../../../storage/archive/segment.ts";
+import { type SegmentWrite, writeLogSegment } from "../../../storage/archive/log_segment.ts";
 import { openScratch, type Scratch } from "../../../storage/archive/scratch.ts";
 import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
 import { treeOptionsDefault } from "../../../storage/model/options.ts";
@@ -41,7 +41,7 @@ export function write(
     readonly expiresAt?: number;
     readonly writer?: string;
   } = {},
-): PieceWrite {
+): SegmentWrite {
   if (text === undefined) {
     const value = encodeTombstone(TombstoneCause.deleted, writer);
     return { key: treeKeyOf(key), version, kind: EntryKind.tombstone, value };
@@ -80,26 +80,26 @@ export class HandArchive {
 
   /** Puts a piece of the log with the writes in (from, to]. */
   async log(
-    writes: readonly PieceWrite[],
+    writes: readonly SegmentWrite[],
     from: number,
     to: number,
     past = folder,
-  ): Promise<Piece> {
-    const piece: Piece = { folder: past, from, to, job: undefined };
+  ): Promise<Segment> {
+    const segment: Segment = { folder: past, from, to, job: undefined };
     const inside = writes.filter(({ version }) => version > from && version <= to);
-    const note = { ...this.#note, changes: changesWithin(this.#changes, { after: from, to }) };
-    const options = { scratch: this.#scratch, note, clock: new SystemClock() };
-    await this.store.put(pieceName(piece), await writeLogPiece(piece, inside, options));
-    return piece;
+    const metadata = { ...this.#note, changes: changesWithin(this.#changes, { after: from, to }) };
+    const options = { scratch: this.#scratch, metadata, clock: new SystemClock() };
+    await this.store.put(segmentName(segment), await writeLogSegment(segment, inside, options));
+    return segment;
   }
 
   /** Puts a full backup with the writes up to `to`: one table with all of them. */
   async full(
-    writes: readonly PieceWrite[],
+    writes: readonly SegmentWrite[],
     to: number,
     { past = folder, clusterId = this.#cluster.clusterId } = {},
-  ): Promise<Piece> {
-    const piece: Piece = { folder: past, from: 0, to, job: "1a2b" };
+  ): Promise<Segment> {
+    const segment: Segment = { folder: past, from: 0, to, job: "1a2b" };
     const { disk, directory } = this.#scratch;
     const path = `${directory}/full.sst`;
     const options = { ...treeOptionsDefault.table, expiryFlag };
@@ -117,11 +117,11 @@ export class HandArchive {
       const bytes = new Uint8Array(meta.sizeBytes);
       file.readSync(bytes, 0);
       file.close();
-      await this.store.put(`${pieceName(piece)}1-2-000007.sst`, bytes);
+      await this.store.put(`${segmentName(segment)}1-2-000007.sst`, bytes);
       // Level 0 is always merged, which distributes the keys to their shards and indexes their expiry.
       tables.push({ name: "1-2-000007.sst", crc32: crc32(bytes), tree: 0, level: 0, meta });
     }
-    const name = `${pieceName(piece)}manifest.json`;
+    const name = `${segmentName(segment)}manifest.json`;
     const manifest = encodeManifest(name, {
       kind: "full",
       from: 0,
@@ -134,6 +134,6 @@ export class HandArchive {
       tookMs: 1,
     });
     await this.store.put(name, manifest);
-    return piece;
+    return segment;
   }
 }

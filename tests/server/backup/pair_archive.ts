@@ -8,10 +8,10 @@ import type { Standby } from "../../../server/backup/standby/standby.ts";
 import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
 import type { NodeConfig } from "../../../server/node/node_config.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { type ObjectStore, putPast, type RetentionRule } from "../../../storage/mod.ts";
+import { type ObjectStore, putTimelineRecord, type RetentionRule } from "../../../storage/mod.ts";
 import { ByteWriter, latin1Decode } from "../../../storage/env/mod.ts";
 import { decodeValue, encodeHead } from "../../../sharding/shard/model/value.ts";
-import type { PieceWrite } from "../../../storage/archive/piece_table.ts";
+import type { SegmentWrite } from "../../../storage/archive/log_segment.ts";
 import { wallStartMicros } from "../../sim/sim_clock.ts";
 import { folder, newestOf, TestArchive, write } from "../../storage/archive/archive_fixture.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
@@ -25,7 +25,7 @@ const second = 1_000_000;
 /** The keys `a0 … a6` and `b0 … b6`, always written two by two, and an archive of them. */
 export class PairArchive {
   readonly archive = new TestArchive();
-  readonly writes: PieceWrite[] = [];
+  readonly writes: SegmentWrite[] = [];
   /** The archive has everything up to it. */
   position = wallStartMicros - 400 * second;
   #count = 0;
@@ -34,7 +34,7 @@ export class PairArchive {
   static async begun(): Promise<PairArchive> {
     const pairs = new PairArchive();
     const past = { name: folder.slice(0, -1), beganAt: 1, clusterId: "ab", reason: "new" };
-    await putPast(pairs.archive.store, past);
+    await putTimelineRecord(pairs.archive.store, past);
     pairs.commit(20);
     await pairs.backup();
     return pairs;

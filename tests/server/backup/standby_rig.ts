@@ -10,7 +10,7 @@ import type {
   PromotionOptions,
   PromotionOutcome,
 } from "../../../server/backup/standby/standby_commands.ts";
-import { ArchiveError, type ObjectStore, putPast } from "../../../storage/mod.ts";
+import { ArchiveError, type ObjectStore, putTimelineRecord } from "../../../storage/mod.ts";
 import { foundersOf, type Power, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { folder } from "../../storage/archive/archive_fixture.ts";
@@ -116,7 +116,7 @@ export class StandbyRig {
     this.#segment = (await this.pairs.store.list(`${folder}log/`)).at(-1)?.name ?? "";
     await this.pairs.log(2);
     const past = { name: "20991231T000000-00000002", clusterId: "ab", reason: "cloned" };
-    await putPast(this.pairs.store, { ...past, beganAt: this.pairs.position });
+    await putTimelineRecord(this.pairs.store, { ...past, beganAt: this.pairs.position });
     return position;
   }
 

@@ -7,10 +7,10 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { MemberRole } from "../../../sharding/cluster/state/member.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
-import { pasts } from "../../../storage/archive/past.ts";
+import { listTimelineRecords } from "../../../storage/archive/timeline.ts";
 import { selectPendingLogs, withSelectedLogs } from "../../../storage/archive/pending_log.ts";
-import { piecesIn } from "../../../storage/archive/piece.ts";
-import { reachOf } from "../../../storage/archive/reach.ts";
+import { segmentsIn } from "../../../storage/archive/segment.ts";
+import { restorableSpansOf } from "../../../storage/archive/restorable_spans.ts";
 import { type LogFields, SystemClock } from "../../../storage/env/mod.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
@@ -169,11 +169,11 @@ export class StoppingCluster {
   async missingIn(stored: TestStore): Promise<string[]> {
     deepEqual((await selectPendingLogs(stored)).ambiguous, []);
     const store = await withSelectedLogs(stored);
-    const timelines = await pasts(store);
+    const timelines = await listTimelineRecords(store);
     equal(timelines.length, 1);
     const folder = `${timelines[0].name}/`;
-    const pieces = piecesIn((await store.list(folder)).map(({ name }) => name));
-    const to = reachOf(pieces).at(-1)?.to ?? 0;
+    const segments = segmentsIn((await store.list(folder)).map(({ name }) => name));
+    const to = restorableSpansOf(segments).at(-1)?.to ?? 0;
     const { values } = await restoredState({ store, folder, clock: new SystemClock() }, to);
     for (const key of values.keys()) {
       if (key.startsWith("left/")) ok(values.has(key.replace("left", "right")), `half of ${key}`);

@@ -1,6 +1,6 @@
 import { match, ok } from "node:assert/strict";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import { FolderStore, putPast } from "../../../storage/mod.ts";
+import { FolderStore, putTimelineRecord } from "../../../storage/mod.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { launchServer } from "../../support/server_process.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -14,7 +14,7 @@ Deno.test("A founder waits beside a used archive, unless it replaces that cluste
   withFolder(async (folder) => {
     const clusterId = "1".repeat(32);
     const past = { name: "20260101T000000-11111111", beganAt: 1, clusterId, reason: "first" };
-    await putPast(new FolderStore(new DenoDisk(), `${folder}/archive`), past);
+    await putTimelineRecord(new FolderStore(new DenoDisk(), `${folder}/archive`), past);
     const archive = `file://${folder}/archive`;
     const cases: [string[], RegExp][] = [
       [[], /waiting_for_cluster.*ankylo restore.*--replace-cluster 1{32}/],

@@ -10,7 +10,7 @@ import {
   withJournaled,
 } from "../../../sharding/shard/model/catalog_journal.ts";
 import { type Declaration, visibleIndexes } from "../../../sharding/shard/model/declarations.ts";
-import { emptyCatalog, joinedChanges } from "../../../storage/mod.ts";
+import { emptyCatalog, mergeCatalogChanges } from "../../../storage/mod.ts";
 
 const history: readonly Declaration[] = [
   { action: "create_index", prefix: "a/", fields: "x", isUnique: true },
@@ -66,7 +66,7 @@ Deno.test("planReconciliation() makes any two copies equal, wherever it is inter
         // An archive joins the journals, of which one may be shortened already.
         const short = { declarations: shortened(catalog.declarations ?? [], 300) };
         deepEqual(
-          catalogOf(joinedChanges([short, other])?.declarations ?? []).indexes,
+          catalogOf(mergeCatalogChanges([short, other])?.declarations ?? []).indexes,
           other.indexes,
         );
       }

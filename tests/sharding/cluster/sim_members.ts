@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { Founder } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import type {

@@ -6,9 +6,9 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import { pasts } from "../../../storage/archive/past.ts";
-import { type Piece, piecesIn } from "../../../storage/archive/piece.ts";
-import { reachOf, type Span } from "../../../storage/archive/reach.ts";
+import { listTimelineRecords } from "../../../storage/archive/timeline.ts";
+import { type Segment, segmentsIn } from "../../../storage/archive/segment.ts";
+import { restorableSpansOf, type Span } from "../../../storage/archive/restorable_spans.ts";
 import { restoredState, type RestoredValue } from "../../support/restored_state.ts";
 import { ringPrefix, whyNoRing } from "../shards/ring.ts";
 import { accountKeys, type ClusterStage, setPrefix, sleep } from "./cluster_clients.ts";
@@ -35,12 +35,12 @@ export async function judgeArchive(stage: ClusterStage, archive: SimArchive): Pr
   const last = await endOfLog(stage, archive);
   const names = (await store.list("")).map(({ name }) => name);
   let restoredCount = 0;
-  const all = await pasts(store);
+  const all = await listTimelineRecords(store);
   ok(all.length > 0, "The archive has no past");
   for (const { name } of all) {
     const folder = `${name}/`;
-    const pieces = piecesIn(names.filter((one) => one.startsWith(folder)));
-    const reach = reachOf(pieces);
+    const segments = segmentsIn(names.filter((one) => one.startsWith(folder)));
+    const reach = restorableSpansOf(segments);
     const isIn = (version: number) =>
       reach.some(({ from, to }) => from <= version && version <= to);
     for (const to of drawVersions(stage, archive, reach)) {
@@ -56,7 +56,7 @@ export async function judgeArchive(stage: ClusterStage, archive: SimArchive): Pr
     const isPromised = isIn(last.version) || archive.isLossy;
     ok(isPromised, `${name} leads to ${JSON.stringify(reach)}, and not to ${last.version}`);
     // Of what is given up, some pieces may be left.
-    if (!archive.isExpiring) judgeHoles(stage, pieces, reach);
+    if (!archive.isExpiring) judgeHoles(stage, segments, reach);
   }
   return restoredCount;
 }
@@ -149,10 +149,10 @@ function textOf(value: RestoredValue | undefined): string {
 /** Each hole in the log must have been declared. */
 function judgeHoles(
   stage: ClusterStage,
-  pieces: readonly Piece[],
+  segments: readonly Segment[],
   reach: readonly Span[],
 ): void {
-  const log = pieces.filter(({ job }) => job === undefined)
+  const log = segments.filter(({ job }) => job === undefined)
     .sort((left, right) => left.from - right.from);
   const holes: Span[] = [];
   let end = log.at(0)?.from ?? 0;

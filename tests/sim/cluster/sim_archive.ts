@@ -5,9 +5,9 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import { expireArchive } from "../../../storage/archive/expire.ts";
-import { Gatherer } from "../../../storage/archive/gatherer.ts";
+import { LogConsolidator } from "../../../storage/archive/consolidation.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
@@ -62,7 +62,7 @@ export class SimArchive {
   readonly seen: SeenState[] = [];
   readonly #random: Random;
   readonly #scheduler: Scheduler;
-  readonly #gatherers = new Map<string, Gatherer>();
+  readonly #gatherers = new Map<string, LogConsolidator>();
 
   constructor(scheduler: Scheduler, random: Random) {
     this.#scheduler = scheduler;
@@ -81,12 +81,12 @@ export class SimArchive {
   }
 
   /** Returns who gathers the log of a past. It remembers what it has replaced. */
-  gatherer(past: string): Gatherer {
+  gatherer(past: string): LogConsolidator {
     const known = this.#gatherers.get(past);
     if (known !== undefined) return known;
     const scratch = openScratch({ disk: new MemoryDisk(), directory: "/gathering" });
     const clock = new HurriedClock(this.#scheduler);
-    const made = new Gatherer({ store: this.store, folder: `${past}/`, scratch, clock });
+    const made = new LogConsolidator({ store: this.store, folder: `${past}/`, scratch, clock });
     this.#gatherers.set(past, made);
     return made;
   }
@@ -168,7 +168,9 @@ export async function runArchiveJobs(stage: ClusterStage, archive: SimArchive): 
       if (state === undefined) continue;
       const { past, position } = state;
       if (archive.isExpiring && choice === 1) {
-        await borne(expireArchive({ store, clock, past, keepMs: keptMs, keepFullCount: 1 }));
+        await borne(
+          expireArchive({ store, clock, timeline: past, keepMs: keptMs, keepFullCount: 1 }),
+        );
         continue;
       }
       await borne(archive.gatherer(past).run({ position }));

@@ -5,7 +5,7 @@
  */
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
-import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import {
   type LinksConfig,
   type MemberRole,

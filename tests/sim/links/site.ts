@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import { LinkError, type Node, restoreFolder, ShardError } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { FolderStore } from "../../../storage/mod.ts";

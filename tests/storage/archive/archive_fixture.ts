@@ -12,8 +12,12 @@ import {
   encodeManifest,
 } from "../../../storage/archive/manifest.ts";
 import type { ObjectStore } from "../../../storage/archive/object_store.ts";
-import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
-import { type PieceWrite, readWhole, writeLogPiece } from "../../../storage/archive/piece_table.ts";
+import { type Segment, segmentName } from "../../../storage/archive/segment.ts";
+import {
+  readScratchFile,
+  type SegmentWrite,
+  writeLogSegment,
+} from "../../../storage/archive/log_segment.ts";
 import type { RetentionRule } from "../../../storage/model/key_space.ts";
 import { openScratch, type Scratch } from "../../../storage/archive/scratch.ts";
 import { type Cursor, EntryKind } from "../../../storage/model/cursor.ts";
@@ -26,7 +30,7 @@ import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 /** The folder of the past that tests write to. */
 export const folder = "19700101T000000-00000001/";
 
-export const note = { clusterId: "ab", rules: [] };
+export const metadata = { clusterId: "ab", rules: [] };
 
 export const cluster: ArchivedCluster = {
   clusterId: "ab",
@@ -38,11 +42,11 @@ export const cluster: ArchivedCluster = {
 export interface TableContent {
   readonly tree?: number;
   readonly level: number;
-  readonly writes: readonly PieceWrite[];
+  readonly writes: readonly SegmentWrite[];
 }
 
 /** Returns a write of a tree key; without a value it is a tombstone. */
-export function write(key: string, version: number, value?: string): PieceWrite {
+export function write(key: string, version: number, value?: string): SegmentWrite {
   const kind = value === undefined ? EntryKind.tombstone : EntryKind.value;
   return { key, version, kind, value: latin1Bytes(value ?? "") };
 }
@@ -65,14 +69,19 @@ export class TestArchive {
   async log(
     from: number,
     to: number,
-    writes: readonly PieceWrite[],
+    writes: readonly SegmentWrite[],
     rules: readonly RetentionRule[] = [],
-  ): Promise<Piece> {
-    const piece = { folder, from, to, job: undefined };
+  ): Promise<Segment> {
+    const segment = { folder, from, to, job: undefined };
     const { scratch, clock } = this;
-    const options = { scratch, clock, note: { ...note, rules }, compression: "none" } as const;
-    await this.store.put(pieceName(piece), await writeLogPiece(piece, writes, options));
-    return piece;
+    const options = {
+      scratch,
+      clock,
+      metadata: { ...metadata, rules },
+      compression: "none",
+    } as const;
+    await this.store.put(segmentName(segment), await writeLogSegment(segment, writes, options));
+    return segment;
   }
 
   /** Puts a backup. In level 0 a later table is newer. */
@@ -85,8 +94,8 @@ export class TestArchive {
       changes?: CatalogChanges;
     },
     contents: readonly TableContent[],
-  ): Promise<Piece> {
-    const piece = { folder, ...place, from, to, job };
+  ): Promise<Segment> {
+    const segment = { folder, ...place, from, to, job };
     const tables: ArchivedTable[] = [];
     for (const { tree = 0, level, writes } of contents) {
       if (writes.length === 0) continue;
@@ -98,10 +107,10 @@ export class TestArchive {
         writer.add(key, version, kind, value, 0, value.length);
       }
       const meta = await writer.finish();
-      const bytes = readWhole(this.scratch, path);
+      const bytes = readScratchFile(this.scratch, path);
       this.disk.remove(path);
       const name = `${tree}-${tableFileName(tableNumber)}`;
-      await this.store.put(pieceName(piece) + name, bytes);
+      await this.store.put(segmentName(segment) + name, bytes);
       tables.push({ name, crc32: crc32(bytes), tree, level, meta });
     }
     const kind = from === 0 ? "full" : "incremental";
@@ -116,14 +125,14 @@ export class TestArchive {
       startedAtMs: 1,
       tookMs: 1,
     } as const;
-    const name = `${pieceName(piece)}manifest.json`;
+    const name = `${segmentName(segment)}manifest.json`;
     await this.store.put(name, encodeManifest(name, backup));
-    return piece;
+    return segment;
   }
 }
 
 /** Returns writes as a table has them, each once. */
-export function inOrder(writes: readonly PieceWrite[]): PieceWrite[] {
+export function inOrder(writes: readonly SegmentWrite[]): SegmentWrite[] {
   const byPlace = new Map(writes.map((one) => [`${one.key}@${one.version}`, one]));
   return [...byPlace.values()].sort((left, right) =>
     left.key === right.key ? right.version - left.version : left.key < right.key ? -1 : 1
@@ -131,7 +140,7 @@ export function inOrder(writes: readonly PieceWrite[]): PieceWrite[] {
 }
 
 /** Returns a write as `key@version=value`, with `-` for a tombstone. */
-export function textOf({ key, version, kind, value }: PieceWrite): string {
+export function textOf({ key, version, kind, value }: SegmentWrite): string {
   const text = kind === EntryKind.value ? latin1Decode(value, 0, value.length) : "-";
   return `${key}@${version}=${text}`;
 }
@@ -150,7 +159,11 @@ export function drain(
 }
 
 /** Returns the newest write of each key in (after, to], in order. */
-export function newestOf(writes: readonly PieceWrite[], after: number, to: number): PieceWrite[] {
+export function newestOf(
+  writes: readonly SegmentWrite[],
+  after: number,
+  to: number,
+): SegmentWrite[] {
   const seen = new Set<string>();
   return inOrder(writes.filter(({ version }) => version > after && version <= to))
     .filter(({ key }) => !seen.has(key) && seen.add(key));

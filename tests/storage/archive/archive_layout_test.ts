@@ -2,12 +2,12 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { isArchiveName, withoutForeignObjects } from "../../../storage/archive/archive_layout.ts";
 import { DiskError, SystemClock } from "../../../storage/env/mod.ts";
 import {
-  dropPast,
+  createLongTermBackup,
+  dropTimeline,
   FolderStore,
-  keepMoment,
   openScratch,
-  pieceName,
-  putPoint,
+  putRestorePoint,
+  segmentName,
   verifyArchive,
 } from "../../../storage/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
@@ -26,7 +26,7 @@ Deno.test("isArchiveName() knows every object that a cluster writes", async () =
   }
   const { store, world: { scheduler } } = cluster;
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
-  await keepMoment({ store, clock, scratch, name: "v1.2" });
+  await createLongTermBackup({ store, clock, scratch, name: "v1.2" });
   const all = await scheduler.until(store.list(""));
   ok(all.length > 10);
   deepEqual(await withoutForeignObjects(store).list(""), all);
@@ -37,8 +37,8 @@ Deno.test("Foreign files in an archive are neither listed, reported as damage no
   for (const isOwn of [undefined, isArchiveName]) {
     const disk = new MemoryDisk();
     const archive = new HandArchive({ disk });
-    const backup = pieceName(await archive.full([write("a", 5, "1")], 5));
-    const log = pieceName(await archive.log([], 5, 9));
+    const backup = segmentName(await archive.full([write("a", 5, "1")], 5));
+    const log = segmentName(await archive.log([], 5, 9));
     const foreign = [
       ...["mail.tar.part", "lost+found/1", "photos/point/a", "past/notes.json", `other/${log}`],
       ...[log.replace("/", ".bak/"), `${log}.part`, `${backup}.DS_Store`, `${folder}README`],
@@ -58,12 +58,12 @@ Deno.test("Foreign files in an archive are neither listed, reported as damage no
       return list(path);
     };
     const store = withoutForeignObjects(new FolderStore(disk, "/archive", { isOwn }));
-    await putPoint(store, folder, { name: "v1.2", version: 7 });
+    await putRestorePoint(store, folder, { name: "v1.2", version: 7 });
     const scratch = openScratch({ disk, directory: "/scratch" });
     const { problems, pieceCount } = await verifyArchive({ store, clock, scratch });
     deepEqual([problems, pieceCount, disk.exists(ownPart)], [[], 2, false]);
-    await rejects(dropPast({ store, clock, past: "photos" }), { code: "invalid_archive" });
-    equal((await dropPast({ store, clock, past: folder.slice(0, -1) })).deletedCount, 5);
+    await rejects(dropTimeline({ store, clock, timeline: "photos" }), { code: "invalid_archive" });
+    equal((await dropTimeline({ store, clock, timeline: folder.slice(0, -1) })).deletedCount, 5);
     deepEqual(foreign.filter((path) => !disk.exists(path)), []);
   }
 });

@@ -1,17 +1,17 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
-import { followRoute } from "../../../storage/archive/archive_route.ts";
+import { fetchRoute } from "../../../storage/archive/archive_route.ts";
 import {
   changesWithin,
   isCatalogChanges,
-  joinedChanges,
+  mergeCatalogChanges,
 } from "../../../storage/archive/catalog_changes.ts";
-import { fetchPiece } from "../../../storage/archive/fetched_piece.ts";
-import { Gatherer } from "../../../storage/archive/gatherer.ts";
+import { fetchSegment } from "../../../storage/archive/fetched_segment.ts";
+import { LogConsolidator } from "../../../storage/archive/consolidation.ts";
 import { type Backup, decodeManifest, encodeManifest } from "../../../storage/archive/manifest.ts";
-import { pieceName } from "../../../storage/archive/piece.ts";
-import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
-import { writeLogPiece } from "../../../storage/archive/piece_table.ts";
-import { cluster, drain, folder, note, TestArchive } from "./archive_fixture.ts";
+import { segmentName } from "../../../storage/archive/segment.ts";
+import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
+import { writeLogSegment } from "../../../storage/archive/log_segment.ts";
+import { cluster, drain, folder, metadata, TestArchive } from "./archive_fixture.ts";
 
 const changes = {
   drops: [{ prefix: "ka", version: 4 }, { prefix: "ka", version: 8 }, { prefix: "kb", version: 2 }],
@@ -20,10 +20,13 @@ const changes = {
 
 /** Puts a piece of the log without writes. */
 async function log(archive: TestArchive, after: number, to: number) {
-  const piece = { folder, from: after, to, job: undefined };
-  const options = { ...archive, note: { ...note, changes: changesWithin(changes, { after, to }) } };
-  await archive.store.put(pieceName(piece), await writeLogPiece(piece, [], options));
-  return piece;
+  const segment = { folder, from: after, to, job: undefined };
+  const options = {
+    ...archive,
+    metadata: { ...metadata, changes: changesWithin(changes, { after, to }) },
+  };
+  await archive.store.put(segmentName(segment), await writeLogSegment(segment, [], options));
+  return segment;
 }
 
 Deno.test("changesWithin() takes a span without its start, and no drop of an index", () => {
@@ -35,20 +38,20 @@ Deno.test("changesWithin() takes a span without its start, and no drop of an ind
   equal(changesWithin(all, { after: 4, to: 6 }), undefined);
 });
 
-Deno.test("joinedChanges() has each change once, in the order of a catalog", () => {
+Deno.test("mergeCatalogChanges() has each change once, in the order of a catalog", () => {
   const parts = [{ after: 3, to: 9 }, { after: 0, to: 4 }].map((span) =>
     changesWithin(changes, span)
   );
-  deepEqual(joinedChanges([...parts, undefined]), changes);
+  deepEqual(mergeCatalogChanges([...parts, undefined]), changes);
 });
 
 Deno.test("A way has the changes up to its end, also once its pieces are gathered", async () => {
   const archive = new TestArchive();
   for (const [after, to] of [[0, 3], [2, 5], [5, 6], [6, 9]]) await log(archive, after, to);
   for (const isGathered of [false, true]) {
-    if (isGathered) await new Gatherer({ ...archive, folder }).run({ position: 9 });
+    if (isGathered) await new LogConsolidator({ ...archive, folder }).run({ position: 9 });
     for (let to = 2; to <= 9; to++) {
-      const route = await followRoute({ store: archive.store, folder, from: 1, to }, archive);
+      const route = await fetchRoute({ store: archive.store, folder, from: 1, to }, archive);
       deepEqual(route.changes, changesWithin(changes, { after: 1, to }));
       if (isGathered && to === 9) equal(route.steps.length, 1);
       await route.remove();
@@ -59,9 +62,9 @@ Deno.test("A way has the changes up to its end, also once its pieces are gathere
 Deno.test("Only a piece with changes has its note where an older program finds none", async () => {
   const archive = new TestArchive();
   for (const [after, to, key] of [[4, 6, /^a@/], [6, 7, /^a2@/]] as const) {
-    const fetched = await fetchPiece(await log(archive, after, to), archive);
+    const fetched = await fetchSegment(await log(archive, after, to), archive);
     const options = { ...archive, keeps: "all", range: { start: "a", end: "b" } } as const;
-    const notes = drain(await PieceMerge.open([{ fetched, after, to }], options));
+    const notes = drain(await SegmentMerge.open([{ fetched, after, to }], options));
     equal(notes.length, 1);
     match(notes[0], key);
   }

@@ -5,12 +5,12 @@ import {
 } from "../../../storage/archive/configuration_objects.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import {
+  createLongTermBackup,
   expireArchive,
-  getSoundNote,
-  keepMoment,
+  getIntactMetadata,
   listPendingLogs,
   listRevocations,
-  putNote,
+  putMetadata,
   putRevocation,
   verifyArchive,
   versionName,
@@ -20,12 +20,12 @@ import { folder, TestArchive, write } from "./archive_fixture.ts";
 Deno.test("configuration snapshots are verified, kept and expired with their backups; revocations stay", async () => {
   const archive = new TestArchive();
   const { store, scratch } = archive;
-  const past = folder.slice(0, -1);
+  const timeline = folder.slice(0, -1);
   for (const to of [10, 30]) {
     await archive.backup({ from: 0, to }, [{ level: 1, writes: [write("ka", 2, "x")] }]);
   }
   for (const version of [5, 20, 40]) {
-    await putNote(store, configurationName(folder, version), { version });
+    await putMetadata(store, configurationName(folder, version), { version });
   }
   for (const end of [15, 35]) {
     const span = `${versionName(end)}-${versionName(10)}`;
@@ -33,13 +33,13 @@ Deno.test("configuration snapshots are verified, kept and expired with their bac
   }
   await store.put(configurationName(folder, 50), new Uint8Array(1));
   await putRevocation(store, "0123456789abcdef");
-  const request = { store, scratch, clock: new SystemClock(), past };
+  const request = { store, scratch, clock: new SystemClock(), timeline };
   const { problems } = await verifyArchive(request);
   deepEqual(problems.map(({ name }) => name), [configurationName(folder, 50)]);
-  const kept = await keepMoment({ ...request, name: "old", at: 10 });
+  const kept = await createLongTermBackup({ ...request, name: "old", at: 10 });
   await expireArchive({ ...request, keepMs: 0, keepFullCount: 1 });
   deepEqual((await listConfigurations(store, folder)).map(({ version }) => version), [20, 40, 50]);
-  deepEqual((await listPendingLogs(store, past)).map(({ end }) => end), [35]);
-  deepEqual(await getSoundNote(store, configurationName(kept.folder, 5)), { version: 5 });
+  deepEqual((await listPendingLogs(store, timeline)).map(({ end }) => end), [35]);
+  deepEqual(await getIntactMetadata(store, configurationName(kept.folder, 5)), { version: 5 });
   deepEqual([...await listRevocations(store)], ["0123456789abcdef"]);
 });

@@ -1,18 +1,22 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { withoutForeignObjects } from "../../../storage/archive/archive_layout.ts";
-import { surveyArchive } from "../../../storage/archive/archive_survey.ts";
+import { readInventory } from "../../../storage/archive/inventory.ts";
 import {
   expireTimelines,
   type TimelinesRequest,
 } from "../../../storage/archive/ended_timelines.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
-import { type Past, pasts, putPast } from "../../../storage/archive/past.ts";
-import { type Piece, versionName } from "../../../storage/archive/piece.ts";
+import {
+  listTimelineRecords,
+  putTimelineRecord,
+  type TimelineRecord,
+} from "../../../storage/archive/timeline.ts";
+import { type Segment, versionName } from "../../../storage/archive/segment.ts";
 import { putStandbyPosition } from "../../../storage/archive/standby_positions.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { putPieces } from "./empty_pieces.ts";
+import { putPieces } from "./empty_segments.ts";
 
 const hour = 3_600_000_000;
 
@@ -20,17 +24,20 @@ const hour = 3_600_000_000;
 class Archive {
   readonly store = withoutForeignObjects(new FolderStore(new MemoryDisk(), "archive"));
 
-  async add([start, end]: readonly [number, number], record: Partial<Past> = {}): Promise<string> {
+  async add(
+    [start, end]: readonly [number, number],
+    record: Partial<TimelineRecord> = {},
+  ): Promise<string> {
     const name = `${versionName(start * hour).slice(0, 15)}-00000000`;
     const facts = { name, beganAt: start * hour, clusterId: `c${start}`, reason: "new" };
-    await putPast(this.store, { ...facts, ...record });
-    const pieces: Piece[] = [];
+    await putTimelineRecord(this.store, { ...facts, ...record });
+    const segments: Segment[] = [];
     for (let at = start; at < end; at += 10) {
       const folder = `${name}/`;
-      pieces.push({ folder, from: 0, to: at * hour, job: "a1" });
-      pieces.push({ folder, from: at * hour, to: Math.min(at + 10, end) * hour, job: undefined });
+      segments.push({ folder, from: 0, to: at * hour, job: "a1" });
+      segments.push({ folder, from: at * hour, to: Math.min(at + 10, end) * hour, job: undefined });
     }
-    await putPieces(this.store, pieces);
+    await putPieces(this.store, segments);
     return name;
   }
 
@@ -59,8 +66,8 @@ class Archive {
   }
 
   /** Returns the hours that can be restored. */
-  async reach(): Promise<string> {
-    return (await surveyArchive(this.store)).flatMap(({ reach }) => reach)
+  async restorableSpans(): Promise<string> {
+    return (await readInventory(this.store)).flatMap(({ restorableSpans }) => restorableSpans)
       .map(({ from, to }) => `${from / hour}-${to / hour}`).join(" ");
   }
 }
@@ -80,8 +87,8 @@ Deno.test("the window and the number of full backups span a cluster's timelines"
     await archive.addChain();
     const planned = await archive.expire(hours, { keepFullCount, isDryRun: true });
     deepEqual(await archive.expire(hours, { keepFullCount }), planned);
-    equal(await archive.reach(), expected);
-    equal((await pasts(archive.store)).length, expected.split(" ").length);
+    equal(await archive.restorableSpans(), expected);
+    equal((await listTimelineRecords(archive.store)).length, expected.split(" ").length);
   }
 });
 
@@ -97,9 +104,9 @@ Deno.test("restores, lost commits and abandoned branches expire, and kept backup
   await archive.add([21, 30], { source });
   const origin = await archive.add([31, 40], { source });
   await archive.add([41, 50], { reason: "commits_lost", origin });
-  equal((await archive.expire(1, { isOnlyOne: true })).deletedCount, 0);
+  equal((await archive.expire(1, { isSingleTimeline: true })).deletedCount, 0);
   await archive.expire(1);
-  equal(await archive.reach(), "15-15 41-50");
+  equal(await archive.restorableSpans(), "15-15 41-50");
 });
 
 // Guarantee: BAK-12
@@ -116,7 +123,7 @@ Deno.test("the timeline of another cluster stays", async () => {
     const archive = new Archive();
     await add(archive, await archive.add([10, 40]));
     await archive.expire(0.001);
-    match(await archive.reach(), /^10-40 /, name);
+    match(await archive.restorableSpans(), /^10-40 /, name);
   }
 });
 
@@ -125,10 +132,13 @@ Deno.test("a restored copy leaves the earlier timelines of a running cluster to 
   for (const [index, start] of [[0, 39.5], [0, 75], [1, 75], [2, 75]]) {
     const archive = new Archive();
     const chain = await archive.addChain();
-    const past = await archive.add([start, 100], { source: chain[index] });
-    await archive.expire(1, { past });
-    match(await archive.reach(), /^10-40 .*40-70 70-100/, `${index} at ${start}`);
-    deepEqual((await archive.expire(1, { past: chain[2] })).expiredTimelines, [chain[1], chain[0]]);
+    const timeline = await archive.add([start, 100], { source: chain[index] });
+    await archive.expire(1, { timeline });
+    match(await archive.restorableSpans(), /^10-40 .*40-70 70-100/, `${index} at ${start}`);
+    deepEqual((await archive.expire(1, { timeline: chain[2] })).expiredTimelines, [
+      chain[1],
+      chain[0],
+    ]);
   }
 });
 
@@ -139,7 +149,7 @@ Deno.test("the timeline before two clusters stays until one has been silent for 
     await archive.add([41, 90], { source });
     await archive.add([50, end], { source });
     await archive.expire(1);
-    match(await archive.reach(), expected);
+    match(await archive.restorableSpans(), expected);
   }
 });
 
@@ -157,7 +167,7 @@ Deno.test("the branch point stays restorable until the successor has a backup", 
     await archive.store.delete(name);
   }
   await archive.expire(1);
-  equal(await archive.reach(), "20-40");
+  equal(await archive.restorableSpans(), "20-40");
 });
 
 Deno.test("a standby that has passed the branch point retains nothing of the new timeline", async () => {
@@ -167,7 +177,7 @@ Deno.test("a standby that has passed the branch point retains nothing of the new
   const standby = { clusterId: "ab", publishedAt: 99 * hour, timeline, position: 40 * hour };
   await putStandbyPosition(archive.store, { ...standby, isHeld: false });
   await archive.expire(1);
-  equal(await archive.reach(), "89.5-100");
+  equal(await archive.restorableSpans(), "89.5-100");
 });
 
 Deno.test("an ended timeline stays until its successor has a verified backup", async () => {
@@ -177,7 +187,7 @@ Deno.test("an ended timeline stays until its successor has a verified backup", a
     if (name.endsWith("verified")) await archive.store.delete(name);
   }
   await archive.expire(1);
-  equal(await archive.reach(), "30-40 40-60");
+  equal(await archive.restorableSpans(), "30-40 40-60");
 });
 
 Deno.test("a standby keeps its way to the present, until it has been silent for a week", async () => {
@@ -186,10 +196,10 @@ Deno.test("a standby keeps its way to the present, until it has been silent for 
   const standby = { clusterId: "ab", publishedAt: 99 * hour, timeline, position: 55 * hour };
   await putStandbyPosition(archive.store, { ...standby, isHeld: false });
   match((await archive.expire(1)).retained.join(), /standby ab/);
-  equal(await archive.reach(), "50-70 70-100");
+  equal(await archive.restorableSpans(), "50-70 70-100");
   await archive.promote(last, [100, 280]);
   await archive.expire(1);
-  equal(await archive.reach(), "270-280");
+  equal(await archive.restorableSpans(), "270-280");
 });
 
 Deno.test("an expiry that is interrupted at any step can be completed", async () => {

@@ -1,36 +1,41 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { dropPast, expireArchive } from "../../../storage/archive/expire.ts";
+import { dropTimeline, expireArchive } from "../../../storage/archive/expire.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
-import { pasts, putPast } from "../../../storage/archive/past.ts";
-import { parsePieceName, type Piece, pieceName, piecesIn } from "../../../storage/archive/piece.ts";
-import { reachOf } from "../../../storage/archive/reach.ts";
+import { listTimelineRecords, putTimelineRecord } from "../../../storage/archive/timeline.ts";
+import {
+  parseSegmentName,
+  type Segment,
+  segmentName,
+  segmentsIn,
+} from "../../../storage/archive/segment.ts";
+import { restorableSpansOf } from "../../../storage/archive/restorable_spans.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import * as fc from "../../support/fast_check.ts";
-import { putPieces } from "./empty_pieces.ts";
+import { putPieces } from "./empty_segments.ts";
 
-const past = "19700101T000000-00000001";
-const folder = `${past}/`;
+const timeline = "19700101T000000-00000001";
+const folder = `${timeline}/`;
 const clock = new SystemClock();
 
-const log = (from: number, to: number): Piece => ({ folder, from, to, job: undefined });
-const backup = (from: number, to: number, job = "a1"): Piece => ({ folder, from, to, job });
+const log = (from: number, to: number): Segment => ({ folder, from, to, job: undefined });
+const backup = (from: number, to: number, job = "a1"): Segment => ({ folder, from, to, job });
 
-async function storeWith(pieces: readonly Piece[], unread?: readonly Piece[]) {
+async function storeWith(segments: readonly Segment[], unread?: readonly Segment[]) {
   const store = new FolderStore(new MemoryDisk(), "archive");
-  await putPast(store, { name: past, beganAt: 1, clusterId: "ab", reason: "new" });
-  await putPieces(store, pieces, unread);
+  await putTimelineRecord(store, { name: timeline, beganAt: 1, clusterId: "ab", reason: "new" });
+  await putPieces(store, segments, unread);
   return store;
 }
 
 /** Returns the pieces that are left, as `from-to`, backups with their job. */
 async function left(store: ObjectStore): Promise<string[]> {
   const names = (await store.list(folder)).map(({ name }) => name);
-  return piecesIn(names).map(({ from, to, job }) => `${from}-${to}${job ?? ""}`).sort();
+  return segmentsIn(names).map(({ from, to, job }) => `${from}-${to}${job ?? ""}`).sort();
 }
 
 /** Versions of these tests are microseconds. */
@@ -41,7 +46,7 @@ const policy = (micros: number, keepFullCount = 0) => ({
 });
 
 Deno.test("expireArchive() keeps what the window's start needs, and deletes all before it", async () => {
-  const pieces = [
+  const segments = [
     ...[
       backup(0, 10),
       backup(10, 15),
@@ -52,14 +57,16 @@ Deno.test("expireArchive() keeps what the window's start needs, and deletes all 
     ],
     ...[log(1, 12), log(12, 21), log(21, 25), log(25, 28), log(28, 40)],
   ];
-  const store = await storeWith(pieces);
+  const store = await storeWith(segments);
   const dry = await expireArchive({ store, ...policy(12), isDryRun: true });
-  equal((await left(store)).length, pieces.length, "a dry run deletes nothing");
+  equal((await left(store)).length, segments.length, "a dry run deletes nothing");
   const outcome = await expireArchive({ store, ...policy(12) });
   deepEqual(outcome, dry);
   deepEqual([outcome.start, outcome.reason], [25, undefined]);
   deepEqual(await left(store), ["0-20a1", "15-22a1", "20-25a1", "25-28", "25-30a1", "28-40"]);
-  const names = (await store.list(folder)).map(({ name }) => parsePieceName(name)?.piece.to ?? 0);
+  const names = (await store.list(folder)).map(({ name }) =>
+    parseSegmentName(name)?.segment.to ?? 0
+  );
   ok(Math.min(...names) >= 20, "no table of a deleted backup is left");
   const { deletedCount, reason } = await expireArchive({ store, ...policy(12) });
   equal(deletedCount, 0);
@@ -84,13 +91,13 @@ Deno.test("expireArchive() keeps another full backup of the same version: anothe
 
 Deno.test("expireArchive() relies on no backup that was not read back or lacks a table", async () => {
   const [old, unread, torn] = [backup(0, 10), backup(0, 20), backup(0, 25)];
-  const pieces = [old, unread, torn, log(1, 11), log(11, 40)];
-  const store = await storeWith(pieces, [unread]);
-  await store.delete(`${pieceName(torn)}1.sst`);
+  const segments = [old, unread, torn, log(1, 11), log(11, 40)];
+  const store = await storeWith(segments, [unread]);
+  await store.delete(`${segmentName(torn)}1.sst`);
   await expireArchive({ store, ...policy(5) });
-  equal((await left(store)).length, pieces.length);
-  await store.delete(`${pieceName(old)}verified`);
-  await store.delete(`${pieceName(torn)}verified`);
+  equal((await left(store)).length, segments.length);
+  await store.delete(`${segmentName(old)}verified`);
+  await store.delete(`${segmentName(torn)}verified`);
   match((await expireArchive({ store, ...policy(5) })).reason ?? "", /verify the archive/);
 });
 
@@ -100,17 +107,17 @@ Deno.test("expireArchive() counts from the newest moment, and from no moment tha
   equal((await left(dead)).length, 3, "the backups of a dead cluster stay");
   const nowMicros = clock.wallMicros();
   const yearMicros = 31_536_000_000_000;
-  const pieces = [backup(0, nowMicros - 200), backup(0, nowMicros - 100)];
+  const segments = [backup(0, nowMicros - 200), backup(0, nowMicros - 100)];
   // The leap is over a day ago.
   const leapEnd = nowMicros + yearMicros - 100_000_000_000;
   const logs = [log(nowMicros - 300, leapEnd), log(leapEnd, nowMicros + yearMicros)];
-  const ahead = await storeWith([...pieces, ...logs]);
+  const ahead = await storeWith([...segments, ...logs]);
   const late = () => ({ ...policy(yearMicros / 2), store: ahead });
   await expireArchive(late());
   equal((await left(ahead)).length, 4, "versions ran ahead by a year");
   // The clock here runs ahead as well, and the store's does not.
   const fast = Object.assign(new SystemClock(), { wallMicros: () => nowMicros + yearMicros });
-  const store = Object.assign(ahead, { answeredAtMs: nowMicros / 1_000 });
+  const store = Object.assign(ahead, { respondedAtMs: nowMicros / 1_000 });
   await expireArchive({ ...late(), store, clock: fast });
   equal((await left(ahead)).length, 4, "the clock here ran ahead");
 });
@@ -144,26 +151,26 @@ Deno.test("expireArchive() deletes the mark and the manifest of a backup before 
 // Guarantee: BAK-3
 Deno.test("expireArchive() never takes a moment of the window, however often it runs, fails, and sees old listings", async () => {
   const span = fc.tuple(fc.integer({ min: 0, max: 28 }), fc.integer({ min: 1, max: 10 }));
-  const piece = fc.tuple(span, fc.constantFrom("log", "full", "newer"), fc.constantFrom("a", "b"))
+  const segment = fc.tuple(span, fc.constantFrom("log", "full", "newer"), fc.constantFrom("a", "b"))
     .map(([[from, length], kind, job]) => {
       if (kind === "log") return log(from, from + length);
       return backup(kind === "full" ? 0 : from, from + length, job);
     });
-  const pieces = fc.uniqueArray(piece, { minLength: 3, maxLength: 14, selector: pieceName });
+  const segments = fc.uniqueArray(segment, { minLength: 3, maxLength: 14, selector: segmentName });
   const windows = fc.array(fc.tuple(fc.nat(20), fc.nat(3)), { minLength: 1, maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(pieces, windows, fc.nat(1_000), async (pieces, windows, seed) => {
-      const inner = await storeWith(pieces.slice(0, -2));
+    fc.asyncProperty(segments, windows, fc.nat(1_000), async (segments, windows, seed) => {
+      const inner = await storeWith(segments.slice(0, -2));
       const scheduler = new Scheduler();
       const clock = new SimClock(scheduler);
       const random = new SeededRandom(seed);
       const store = new FaultyStore(inner, { random, clock, staleMs: 1_000 });
       // These are new: a listing may lack them.
-      const late = putPieces(store, pieces.slice(-2)).catch((error) => {
+      const late = putPieces(store, segments.slice(-2)).catch((error) => {
         if (!(error instanceof ArchiveError)) throw error;
       });
       await scheduler.until(late);
-      const present = async () => piecesIn((await inner.list(folder)).map(({ name }) => name));
+      const present = async () => segmentsIn((await inner.list(folder)).map(({ name }) => name));
       const before = await present();
       const runs = windows.map(async ([micros, keepFullCount]) => {
         for (let count = 0; count < 3; count++) {
@@ -175,8 +182,8 @@ Deno.test("expireArchive() never takes a moment of the window, however often it 
       await scheduler.until(Promise.all(runs));
       const newest = Math.max(...before.map(({ to }) => to));
       const start = newest - Math.min(...windows.map(([micros]) => micros));
-      const after = reachOf(await present());
-      const lost = reachOf(before).flatMap(({ from, to }) =>
+      const after = restorableSpansOf(await present());
+      const lost = restorableSpansOf(before).flatMap(({ from, to }) =>
         Array.from({ length: to - from + 1 }, (_, index) => from + index)
       ).filter((version) =>
         version >= start && !after.some(({ from, to }) => from <= version && version <= to)
@@ -187,20 +194,20 @@ Deno.test("expireArchive() never takes a moment of the window, however often it 
   );
 });
 
-Deno.test("dropPast() deletes a past, but not what is kept of it, nor one that is in use", async () => {
+Deno.test("dropTimeline() deletes a past, but not what is kept of it, nor one that is in use", async () => {
   const store = await storeWith([backup(0, 10), log(1, 40)]);
   const kept = { ...backup(0, 10), folder: `${folder}kept/year/` };
   await putPieces(store, [kept]);
-  await dropPast({ store, clock, past, isDryRun: true });
-  equal((await pasts(store)).length, 1);
-  equal((await dropPast({ store, clock, past })).deletedCount, 4);
-  deepEqual(await pasts(store), []);
+  await dropTimeline({ store, clock, timeline, isDryRun: true });
+  equal((await listTimelineRecords(store)).length, 1);
+  equal((await dropTimeline({ store, clock, timeline })).deletedCount, 4);
+  deepEqual(await listTimelineRecords(store), []);
   const names = (await store.list("")).map(({ name }) => name);
   deepEqual(names.length, 3);
-  ok(names.every((name) => name.startsWith(pieceName(kept))));
-  await dropPast({ store, clock, past: `${past}/kept/year` });
+  ok(names.every((name) => name.startsWith(segmentName(kept))));
+  await dropTimeline({ store, clock, timeline: `${timeline}/kept/year` });
   deepEqual(await store.list(""), []);
-  await rejects(dropPast({ store, clock, past }), /it does not exist/);
+  await rejects(dropTimeline({ store, clock, timeline }), /it does not exist/);
   const inUse = await storeWith([log(1, clock.wallMicros())]);
-  await rejects(dropPast({ store: inUse, clock, past }), /last ten minutes/);
+  await rejects(dropTimeline({ store: inUse, clock, timeline }), /last ten minutes/);
 });

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { decodeManifest, encodeManifest } from "../../../storage/archive/manifest.ts";
-import { pieceName } from "../../../storage/archive/piece.ts";
-import { writeLogPiece } from "../../../storage/archive/piece_table.ts";
-import { SealedStore } from "../../../storage/archive/sealed_store.ts";
+import { segmentName } from "../../../storage/archive/segment.ts";
+import { writeLogSegment } from "../../../storage/archive/log_segment.ts";
+import { EncryptedStore } from "../../../storage/archive/encrypted_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { exampleBehind } from "../../support/storage/format_example.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
@@ -17,22 +17,22 @@ const to = Date.UTC(2026, 11, 17, 14, 5, 7) * 1_000 + 123_456;
 
 Deno.test("FORMAT.md shows the first block of a log piece as it is written", async () => {
   const archive = new TestArchive();
-  const piece = { folder: "past-00000001/", from, to, job: undefined };
+  const segment = { folder: "past-00000001/", from, to, job: undefined };
   const writes = [write("kapple", to - 5, "red"), write("kpear", to)];
-  const bytes = await writeLogPiece(piece, writes, {
+  const bytes = await writeLogSegment(segment, writes, {
     ...archive,
-    note: { clusterId: "ab", rules: [] },
+    metadata: { clusterId: "ab", rules: [] },
   });
   const shown = exampleBehind(document, "<!-- log example");
   equal(bytes.toHex().slice(0, shown.length), shown);
-  ok(document.includes(pieceName({ ...piece, folder: "" })));
+  ok(document.includes(segmentName({ ...segment, folder: "" })));
 });
 
-Deno.test("FORMAT.md shows an encrypted object as SealedStore writes it, and reads it", async () => {
+Deno.test("FORMAT.md shows an encrypted object as EncryptedStore writes it, and reads it", async () => {
   const inner = new FolderStore(new MemoryDisk(), "archive");
   const keys = [{ id: "k1", bytes: new Uint8Array(32).fill(1) }];
   const random = { bytes: (sizeBytes: number) => new Uint8Array(sizeBytes).fill(2) };
-  const store = new SealedStore(inner, { keys, random, clock: new SystemClock() });
+  const store = new EncryptedStore(inner, { keys, random, clock: new SystemClock() });
   const shown = exampleBehind(document, "<!-- sealed example");
   await store.put("past/point/x", new TextEncoder().encode("pear"));
   equal((await inner.get("past/point/x"))?.toHex(), shown);

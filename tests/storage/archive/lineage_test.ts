@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { unrelatedTimelines } from "../../../storage/archive/lineage.ts";
-import { putPast } from "../../../storage/archive/past.ts";
+import { putTimelineRecord } from "../../../storage/archive/timeline.ts";
 import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
 
 Deno.test("unrelatedTimelines() tells a cluster that started empty from a restored or recovered one", async () => {
@@ -25,7 +25,7 @@ Deno.test("unrelatedTimelines() tells a cluster that started empty from a restor
         cause: "failover",
         promotedAt: before,
       } as const;
-      await putPast(archive.store, {
+      await putTimelineRecord(archive.store, {
         name: past.slice(0, -1),
         clusterId: "other",
         beganAt: before,

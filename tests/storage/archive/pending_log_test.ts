@@ -1,7 +1,13 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { isArchiveName } from "../../../storage/archive/archive_layout.ts";
 import { selectPendingLogs, withPendingLog } from "../../../storage/archive/pending_log.ts";
-import { FolderStore, pieceName, piecesIn, putPast, versionName } from "../../../storage/mod.ts";
+import {
+  FolderStore,
+  putTimelineRecord,
+  segmentName,
+  segmentsIn,
+  versionName,
+} from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const past = "20260101T000000-00000001";
@@ -9,7 +15,7 @@ const past = "20260101T000000-00000001";
 /** Builds a timeline with pieces that end at `ends`, and pending logs given as [start, base, ...ends]. */
 async function archiveOf(ends: number[], ...logs: number[][]): Promise<FolderStore> {
   const store = new FolderStore(new MemoryDisk(), "/archive");
-  await putPast(store, { name: past, beganAt: 1, clusterId: "c", reason: "new" });
+  await putTimelineRecord(store, { name: past, beganAt: 1, clusterId: "c", reason: "new" });
   const put = async (folder: string, bounds: number[], content: number) => {
     for (const [index, to] of bounds.slice(1).entries()) {
       const name = `${past}/${folder}/${versionName(to)}-${versionName(bounds[index])}.sst`;
@@ -46,7 +52,13 @@ Deno.test("selectPendingLogs() never guesses between clones", async () => {
   deepEqual(await selection(store, name), [[20], []]);
   deepEqual(await selection(store, "none"), [[], []]);
   await rejects(selection(store, "../other"), { code: "not_covered" });
-  await putPast(store, { name: "b", beganAt: 24, clusterId: "c", reason: "cloned", origin: past });
+  await putTimelineRecord(store, {
+    name: "b",
+    beganAt: 24,
+    clusterId: "c",
+    reason: "cloned",
+    origin: past,
+  });
   deepEqual(await selection(store), [[], []]);
 });
 
@@ -54,8 +66,10 @@ Deno.test("withPendingLog() shows nothing of the timeline after the base", async
   const store = await archiveOf([10, 21, 22], [20, 10, 21, 23]);
   const view = withPendingLog(store, (await selectPendingLogs(store)).ambiguous[0]);
   for (const prefix of ["", `${past}/log/`]) {
-    const pieces = piecesIn((await view.list(prefix)).map(({ name }) => name));
-    const found = pieces.map(async (piece) => `${piece.to}:${await view.get(pieceName(piece))}`);
+    const segments = segmentsIn((await view.list(prefix)).map(({ name }) => name));
+    const found = segments.map(async (segment) =>
+      `${segment.to}:${await view.get(segmentName(segment))}`
+    );
     deepEqual(await Promise.all(found), ["10:0", "21:20", "23:20"]);
   }
   equal((await view.list(`${past}/log/`, { after: `${past}/log/${versionName(22)}` })).length, 1);

@@ -14,7 +14,7 @@ Deno.test("openScratch() empties its folder and hands out each number once", () 
 
 Deno.test("openScratch() keeps the tables of backups for a restore that goes on", () => {
   const disk = new MemoryDisk();
-  const open = () => openScratch({ disk, directory: "scratch", isKept: true });
+  const open = () => openScratch({ disk, directory: "scratch", isResumable: true });
   const first = open();
   const number = first.numberOf("a.sst");
   equal(open().numberOf("a.sst"), number);

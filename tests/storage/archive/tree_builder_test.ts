@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { buildTrees } from "../../../storage/archive/tree_builder.ts";
-import type { PieceWrite } from "../../../storage/archive/piece_table.ts";
+import type { SegmentWrite } from "../../../storage/archive/log_segment.ts";
 import { type Disk, getU64, latin1Decode, SeededRandom, setU64 } from "../../../storage/env/mod.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
@@ -75,7 +75,7 @@ async function shown({ disk }: { disk: Disk }, version: number, start = "k", end
 }
 
 /** Returns what the writes show at a version, by tree. */
-function truth(writes: readonly PieceWrite[], version: number) {
+function truth(writes: readonly SegmentWrite[], version: number) {
   const values = newestOf(writes, 0, version).filter(({ kind }) => kind === 1);
   return directories.map((_, tree) =>
     values.filter(({ key }) => treeOf(key) === tree)
@@ -196,7 +196,7 @@ Deno.test("buildTrees() derives entries of all values, and takes none from the a
 });
 
 /** An envelope that expires. */
-function expiring(key: string, version: number, due: number): PieceWrite {
+function expiring(key: string, version: number, due: number): SegmentWrite {
   const value = new Uint8Array(10);
   value[0] = expiryFlag;
   setU64(new DataView(value.buffer), 1, due);
@@ -283,7 +283,7 @@ Deno.test(
     await archive.log(5, 9, later);
     const wanted = truth([...keys(2, 1), write("k113", 3, "y"), ...later], 9);
     const buildOn = async (disk: SimDisk) => {
-      const scratch = openScratch({ disk, directory: "node/scratch", isKept: true });
+      const scratch = openScratch({ disk, directory: "node/scratch", isResumable: true });
       await build(archive, 9, { scratch });
     };
     const found = async (image: DiskImage) =>
@@ -340,7 +340,7 @@ Deno.test("buildTrees() does not fetch again what a broken-off build has, unless
   }
   const store = new CountingStore(archive.disk, "store");
   const run = (given: object) => {
-    const scratch = openScratch({ disk: archive.disk, directory: "kept", isKept: true });
+    const scratch = openScratch({ disk: archive.disk, directory: "kept", isResumable: true });
     return build(archive, 5, { store, scratch, ...given });
   };
   const broken = {

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { decodeManifest, encodeManifest } from "../../../storage/archive/manifest.ts";
-import { putNote } from "../../../storage/archive/note.ts";
+import { putMetadata } from "../../../storage/archive/metadata_object.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
-import { parsePieceName, pieceName } from "../../../storage/archive/piece.ts";
+import { parseSegmentName, segmentName } from "../../../storage/archive/segment.ts";
 import { verifyArchive, verifyBackup } from "../../../storage/archive/verify.ts";
 import { ringOf } from "../../support/storage/key_fixture.ts";
 import { folder, TestArchive, write } from "./archive_fixture.ts";
@@ -48,8 +48,8 @@ Deno.test("verifyArchive() names every object that is missing, cut, flipped or s
   const objects = (await namesOf(whole)).filter((name) => !name.endsWith("/verified"));
   ok(objects.length > 0);
   for (const name of objects) {
-    const piece = parsePieceName(name)?.piece;
-    ok(piece !== undefined);
+    const segment = parseSegmentName(name)?.segment;
+    ok(segment !== undefined);
     for (const damage of ["missing", "cut", "flipped", "swapped"]) {
       const archive = await filled();
       await verifyArchive(archive);
@@ -67,18 +67,20 @@ Deno.test("verifyArchive() names every object that is missing, cut, flipped or s
       }
       const { problems, gaps, lastGood } = await verifyArchive(archive);
       const where = `${name} is ${damage}`;
-      const isLastLog = name.includes(pieceName({ ...piece, from: 10, to: 15, job: undefined }));
-      if (piece.job === undefined && damage === "missing") {
+      const isLastLog = name.includes(
+        segmentName({ ...segment, from: 10, to: 15, job: undefined }),
+      );
+      if (segment.job === undefined && damage === "missing") {
         // Nothing tells of a piece of the log but the hole that it leaves.
         deepEqual([problems.length, gaps.length], [0, isLastLog ? 0 : 1], where);
       } else {
         deepEqual(problems.map((problem) => problem.name), [name], where);
-        equal(problems[0].version, piece.to);
-        equal(problems[0].isCovered, piece.from === 5 || piece.from === 8, where);
+        equal(problems[0].version, segment.to);
+        equal(problems[0].isCovered, segment.from === 5 || segment.from === 8, where);
       }
       if (isLastLog) equal(lastGood, 10, where);
-      if (piece.from === 0) equal(lastGood, undefined, where);
-      const isMarked = (await namesOf(archive)).includes(`${pieceName(piece)}verified`);
+      if (segment.from === 0) equal(lastGood, undefined, where);
+      const isMarked = (await namesOf(archive)).includes(`${segmentName(segment)}verified`);
       equal(isMarked, damage === "missing" && name.endsWith("/manifest.json"), where);
     }
   }
@@ -98,12 +100,12 @@ Deno.test("verifyArchive() does not miss what is deleted while it reads", async 
 
 Deno.test("verifyBackup() takes the mark off a backup that has gone bad", async () => {
   const archive = await filled();
-  const piece = { folder, from: 0, to: 5, job: "a1" };
-  deepEqual(await verifyBackup({ ...archive, piece }), { problems: [] });
-  const mark = `${pieceName(piece)}verified`;
+  const segment = { folder, from: 0, to: 5, job: "a1" };
+  deepEqual(await verifyBackup({ ...archive, segment }), { problems: [] });
+  const mark = `${segmentName(segment)}verified`;
   ok((await namesOf(archive)).includes(mark));
-  await archive.store.put(`${pieceName(piece)}0-000001.sst`, new Uint8Array(3));
-  equal((await verifyBackup({ ...archive, piece })).problems.length, 1);
+  await archive.store.put(`${segmentName(segment)}0-000001.sst`, new Uint8Array(3));
+  equal((await verifyBackup({ ...archive, segment })).problems.length, 1);
   ok(!(await namesOf(archive)).includes(mark));
 });
 
@@ -119,15 +121,15 @@ Deno.test("verifyArchive() needs no right to write", async () => {
 
 Deno.test("verifyArchive() names damaged notes on pasts, restore points and drills", async () => {
   const archive = await filled();
-  const past = folder.slice(0, -1);
-  const notes = [`${folder}drill/1.json`, `${folder}point/x`, `past/${past}.json`].sort();
-  for (const name of notes) await putNote(archive.store, name, { version: 7 });
+  const timeline = folder.slice(0, -1);
+  const notes = [`${folder}drill/1.json`, `${folder}point/x`, `past/${timeline}.json`].sort();
+  for (const name of notes) await putMetadata(archive.store, name, { version: 7 });
   deepEqual((await verifyArchive(archive)).problems, []);
   for (const name of notes) {
     const bytes = await contentOf(archive, name);
     await archive.store.put(name, bytes.with(bytes.indexOf(0x37), 0x36));
   }
-  for (const request of [archive, { ...archive, past }]) {
+  for (const request of [archive, { ...archive, timeline }]) {
     const { problems, lastGood } = await verifyArchive(request);
     deepEqual([problems.map(({ name }) => name).sort(), lastGood], [notes, 15]);
   }
@@ -148,7 +150,7 @@ Deno.test("verifyArchive() names the keys of the tables, and takes a missing one
 
 Deno.test("verifyArchive() finds a table that was damaged before its checksum was taken", async () => {
   const archive = await filled();
-  const backup = pieceName({ folder, from: 0, to: 5, job: "a1" });
+  const backup = segmentName({ folder, from: 0, to: 5, job: "a1" });
   const path = `${backup}manifest.json`;
   const manifest = decodeManifest(path, await contentOf(archive, path));
   const [table] = manifest.tables;

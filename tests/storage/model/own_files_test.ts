@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { folderLayouts, removeFolder, removeFolderSync } from "../../../storage/model/own_files.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { restoreScratchName } from "../../../server/backup/restore/restore_target.ts";
+import { restoreScratchName } from "../../../sharding/backup/restore_directory.ts";
 
 const shard = "groups/0000000000000002";
 const backup = "archives/0a1b2c3d/backup/shop-3f2a91c4/backup/20231114T221320.000000-0-7c1d";

@@ -2,10 +2,10 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { ArchiveJobs } from "../../../../server/backup/archiving/archive_jobs.ts";
 import type { BackupSchedule } from "../../../../server/backup/archiving/schedule.ts";
-import { surveyArchive } from "../../../../storage/archive/archive_survey.ts";
+import { readInventory } from "../../../../storage/archive/inventory.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
 import { brokenInvariant, onBrokenInvariant } from "../../../../storage/env/mod.ts";
-import { pieceName } from "../../../../storage/archive/piece.ts";
+import { segmentName } from "../../../../storage/archive/segment.ts";
 import type { DrillReport } from "../../../../server/backup/archiving/drill.ts";
 import type { DiskImage } from "../../../sim/disk_image.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
@@ -38,7 +38,7 @@ async function until({ clock }: DrivenArchive, isSo: () => boolean) {
 }
 
 async function backupsIn({ store, work: { folder } }: DrivenArchive) {
-  const [past] = await surveyArchive(store, { prefix: folder });
+  const [past] = await readInventory(store, { prefix: folder });
   return past?.backups ?? [];
 }
 
@@ -50,10 +50,10 @@ Deno.test("ArchiveJobs makes a full backup at once, reads it back, and follows t
   const startedMs = driven.clock.micros / 1_000;
   let salt = "b";
   await until(driven, () => {
-    if (jobs.figures.jobs.incremental.successCount > salt.length) driven.write(salt += "b");
+    if (jobs.statistics.jobs.incremental.successCount > salt.length) driven.write(salt += "b");
     return driven.clock.micros / 1_000 > startedMs + 9 * hourMs;
   });
-  const { jobs: counts, lastFullAtMs = 0, lastBackupAtMs = 0 } = jobs.figures;
+  const { jobs: counts, lastFullAtMs = 0, lastBackupAtMs = 0 } = jobs.statistics;
   deepEqual(
     [counts.full, counts.incremental].map(({ successCount }) => successCount >= 3),
     [true, true],
@@ -63,7 +63,7 @@ Deno.test("ArchiveJobs makes a full backup at once, reads it back, and follows t
   ok(lastBackupAtMs >= lastFullAtMs && lastFullAtMs > startedMs + 4 * hourMs);
   // The window has moved on, and the first backups went.
   const backups = await backupsIn(driven);
-  ok(backups.length > 0 && backups[0].piece.to / 1_000 > startedMs + hourMs);
+  ok(backups.length > 0 && backups[0].segment.to / 1_000 > startedMs + hourMs);
   deepEqual(driven.told, []);
 });
 
@@ -79,9 +79,9 @@ Deno.test("ArchiveJobs.run() runs one job at a time, and one of a kind for all t
   const { to } = await first as { to: number };
   equal((await backupsIn(driven)).length, 1);
   ok(told.length > 0);
-  equal(jobs.figures.job?.kind, "drill");
+  equal(jobs.statistics.job?.kind, "drill");
   const { isPassed, version } = await drill as { isPassed: boolean; version: number };
-  deepEqual([isPassed, version > to, jobs.figures.job], [true, true, undefined]);
+  deepEqual([isPassed, version > to, jobs.statistics.job], [true, true, undefined]);
 });
 
 Deno.test("ArchiveJobs tries a job again later if it has failed, and tells of it once", async () => {
@@ -94,8 +94,8 @@ Deno.test("ArchiveJobs tries a job again later if it has failed, and tells of it
   await using jobs = follow(driven, byHand);
   const { clock } = driven;
   const startedMs = clock.monotonicMs();
-  await until(driven, () => jobs.figures.jobs.full.successCount === 1);
-  equal(jobs.figures.jobs.full.failureCount, 4);
+  await until(driven, () => jobs.statistics.jobs.full.successCount === 1);
+  equal(jobs.statistics.jobs.full.failureCount, 4);
   ok(clock.monotonicMs() - startedMs >= 15 * 60_000);
   deepEqual(driven.told, ["backup_failed: the full backup: Cannot write: no such bucket"]);
 });
@@ -109,7 +109,7 @@ Deno.test("ArchiveJobs retries within seconds if a shard was unavailable", async
     if (timesMs.push(clock.monotonicMs()) <= 2) throw new ShardError("stopped", "The shard moved");
   };
   await using jobs = follow(driven, byHand);
-  await until(driven, () => jobs.figures.jobs.full.successCount === 1);
+  await until(driven, () => jobs.statistics.jobs.full.successCount === 1);
   equal(Math.round((timesMs[2] - timesMs[0]) / 5_000), 3, `${timesMs}`);
 });
 
@@ -118,7 +118,7 @@ Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later whi
   driven.write("a");
   await using jobs = follow(driven, byHand);
   const { clock } = driven;
-  const fullCount = () => jobs.figures.jobs.full.successCount;
+  const fullCount = () => jobs.statistics.jobs.full.successCount;
   /** Returns the minutes, of virtual time, from a gap to the next full backup. */
   const gap = async () => {
     const [before, startedMs] = [fullCount(), clock.monotonicMs()];
@@ -159,9 +159,9 @@ Deno.test("ArchiveJobs does not trust a backup that it cannot read back", async 
   if (bytes !== undefined) await driven.store.put(name, bytes);
   const startedMs = driven.clock.monotonicMs();
   await using jobs = follow(driven, byHand);
-  await until(driven, () => jobs.figures.jobs.full.successCount === 1);
+  await until(driven, () => jobs.statistics.jobs.full.successCount === 1);
   ok(driven.clock.monotonicMs() - startedMs < hourMs / 2, "the only one is replaced at once");
-  await until(driven, () => jobs.figures.jobs.expire.successCount > 0);
+  await until(driven, () => jobs.statistics.jobs.expire.successCount > 0);
   match(driven.told.join(), /backup_failed: .* cannot be restored/);
 });
 
@@ -270,8 +270,8 @@ Deno.test("a node finds that its store has lost a piece of the log, says so, and
     await cluster.put(key, "1");
     await cluster.run(2_000);
   }
-  const lost = (await scheduler.until(store.pieces(cluster.state().past))).slice(-2)[0];
-  await scheduler.until(store.delete(pieceName(lost)));
+  const lost = (await scheduler.until(store.segments(cluster.state().past))).slice(-2)[0];
+  await scheduler.until(store.delete(segmentName(lost)));
   const held = Promise.withResolvers<void>();
   store.beforePut = (name) => name.includes("/backup/") ? held.promise : Promise.resolve();
   // After each job it looks at the archive, as it does each hour.
@@ -294,7 +294,7 @@ Deno.test("ArchiveJobs makes a full backup behind a lost piece of the log, but n
     await new ArchiveJobs(work, byHand).run("full");
     for (const salt of ["b", "c"]) {
       driven.write(salt);
-      await work.archived(await work.present());
+      await work.archived(await work.currentVersion());
     }
     const [{ name }] = (await store.list(`${work.folder}log/`)).slice(-2);
     const list = store.list.bind(store);
@@ -305,8 +305,8 @@ Deno.test("ArchiveJobs makes a full backup behind a lost piece of the log, but n
     await using jobs = follow(driven, byHand);
     await until(driven, () => clock.monotonicMs() - startedMs > 3 * hourMs);
     const count = Number(isLost);
-    deepEqual([jobs.figures.jobs.full.successCount, driven.told.length], [count, count]);
-    equal(jobs.figures.brokenAt, undefined);
+    deepEqual([jobs.statistics.jobs.full.successCount, driven.told.length], [count, count]);
+    equal(jobs.statistics.brokenAt, undefined);
   }
 });
 
@@ -337,7 +337,7 @@ Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", as
   store.get = (name) =>
     name.endsWith(".sst") ? Promise.reject(brokenInvariant("planted")) : get(name);
   await using jobs = follow(driven, byHand);
-  await until(driven, () => jobs.figures.jobs.verify.failureCount === 2);
+  await until(driven, () => jobs.statistics.jobs.verify.failureCount === 2);
   const { isPassed, reason = "" } = await jobs.run("drill") as DrillReport;
   equal(isPassed, false);
   match(reason, /internal error.*planted/);

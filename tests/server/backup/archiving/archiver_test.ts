@@ -203,9 +203,9 @@ async function weather(seed: number): Promise<void> {
   const missing = later.filter((write) => !archived.has(write));
   deepEqual(missing, [], "the archive lacks writes");
   ok(archived.size <= acknowledged.length + unknownCount, "the archive has what nobody wrote");
-  const pieces = await cluster.store.pieces(past);
-  for (const [place, { from }] of pieces.entries()) {
-    ok(place === 0 || from <= Math.max(...pieces.slice(0, place).map(({ to }) => to)), "a hole");
+  const segments = await cluster.store.segments(past);
+  for (const [place, { from }] of segments.entries()) {
+    ok(place === 0 || from <= Math.max(...segments.slice(0, place).map(({ to }) => to)), "a hole");
   }
 }
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { drill, type DrillReport, lastDrill } from "../../../../server/backup/archiving/drill.ts";
-import { backUpFull } from "../../../../server/backup/archiving/full_backup.ts";
+import { takeBaseBackup } from "../../../../server/backup/archiving/base_backup.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
@@ -14,7 +14,7 @@ import { DrivenArchive } from "../driven_archive.ts";
 async function archived(): Promise<DrivenArchive> {
   const driven = await DrivenArchive.open();
   await driven.churn("a");
-  await backUpFull(driven.work, { bytesPerSecond: 0, onProgress: () => {} });
+  await takeBaseBackup(driven.work, { bytesPerSecond: 0, onProgress: () => {} });
   driven.write("bb");
   return driven;
 }

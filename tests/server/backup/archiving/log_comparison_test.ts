@@ -1,9 +1,9 @@
 import { equal, match } from "node:assert/strict";
 import { compareLog } from "../../../../server/backup/archiving/log_comparison.ts";
-import { readLog } from "../../../../server/backup/archiving/log_reader.ts";
+import { readLog } from "../../../../sharding/backup/log_reader.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
-import { type Piece, pieceName } from "../../../../storage/archive/piece.ts";
-import { writeLogPiece } from "../../../../storage/archive/piece_table.ts";
+import { type Segment, segmentName } from "../../../../storage/archive/segment.ts";
+import { writeLogSegment } from "../../../../storage/archive/log_segment.ts";
 import { openScratch } from "../../../../storage/archive/scratch.ts";
 import type { CatalogChanges } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
@@ -24,37 +24,43 @@ Deno.test("compareLog() tells whether the cluster has what the log has, and just
   }
   const store = new TestStore();
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
-  const reach = (version: number) =>
+  const awaitClosed = (version: number) =>
     version <= replica.closedVersion
       ? Promise.resolve()
       : Promise.reject(new ShardError("version_to_come", "It is earlier now"));
   const { signal } = new AbortController();
-  const work = { target, store, scratch, clock, signal, replica, reach };
-  const pieces: Piece[] = [];
+  const work = { target, store, scratch, clock, signal, replica, awaitClosed };
+  const segments: Segment[] = [];
   for (const place of [1, 2]) {
     const [from, to] = [ends[place], ends[place + 1]];
     const part = await readLog({ replica, clock, owner: "" }, { after: from, through: to });
-    const piece = { folder, from, to, job: undefined };
-    const note = { clusterId: "c", rules: [] };
-    const bytes = await writeLogPiece(piece, part?.writes ?? [], { scratch, clock, note });
-    await store.put(pieceName(piece), bytes);
-    pieces.push(piece);
+    const segment = { folder, from, to, job: undefined };
+    const metadata = { clusterId: "c", rules: [] };
+    const bytes = await writeLogSegment(segment, part?.writes ?? [], { scratch, clock, metadata });
+    await store.put(segmentName(segment), bytes);
+    segments.push(segment);
   }
   const from = ends[1];
-  equal(await compareLog(work, { pieces, from }), ends[3]);
-  equal(await compareLog(work, { pieces: [], from }), from);
+  equal(await compareLog(work, { segments, from }), ends[3]);
+  equal(await compareLog(work, { segments: [], from }), from);
   match(
-    String(await compareLog(work, { pieces: pieces.slice(1), from })),
+    String(await compareLog(work, { segments: segments.slice(1), from })),
     /^is missing a log segment/,
   );
   const late = { folder, from, to: replica.closedVersion + 1_000_000, job: undefined };
-  match(String(await compareLog(work, { pieces: [late], from })), /ahead of this cluster's clock$/);
+  match(
+    String(await compareLog(work, { segments: [late], from })),
+    /ahead of this cluster's clock$/,
+  );
   // The same writes under a name that spans another one.
   const short = { folder, from, to: ends[3], job: undefined };
-  match(String(await compareLog(work, { pieces: [short], from })), /^cannot be compared/);
-  const note = { clusterId: "c", rules: [] };
-  await store.put(pieceName(short), await writeLogPiece(short, [], { scratch, clock, note }));
-  match(String(await compareLog(work, { pieces: [short], from })), /^diverges from/);
+  match(String(await compareLog(work, { segments: [short], from })), /^cannot be compared/);
+  const metadata = { clusterId: "c", rules: [] };
+  await store.put(
+    segmentName(short),
+    await writeLogSegment(short, [], { scratch, clock, metadata }),
+  );
+  match(String(await compareLog(work, { segments: [short], from })), /^diverges from/);
 });
 
 Deno.test("compareLog() compares drops and declarations too", async () => {
@@ -69,19 +75,30 @@ Deno.test("compareLog() compares drops and declarations too", async () => {
       declaration: { action: "create_index", prefix: "a", fields: "n", isUnique: false },
     },
   );
-  const piece = { folder, from, to: replica.lastVersion, job: undefined };
-  const part = await readLog({ replica, clock, owner: "" }, { after: from, through: piece.to });
+  const segment = { folder, from, to: replica.lastVersion, job: undefined };
+  const part = await readLog({ replica, clock, owner: "" }, { after: from, through: segment.to });
   const { drops = [], declarations = [] } = part?.changes ?? {};
   const store = new TestStore();
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
   const { signal } = new AbortController();
-  const work = { target, store, scratch, clock, signal, replica, reach: () => Promise.resolve() };
-  const compared = async (changes: CatalogChanges) => {
-    const note = { clusterId: "c", rules: [], changes };
-    await store.put(pieceName(piece), await writeLogPiece(piece, [], { scratch, clock, note }));
-    return await compareLog(work, { pieces: [piece], from });
+  const work = {
+    target,
+    store,
+    scratch,
+    clock,
+    signal,
+    replica,
+    awaitClosed: () => Promise.resolve(),
   };
-  equal(await compared({ drops, declarations }), piece.to);
+  const compared = async (changes: CatalogChanges) => {
+    const metadata = { clusterId: "c", rules: [], changes };
+    await store.put(
+      segmentName(segment),
+      await writeLogSegment(segment, [], { scratch, clock, metadata }),
+    );
+    return await compareLog(work, { segments: [segment], from });
+  };
+  equal(await compared({ drops, declarations }), segment.to);
   match(String(await compared({ drops, declarations: [] })), /^diverges from/);
   match(String(await compared({ drops: [], declarations })), /^diverges from/);
 });

@@ -1,9 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import {
-  type LogPart,
-  readLog,
-  shareWithin,
-} from "../../../../server/backup/archiving/log_reader.ts";
+import { type LogPart, readLog, shareWithin } from "../../../../sharding/backup/log_reader.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";

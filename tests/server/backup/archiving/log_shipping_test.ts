@@ -22,10 +22,10 @@ function versionOf(write: string): number {
 
 /** Checks that the pieces of a past follow each other without a gap. */
 async function checkWhole(cluster: ArchivedCluster, past: string): Promise<void> {
-  const pieces = await cluster.store.pieces(past);
-  for (const [place, { from }] of pieces.entries()) {
+  const segments = await cluster.store.segments(past);
+  for (const [place, { from }] of segments.entries()) {
     if (place > 0) {
-      ok(from <= pieces[place - 1].to, `nothing has ${pieces[place - 1].to} to ${from}`);
+      ok(from <= segments[place - 1].to, `nothing has ${segments[place - 1].to} to ${from}`);
     }
   }
 }
@@ -102,9 +102,9 @@ Deno.test("LogShipping puts an empty piece a minute while nothing is written", a
   await cluster.shipping();
   await cluster.run(5 * minuteMs + 5_000);
   const { past, position } = cluster.state();
-  const pieces = await cluster.store.pieces(past);
-  equal(pieces.length, 7, "one of them for the first full backup");
-  ok(position > pieces[0].from + 290_000_000);
+  const segments = await cluster.store.segments(past);
+  equal(segments.length, 7, "one of them for the first full backup");
+  ok(position > segments[0].from + 290_000_000);
   equal(cluster.status()?.rpoMs, 0, "the first full backup and the log lead to now");
 });
 
@@ -152,9 +152,12 @@ Deno.test("LogShipping lets a part of the log go once too much is written behind
   const writes = await cluster.store.writes(past);
   deepEqual([writes[0], writes.at(-1)], [first, last]);
   // What was let go is in no piece that a restore could take for whole.
-  const pieces = await cluster.store.pieces(past);
+  const segments = await cluster.store.segments(past);
   for (const { from, to } of gaps) {
-    ok(pieces.every((piece) => piece.to <= from || piece.from >= to), "a piece spans the gap");
+    ok(
+      segments.every((segment) => segment.to <= from || segment.from >= to),
+      "a piece spans the gap",
+    );
   }
   ok(cluster.events().includes("archive_gap"));
 });
@@ -404,15 +407,15 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
       shards: () => [{ groupId: 2, group: { isLeader: true }, engine, replica }],
       cluster: { clusterId: "c", partition: { kind: "tag" } },
       signal: end.signal,
-      present: () => Promise.resolve(settled),
-      reach: () => Promise.resolve(),
-      tell: () => {},
+      currentVersion: () => Promise.resolve(settled),
+      awaitClosed: () => Promise.resolve(),
+      reportEvent: () => {},
     },
     state,
     isNew: true,
     lastWindow: 0,
     written: { since: backlogBytes, sample: () => {} } as unknown as WrittenBytes,
-    roomBytes: () => Infinity,
+    freeBytes: () => Infinity,
     change: (known, set) => {
       changes.push(set);
       return Promise.resolve({ ...known, ...set });

@@ -28,8 +28,8 @@ function due(nowMs: number, changed: Partial<ScheduleFacts> = {}, by = schedule)
     isProtected: true,
     backups: [full],
     isExpireDue: false,
-    gatheredAtMs: nowMs,
-    ungatheredBytes: 0,
+    consolidatedAtMs: nowMs,
+    unconsolidatedBytes: 0,
     drilledAtMs: nowMs,
     ...changed,
   });
@@ -73,9 +73,9 @@ Deno.test("dueJobs() has each backup read back, and then expire", () => {
 
 Deno.test("dueJobs() has the log gathered each hour, or at 32 MiB", () => {
   const nowMs = full.atMs + 2 * hourMs;
-  deepEqual(due(nowMs, { gatheredAtMs: nowMs - hourMs }), ["gather"]);
-  deepEqual(due(nowMs, { ungatheredBytes: 32 * 1_048_576 }), ["gather"]);
-  deepEqual(due(nowMs, { gatheredAtMs: nowMs - hourMs + 1, ungatheredBytes: 9 }), []);
+  deepEqual(due(nowMs, { consolidatedAtMs: nowMs - hourMs }), ["gather"]);
+  deepEqual(due(nowMs, { unconsolidatedBytes: 32 * 1_048_576 }), ["gather"]);
+  deepEqual(due(nowMs, { consolidatedAtMs: nowMs - hourMs + 1, unconsolidatedBytes: 9 }), []);
 });
 
 Deno.test("dueJobs() has the first drill after the first full backup", () => {

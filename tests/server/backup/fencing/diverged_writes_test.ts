@@ -11,20 +11,23 @@ import { ByteWriter, SystemClock } from "../../../../storage/env/mod.ts";
 import {
   EntryKind,
   openScratch,
-  pieceName,
-  type PieceWrite,
-  writeLogPiece,
+  segmentName,
+  type SegmentWrite,
+  writeLogSegment,
 } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
 /** Returns sources whose archive alone has some writes. */
-async function archived(writes: PieceWrite[]): Promise<DivergedSources> {
+async function archived(writes: SegmentWrite[]): Promise<DivergedSources> {
   const [disk, clock] = [new MemoryDisk(), new SystemClock()];
   const store = new FolderStore(disk, "archive");
   const scratch = openScratch({ disk, directory: "scratch" });
-  const piece = { folder: "t/", from: 1, to: 100, job: undefined };
-  const note = { clusterId: "c", rules: [] };
-  await store.put(pieceName(piece), await writeLogPiece(piece, writes, { scratch, clock, note }));
+  const segment = { folder: "t/", from: 1, to: 100, job: undefined };
+  const metadata = { clusterId: "c", rules: [] };
+  await store.put(
+    segmentName(segment),
+    await writeLogSegment(segment, writes, { scratch, clock, metadata }),
+  );
   const hold = (): never => {
     throw new ShardError("version_vacuumed", "Gone");
   };

@@ -1,6 +1,11 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { findSource } from "../../../../server/backup/standby/standby_source.ts";
-import { ArchiveError, expireTimelines, pasts, versionMax } from "../../../../storage/mod.ts";
+import {
+  ArchiveError,
+  expireTimelines,
+  listTimelineRecords,
+  versionMax,
+} from "../../../../storage/mod.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
@@ -25,7 +30,7 @@ async function writeEverywhere({ members }: Site): Promise<string[]> {
 }
 
 async function ownObjects({ store }: Sites): Promise<string[]> {
-  const timeline = (await pasts(store)).at(-1)?.name;
+  const timeline = (await listTimelineRecords(store)).at(-1)?.name;
   return (await store.list(`${timeline}/`)).map(({ name }) => name);
 }
 
@@ -272,7 +277,7 @@ scenario(
     ok(![east, west, spare].some(reportsRival));
     deepEqual(spare.members.get("spare0")?.node.jobs.troubles, []);
     const latest = await findSource(sites, { until: versionMax, freeBytes: Infinity });
-    deepEqual((await pasts(sites.store)).map(({ name }) => name), [
+    deepEqual((await listTimelineRecords(sites.store)).map(({ name }) => name), [
       "past" in latest && latest.past,
     ]);
     east.kill("east0");
@@ -408,7 +413,7 @@ scenario(
       await promote(west);
       await clock.sleep(660_000);
       await expireTimelines({ store, clock, keepMs: 1_000, keepFullCount: 1 });
-      equal((await pasts(store)).length, 1);
+      equal((await listTimelineRecords(store)).length, 1);
     });
     deepEqual(await writeEverywhere(east), ["read_only"]);
   },

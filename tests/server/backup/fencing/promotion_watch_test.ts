@@ -1,5 +1,5 @@
 import { deepEqual, equal, fail } from "node:assert/strict";
-import { ArchiveError, pasts } from "../../../../storage/mod.ts";
+import { ArchiveError, listTimelineRecords } from "../../../../storage/mod.ts";
 import type { Site, Sites } from "../../../sim/switchover/sites.ts";
 import { type Pair, scenario, write } from "../switchover/pair.ts";
 import { promote, whileDown } from "./failover.ts";
@@ -90,7 +90,7 @@ scenario("an archive whose reads take 12 s still gets the log", {}, async (pair)
 for (const fate of ["lost", "delayed"]) {
   scenario(`a check that was ${fate} during a promotion permits no upload`, {}, async (pair) => {
     const { sites: { store, clock }, east, west } = pair;
-    const [{ name: timeline }] = await pasts(store);
+    const [{ name: timeline }] = await listTimelineRecords(store);
     const [reached, recovered] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     // The outage begins after the check has found no record.
     east.beforeArchiveCall = async (_, name) => {

@@ -4,7 +4,12 @@ import {
   neverArchived,
   readConfiguration,
 } from "../../../../server/backup/restore/archived_configuration.ts";
-import { configurationName, putNote, putPast, putRevocation } from "../../../../storage/mod.ts";
+import {
+  configurationName,
+  putMetadata,
+  putRevocation,
+  putTimelineRecord,
+} from "../../../../storage/mod.ts";
 import { TestStore } from "../archive_fixture.ts";
 import { configurationOf, digestsOf, tokenOf } from "../configuration_fixture.ts";
 
@@ -12,8 +17,8 @@ import { configurationOf, digestsOf, tokenOf } from "../configuration_fixture.ts
 async function archived(): Promise<ConfigurationRequest> {
   const store = new TestStore();
   const [a, b, c, d, e] = [..."abcde"].map((name) => tokenOf(name));
-  await putNote(store, configurationName("p/", 10), configurationOf(1, a, b, c, d));
-  await putNote(
+  await putMetadata(store, configurationName("p/", 10), configurationOf(1, a, b, c, d));
+  await putMetadata(
     store,
     configurationName("p/", 20),
     configurationOf(2, tokenOf("b", "b2"), c, d, e),
@@ -35,8 +40,8 @@ Deno.test("readConfiguration() rolls quotas and settings back, but no revocation
     "API token e: issued after that time",
     neverArchived,
   ]);
-  await putPast(store, { name: "q", beganAt: 25, clusterId: "c", reason: "new" });
-  await putNote(store, configurationName("q/", 30), configurationOf(3, tokenOf("c", "c2")));
+  await putTimelineRecord(store, { name: "q", beganAt: 25, clusterId: "c", reason: "new" });
+  await putMetadata(store, configurationName("q/", 30), configurationOf(3, tokenOf("c", "c2")));
   await putRevocation(store, tokenOf("d").id);
   deepEqual(digestsOf(await readConfiguration(request)), ["b2"]);
 });

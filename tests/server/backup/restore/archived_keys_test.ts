@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { archivedKeys, planArchived } from "../../../../server/backup/restore/archived_keys.ts";
+import { archivedKeys, planArchiveRead } from "../../../../server/backup/restore/archived_keys.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { folder, HandArchive, write } from "../hand_archive.ts";
@@ -38,6 +38,6 @@ Deno.test("archivedKeys() yields the living keys of a prefix at a version, and l
   deepEqual(await keysAt(start + 5), ["a/1 2", "b 1"]);
   equal(disk.exists("/pieces"), false);
   await rejects(keysAt(start + 10), { code: "not_covered" });
-  const plan = await planArchived(reading, { to: start + 5, prefix: "a/" });
+  const plan = await planArchiveRead(reading, { to: start + 5, prefix: "a/" });
   deepEqual([plan.pieceCount, plan.shardCount], [2, 1]);
 });

@@ -1,8 +1,8 @@
 import { deepEqual } from "node:assert/strict";
 import { findWrites, type WriteSearch } from "../../../../server/backup/restore/archived_writes.ts";
 import { SeededRandom, SystemClock } from "../../../../storage/env/mod.ts";
-import { pieceName } from "../../../../storage/archive/piece.ts";
-import type { PieceWrite } from "../../../../storage/mod.ts";
+import { segmentName } from "../../../../storage/archive/segment.ts";
+import type { SegmentWrite } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { folder, HandArchive, write } from "../hand_archive.ts";
 
@@ -16,7 +16,7 @@ function find({ store }: HandArchive, search: Partial<WriteSearch> = {}) {
 
 Deno.test("findWrites() finds each write once, newest first, however pieces overlap", async () => {
   const random = new SeededRandom(5);
-  const writes: PieceWrite[] = [];
+  const writes: SegmentWrite[] = [];
   for (let at = 1; at <= 400; at++) {
     const key = `k${random.below(9)}`;
     writes.push(write(key, start + at, random.below(3) === 0 ? undefined : `${at}`));
@@ -27,7 +27,7 @@ Deno.test("findWrites() finds each write once, newest first, however pieces over
     await archive.log(writes, Math.max(start, from - random.below(15)), to);
     from = to;
   }
-  const expected = (kept: (write: PieceWrite) => boolean) =>
+  const expected = (kept: (write: SegmentWrite) => boolean) =>
     writes.filter(kept).map(({ version }) => version).reverse();
   const versions = async (search: Partial<WriteSearch>) =>
     (await find(archive, search)).writes.map(({ version }) => version);
@@ -48,7 +48,7 @@ Deno.test("findWrites() names versions of which there is no readable log", async
   await archive.log(writes, start, start + 10);
   const damaged = await archive.log(writes, start + 10, start + 20);
   await archive.log(writes, start + 30, start + 40);
-  await archive.store.put(pieceName(damaged), new Uint8Array(500));
+  await archive.store.put(segmentName(damaged), new Uint8Array(500));
   const { writes: found, gaps } = await find(archive);
   deepEqual(found.map(({ version }) => version - start), [31, 1]);
   deepEqual(gaps.map(({ from, to }) => [from - start, to - start]), [[20, 30], [10, 20]]);

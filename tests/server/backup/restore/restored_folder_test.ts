@@ -16,7 +16,7 @@ import { shardCountMax } from "../../../../sharding/cluster/state/shards_state.t
 import { PlacedShard } from "../../../../sharding/router/placed_shard.ts";
 import type { StoredEntry } from "../../../../sharding/shard/api/database.ts";
 import { type Disk, SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
-import type { PieceWrite, RetentionRule } from "../../../../storage/mod.ts";
+import type { RetentionRule, SegmentWrite } from "../../../../storage/mod.ts";
 import { crashed, damageName, damages } from "../../../sim/disk_damage.ts";
 import type { DiskImage } from "../../../sim/disk_image.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
@@ -76,8 +76,8 @@ function textsOf(entries: readonly StoredEntry[]): string[] {
 }
 
 /** Returns what a database shows at a version. */
-function truthAt(writes: readonly PieceWrite[], version: number): string[] {
-  const newest = new Map<string, PieceWrite>();
+function truthAt(writes: readonly SegmentWrite[], version: number): string[] {
+  const newest = new Map<string, SegmentWrite>();
   for (const one of writes) if (one.version <= version) newest.set(one.key, one);
   return [...newest.values()].filter(({ kind }) => kind === 1)
     .sort((left, right) => left.key < right.key ? -1 : 1)
@@ -88,8 +88,8 @@ function truthAt(writes: readonly PieceWrite[], version: number): string[] {
 }
 
 /** Draws commits of one to four keys, many of them in the same millisecond. */
-function drawWrites(random: SeededRandom, count: number): PieceWrite[] {
-  const writes: PieceWrite[] = [];
+function drawWrites(random: SeededRandom, count: number): SegmentWrite[] {
+  const writes: SegmentWrite[] = [];
   for (let version = start, at = 0; at < count; at++) {
     version += random.fraction() < 0.6 ? 1 : (1 + random.below(20)) * second;
     const keys = new Set(Array.from({ length: 1 + random.below(4) }, () => random.below(25)));

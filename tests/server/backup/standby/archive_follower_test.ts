@@ -1,9 +1,9 @@
 import { deepEqual, equal, match, notEqual, rejects } from "node:assert/strict";
 import { isBeingBuilt } from "../../../../sharding/shard/model/declarations.ts";
 import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
-import { localData } from "../../../../server/backup/standby/replayed_data.ts";
+import { localData } from "../../../../sharding/backup/replayed_data.ts";
 import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
-import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_context.ts";
 import { ReplayPace } from "../../../../server/backup/standby/replay_pace.ts";
 import type { StandbyState } from "../../../../sharding/cluster/state/standby_state.ts";
 import type { AbandonedSpan } from "../../../../sharding/shard/model/abandoned_span.ts";
@@ -13,7 +13,7 @@ import { type Following, nothingFollowed } from "../../../../sharding/shard/comm
 import { changesOf } from "../../../../sharding/shard/model/change_record.ts";
 import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
-import { noHorizons, pieceName } from "../../../../storage/mod.ts";
+import { noHorizons, segmentName } from "../../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
@@ -517,8 +517,8 @@ Deno.test("ArchiveFollower has a drop at its version, and the catalog of a full 
     await history.declare({ action: "set_partitions", prefix: "e/", unit, keepMicros: 0 });
   }
   const { to } = await history.job("full") as { to: number };
-  for (const piece of await cluster.store.pieces(cluster.state().past)) {
-    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  for (const segment of await cluster.store.segments(cluster.state().past)) {
+    if (segment.to < to) await cluster.store.delete(segmentName(segment));
   }
   const [again] = await openBeside(cluster, { shardCount: 2, image });
   await followsHistory(again, history);
@@ -642,8 +642,8 @@ Deno.test("ArchiveFollower brings links, also behind a gap, and each promotion b
   const image = first.kill();
   await history.go(25);
   const { to } = await new DeclaredHistory(cluster, 1).job("full") as { to: number };
-  for (const piece of await cluster.store.pieces(cluster.state().past)) {
-    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  for (const segment of await cluster.store.segments(cluster.state().past)) {
+    if (segment.to < to) await cluster.store.delete(segmentName(segment));
   }
   await history.go(5);
   const [second] = await openBeside(cluster, { shardCount: 3, archives, image });

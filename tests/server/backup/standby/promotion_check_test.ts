@@ -1,18 +1,18 @@
 import { deepEqual } from "node:assert/strict";
 import { assessPromotion } from "../../../../server/backup/standby/promotion_check.ts";
 import { declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";
-import { pieceName } from "../../../../storage/archive/piece.ts";
-import { writeLogPiece } from "../../../../storage/archive/piece_table.ts";
+import { segmentName } from "../../../../storage/archive/segment.ts";
+import { writeLogSegment } from "../../../../storage/archive/log_segment.ts";
 import {
   type CatalogChanges,
   changesWithin,
-  type PieceWrite,
-  putPast,
+  putTimelineRecord,
+  type SegmentWrite,
 } from "../../../../storage/mod.ts";
-import { folder, note, TestArchive, write } from "../../../storage/archive/archive_fixture.ts";
+import { folder, metadata, TestArchive, write } from "../../../storage/archive/archive_fixture.ts";
 import { combinations } from "../../../support/share.ts";
 
-type Content = Partial<CatalogChanges> & { readonly writes?: readonly PieceWrite[] };
+type Content = Partial<CatalogChanges> & { readonly writes?: readonly SegmentWrite[] };
 
 /** A new field of `CatalogChanges` does not compile without a row here. */
 const kinds: Record<keyof CatalogChanges | "values" | "deletions", (version: number) => Content> = {
@@ -33,14 +33,24 @@ const versions = [11, 12, 13, 14];
 async function archiveOf({ writes = [], ...catalog }: Content): Promise<TestArchive> {
   const archive = new TestArchive();
   const { store, scratch, clock } = archive;
-  await putPast(store, { name: past, beganAt: 1, clusterId: note.clusterId, reason: "new" });
+  await putTimelineRecord(store, {
+    name: past,
+    beganAt: 1,
+    clusterId: metadata.clusterId,
+    reason: "new",
+  });
   await archive.backup({ from: 0, to: 10 }, [{ level: 1, writes: [write("ka", 5, "old")] }]);
   for (const [from, to] of [[10, 12], [12, 14]]) {
-    const piece = { folder, from, to, job: undefined };
+    const segment = { folder, from, to, job: undefined };
     const changes = changesWithin(catalog, { after: from, to });
     const inside = writes.filter(({ version }) => version > from && version <= to);
-    const options = { scratch, clock, note: { ...note, changes }, compression: "none" } as const;
-    await store.put(pieceName(piece), await writeLogPiece(piece, inside, options));
+    const options = {
+      scratch,
+      clock,
+      metadata: { ...metadata, changes },
+      compression: "none",
+    } as const;
+    await store.put(segmentName(segment), await writeLogSegment(segment, inside, options));
   }
   return archive;
 }

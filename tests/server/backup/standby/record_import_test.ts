@@ -1,6 +1,11 @@
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import type { Client } from "../../../../client/mod.ts";
-import { backUpNewer, Gatherer, openScratch, pieceName } from "../../../../storage/mod.ts";
+import {
+  LogConsolidator,
+  openScratch,
+  segmentName,
+  takeIncrementalBackup,
+} from "../../../../storage/mod.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
@@ -251,12 +256,16 @@ const sources: Record<string, (pair: Pair) => Promise<unknown>> = {
   "a full backup": ({ east }) =>
     east.call(({ archives }) => archives.run(archiveUrl, "full"), 60_000),
   "an incremental backup": async (pair) => {
-    const made = await backUpNewer({ ...await archiveOf(pair), kind: "incremental", job: "1" });
-    equal(made?.fullBecause, undefined);
+    const made = await takeIncrementalBackup({
+      ...await archiveOf(pair),
+      kind: "incremental",
+      job: "1",
+    });
+    equal(made?.fallbackReason, undefined);
   },
   "a consolidated segment": async (pair) => {
     const archive = await archiveOf(pair);
-    equal((await new Gatherer(archive).run(archive)).writtenCount, 1);
+    equal((await new LogConsolidator(archive).run(archive)).writtenCount, 1);
   },
 };
 
@@ -423,7 +432,7 @@ withApplication(
     // The promotion moves the versions beyond this segment.
     const to = clock.wallMicros() + 30_000_000;
     const { folder } = await archiveOf(pair);
-    await store.put(pieceName({ folder, from: to - 1, to, job: undefined }), new Uint8Array(1));
+    await store.put(segmentName({ folder, from: to - 1, to, job: undefined }), new Uint8Array(1));
     const startMs = clock.monotonicMs();
     await failOver(pair);
     const ageMs = Number(/age=(\d+)/.exec(await app.scopeOf(west))?.[1]);

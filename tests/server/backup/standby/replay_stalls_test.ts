@@ -4,7 +4,7 @@ import {
   type WatchedReplay,
 } from "../../../../server/backup/standby/replay_stalls.ts";
 import { type Logger, silentLogger } from "../../../../storage/env/mod.ts";
-import { putPast } from "../../../../storage/mod.ts";
+import { putTimelineRecord } from "../../../../storage/mod.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
 import { folder } from "../../../storage/archive/archive_fixture.ts";
@@ -98,7 +98,7 @@ Deno.test("ReplayStalls reports a replay that hangs, but not one that is paused 
 Deno.test("ReplayStalls ignores the timeline of another cluster that runs beside the primary", async () => {
   const { pairs, archive, look } = await watched();
   const other = { name: "20991231T000000-00000002", clusterId: "other", reason: "new" };
-  await putPast(pairs.store, { ...other, beganAt: pairs.position });
+  await putTimelineRecord(pairs.store, { ...other, beganAt: pairs.position });
   match(await look(130_000), /newer timeline/);
   await archive();
   equal(await look(0), "");

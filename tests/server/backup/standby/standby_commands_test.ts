@@ -1,6 +1,9 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { neverArchived } from "../../../../server/backup/restore/archived_configuration.ts";
-import { exactTime, stillWriting } from "../../../../server/backup/standby/promotion_check.ts";
+import {
+  exactTime,
+  stillWritingWarning,
+} from "../../../../server/backup/standby/promotion_check.ts";
 import type { PromotionOutcome } from "../../../../server/backup/standby/standby_commands.ts";
 import { endWarningsOf } from "../../../../sharding/cluster/state/standby_state.ts";
 import { foundersOf, SimMember, simWorld } from "../../../sharding/cluster/sim_members.ts";
@@ -169,7 +172,7 @@ Deno.test(
       return await list(prefix, options);
     };
     const view = await rig.promote();
-    deepEqual(endWarningsOf(view.end), [stillWriting]);
+    deepEqual(endWarningsOf(view.end), [stillWritingWarning]);
     ok(lostIn(view).includes(`after ${exactTime(view.position)}`));
     await has(rig.first, pairs, view.position);
   },

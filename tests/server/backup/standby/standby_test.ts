@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { ArchiveError, putPast, versionMax } from "../../../../storage/mod.ts";
+import { ArchiveError, putTimelineRecord, versionMax } from "../../../../storage/mod.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { FaultyStore } from "../../../support/faulty_store.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
@@ -104,7 +104,7 @@ Deno.test("Standby has nothing archived while it follows, and a past of its own 
   await member.put("x", "1");
   const [{ past }] = archives.states();
   const { version } = await scheduler.until(member.node.database.get("x", member.soon));
-  while ((await store.pieces(past)).every(({ to }) => to < version)) {
+  while ((await store.segments(past)).every(({ to }) => to < version)) {
     await scheduler.until(clock.sleep(100));
   }
   deepEqual(await store.writes(past), [`x@${version}`]);
@@ -295,7 +295,7 @@ Deno.test("Standby.follow() does not choose between unrelated timelines", async 
   for (const { name } of await empty.store.list("")) {
     await pairs.store.put(name, await empty.store.get(name) ?? new Uint8Array());
   }
-  await putPast(pairs.store, { name, beganAt: 2, clusterId: "other", reason: "new" });
+  await putTimelineRecord(pairs.store, { name, beganAt: 2, clusterId: "other", reason: "new" });
   const [member] = await openThree(pairs);
   for (const until of [versionMax, pairs.position, undefined]) {
     const outcome = await member.scheduler.until(
@@ -319,7 +319,12 @@ Deno.test("Standby.follow() takes the timeline that succeeds another, but not a 
     const archive = new HandArchive();
     const { store } = archive;
     for (const [name, from, to] of [[old, 1, oldEnd], [newer, 10, 20]] as const) {
-      await putPast(store, { name, beganAt: start + from, clusterId: "c", reason: "new" });
+      await putTimelineRecord(store, {
+        name,
+        beganAt: start + from,
+        clusterId: "c",
+        reason: "new",
+      });
       await archive.full([], start + from, { past: `${name}/` });
       await archive.log([], start + from, start + to, `${name}/`);
     }

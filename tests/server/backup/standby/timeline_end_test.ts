@@ -1,6 +1,11 @@
 import { deepEqual, rejects } from "node:assert/strict";
 import { successorsOf } from "../../../../server/backup/standby/timeline_end.ts";
-import { ArchiveError, type ObjectStore, putPast, versionName } from "../../../../storage/mod.ts";
+import {
+  ArchiveError,
+  type ObjectStore,
+  putTimelineRecord,
+  versionName,
+} from "../../../../storage/mod.ts";
 import { wallStartMicros } from "../../../sim/sim_clock.ts";
 import { TestArchive, write } from "../../../storage/archive/archive_fixture.ts";
 
@@ -10,7 +15,7 @@ const end = wallStartMicros;
 /** Adds the timeline of a cluster, and returns its name. */
 async function addTimeline(store: ObjectStore, beganAt: number): Promise<string> {
   const name = `${versionName(beganAt).slice(0, 15)}-00000002`;
-  await putPast(store, { name, beganAt, clusterId: name, reason: "new" });
+  await putTimelineRecord(store, { name, beganAt, clusterId: name, reason: "new" });
   return name;
 }
 

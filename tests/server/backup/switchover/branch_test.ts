@@ -1,6 +1,12 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
-import { ArchiveError, type Past, pasts, putPast, versionMax } from "../../../../storage/mod.ts";
+import {
+  ArchiveError,
+  listTimelineRecords,
+  putTimelineRecord,
+  type TimelineRecord,
+  versionMax,
+} from "../../../../storage/mod.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { promote, standbyOf } from "../fencing/failover.ts";
@@ -102,7 +108,7 @@ scenario(
     await commit(west, putText("k", "west"));
     await sites.clock.sleep(3_000);
     deepEqual([await restored(before), await restored(versionMax)], ["east", "not_covered"]);
-    const { name: parent } = (await pasts(sites.store)).at(-1) ?? fail();
+    const { name: parent } = (await listTimelineRecords(sites.store)).at(-1) ?? fail();
     await rejects(findMoment(archive, "latest"), {
       code: "not_covered",
       message: new RegExp(parent),
@@ -133,8 +139,10 @@ for (const [release, waitMs] of [["0.4.0", 15_000], ["0.3.0", 75_000]] as const)
   scenario(`a standby waits ${waitMs} ms for a primary of release ${release}`, {
     isLong: true,
   }, async ({ sites, east, west }) => {
-    const [past] = await pasts(sites.store) as readonly Past[];
-    if (release === "0.3.0") await putPast(sites.store, { ...past, answersPromotions: undefined });
+    const [past] = await listTimelineRecords(sites.store) as readonly TimelineRecord[];
+    if (release === "0.3.0") {
+      await putTimelineRecord(sites.store, { ...past, answersPromotions: undefined });
+    }
     const north = await sites.open("north", { delayMs: 0 });
     await assertFollow(sites, [east, west, north]);
     for (const name of east.names) east.kill(name);

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { encodeHead } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
-import { listPast, pieceName } from "../../../../storage/mod.ts";
+import { listSegments, segmentName } from "../../../../storage/mod.ts";
 import { archiveUrl, type Site, Sites } from "../../../sim/switchover/sites.ts";
 import { createIndex, putJson, putText } from "../../../support/sharding/entry_building.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
@@ -68,8 +68,8 @@ for (const hasGap of [false, true]) {
           await sites.clock.sleep(3_000);
           if (hasGap) {
             const { timeline } = await east.insist((node) => Promise.resolve(node.clusterRole));
-            for (const piece of (await listPast(sites.store, `${timeline}/`)).pieces) {
-              if (piece.to < backup) await sites.store.delete(pieceName(piece));
+            for (const segment of (await listSegments(sites.store, `${timeline}/`)).segments) {
+              if (segment.to < backup) await sites.store.delete(segmentName(segment));
             }
           }
           await west.start("west0");

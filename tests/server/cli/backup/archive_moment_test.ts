@@ -2,7 +2,7 @@ import { equal, rejects } from "node:assert/strict";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import { localTimeText } from "../../../../server/cli/support/moment_argument.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
-import { FolderStore, pieceName, putPoint } from "../../../../storage/mod.ts";
+import { FolderStore, putRestorePoint, segmentName } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { manifestOf } from "../../archive/archive_fixture.ts";
 import { folder, HandArchive, write } from "../../backup/hand_archive.ts";
@@ -12,7 +12,7 @@ const target = "file:///backup";
 
 Deno.test("findMoment() finds versions, restore points and the newest moment in their past", async () => {
   const { store } = await archived();
-  await putPoint(store, folder, { name: "before-upgrade", version: start + 5 });
+  await putRestorePoint(store, folder, { name: "before-upgrade", version: start + 5 });
   const found = async (text: string) => {
     const { version, past } = await findMoment({ store, target }, text);
     equal(past.folder, folder);
@@ -23,7 +23,7 @@ Deno.test("findMoment() finds versions, restore points and the newest moment in 
   equal(await found("latest"), 20);
   equal(await found(String(start + 8)), 8);
   for (const name of ["yesterday", "2026-01-01", "5m"]) {
-    await putPoint(store, folder, { name, version: start + 6 });
+    await putRestorePoint(store, folder, { name, version: start + 6 });
     equal(await found(name), 6, "a name takes precedence over a time");
   }
   await rejects(findMoment({ store, target }, "other"), {
@@ -55,10 +55,10 @@ Deno.test("findMoment() takes the past of the running cluster, and never guesses
   const store = new FolderStore(new MemoryDisk(), "/archive");
   const manifest = async (past: string, to: number) => {
     const piece = { folder: `${past}/`, from: 0, to, job: "a1" };
-    const name = `${pieceName(piece)}manifest.json`;
+    const name = `${segmentName(piece)}manifest.json`;
     await store.put(name, manifestOf(name, piece));
     await store.put(
-      pieceName({ ...piece, from: to, to: to + 50, job: undefined }),
+      segmentName({ ...piece, from: to, to: to + 50, job: undefined }),
       new Uint8Array(),
     );
   };
@@ -75,7 +75,7 @@ Deno.test("findMoment() takes the past of the running cluster, and never guesses
     }
   }
   const later = { folder: "a-00000001/", from: start + 50, to: start + 3e8, job: undefined };
-  await store.put(pieceName(later), new Uint8Array());
+  await store.put(segmentName(later), new Uint8Array());
   const latest = await findMoment({ store, target }, "latest");
   equal(latest.past.folder, later.folder, "the other one ended long before");
   const alone = versionstampText(start + 10);
@@ -87,12 +87,12 @@ Deno.test("findMoment() takes a restore point from its own past, not from anothe
   const other = "20261223T071406-00000002/";
   const kept = `${other}kept/year/`;
   const piece = { folder: kept, from: 0, to: start + 5, job: "a1" };
-  const name = `${pieceName(piece)}manifest.json`;
+  const name = `${segmentName(piece)}manifest.json`;
   await store.put(name, manifestOf(name, piece));
-  await putPoint(store, kept, { name: "year", version: piece.to });
+  await putRestorePoint(store, kept, { name: "year", version: piece.to });
   equal((await findMoment({ store, target }, "year")).past.folder, kept);
   // Its past has lost the moment.
-  await putPoint(store, folder, { name: "own", version: piece.to });
+  await putRestorePoint(store, folder, { name: "own", version: piece.to });
   for (const { name } of await store.list(`${folder}log/`)) await store.delete(name);
   await rejects(findMoment({ store, target }, "own"), { code: "not_covered" });
 });
@@ -121,10 +121,10 @@ Deno.test("findMoment() refuses a name that means two moments", async () => {
     const archive = new HandArchive();
     const { store } = archive;
     await archive.full([], start + 9);
-    await putPoint(store, folder, { name: "v2", version: start + 9 });
+    await putRestorePoint(store, folder, { name: "v2", version: start + 9 });
     equal((await findMoment({ store, target }, name)).version, start + 9);
     await archive.full([], start, { past });
-    await putPoint(store, past, { name, version: start });
+    await putRestorePoint(store, past, { name, version: start });
     await rejects(findMoment({ store, target }, name), { message: /choose .*--to .* or .*--to / });
   }
 });

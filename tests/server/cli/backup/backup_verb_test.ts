@@ -1,6 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { DenoDisk } from "../../../../storage/env/mod.ts";
-import { pieceName } from "../../../../storage/mod.ts";
+import { segmentName } from "../../../../storage/mod.ts";
 import { HandArchive, write } from "../../backup/hand_archive.ts";
 import { smallArchive } from "../../archive/archive_fixture.ts";
 import { cli, withStub } from "../harness.ts";
@@ -116,7 +116,7 @@ Deno.test("backup verify fails for a piece of the log that is gone, and where no
       pieces.push(await archive.log(writes, start + at, start + at + 1e7));
     }
     equal((await verify()).exitCode, 0);
-    await archive.store.delete(pieceName(pieces[1]));
+    await archive.store.delete(segmentName(pieces[1]));
     const { exitCode, stdout } = await verify();
     equal(exitCode, 1);
     match(stdout, /^the log has a gap: .*:10 to .*:30 cannot be restored$/m);

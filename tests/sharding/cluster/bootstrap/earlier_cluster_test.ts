@@ -1,7 +1,12 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { BootstrapChecks } from "../../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import { askMembers } from "../../../../sharding/cluster/bootstrap/members_question.ts";
-import { ArchiveError, type ObjectStore, putPast, S3Store } from "../../../../storage/mod.ts";
+import {
+  ArchiveError,
+  type ObjectStore,
+  putTimelineRecord,
+  S3Store,
+} from "../../../../storage/mod.ts";
 import { SeededRandom, SystemClock } from "../../../../storage/env/mod.ts";
 import { PlainCluster } from "../../../sim/cluster/plain_cluster.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
@@ -41,7 +46,12 @@ async function archivesOf(
 ): Promise<{ target: string; store: ObjectStore }[]> {
   const store = new SortedStore();
   for (const [beganAt, clusterId] of clusterIds.entries()) {
-    await putPast(store, { name: `timeline${beganAt}`, beganAt, clusterId, reason: "first" });
+    await putTimelineRecord(store, {
+      name: `timeline${beganAt}`,
+      beganAt,
+      clusterId,
+      reason: "first",
+    });
   }
   return [{ target: "s3://backup", store }];
 }

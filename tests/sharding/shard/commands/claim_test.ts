@@ -11,7 +11,7 @@ import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
 import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
 import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { ByteReader } from "../../../../storage/env/mod.ts";
-import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
+import { claimSpace, emptyCatalog, mergeCatalogChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../support/share.ts";
 import { createIndex, identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
@@ -71,7 +71,7 @@ Deno.test("Both ends stay in the journal if one write fails two builds", () => {
   shard.run(createUnique);
   shard.run(createIndex("u", "v", true));
   for (const name of "ab") shard.run(putUser(name, 1));
-  const { indexes } = catalogOf(joinedChanges([shard.replica.catalog])?.declarations ?? []);
+  const { indexes } = catalogOf(mergeCatalogChanges([shard.replica.catalog])?.declarations ?? []);
   deepEqual(indexes.map(({ clash }) => clash), [["u/a", "u/b"], ["u/a", "u/b"]]);
 });
 

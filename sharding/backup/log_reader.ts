@@ -1,0 +1,226 @@
+/**
+ * Reads the writes of a span of versions from all shards.
+ *
+ * Change records name the keys of each commit, and the trees have the entries. A hold at the beginning of the
+ * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut:
+ * a restore would show half of it.
+ *
+ * @module
+ */
+import { ConsensusError } from "../../consensus/mod.ts";
+import { type Clock, Slices } from "../../storage/env/mod.ts";
+import {
+  type CatalogChanges,
+  changesWithin,
+  mergeCatalogChanges,
+  ReadTask,
+  type SegmentWrite,
+} from "../../storage/mod.ts";
+import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import { type Change, changesOf } from "../shard/model/change_record.ts";
+import type { SnapshotHold } from "../shard/api/database.ts";
+import { toShardError } from "../shard/model/failures.ts";
+import { treeKeyOf } from "../shard/model/key_codec.ts";
+import { reachHere } from "../shard/reads/calls.ts";
+import {
+  dispatch,
+  type DispatchContext,
+  isPlaced,
+  type PlacedExecutor,
+  type ShardCall,
+  type ShardRead,
+} from "../shard/reads/dispatcher.ts";
+import type { ReplicaView } from "../shard/replica/replica_view.ts";
+import { readRecords } from "./record_reader.ts";
+
+/** A span of versions that is read. */
+export interface LogSpan {
+  /** The first version that is left out. */
+  readonly after: number;
+  /** The last version. All shards have closed it. */
+  readonly through: number;
+}
+
+/** The writes of a span, or of its beginning. */
+export interface LogPart {
+  readonly writes: readonly SegmentWrite[];
+  /** The idempotency records. Absent unless all were read; an older member sends none. */
+  readonly records?: readonly SegmentWrite[];
+  /** Left out if the catalog has not changed. */
+  readonly changes?: CatalogChanges;
+  /** All commits up to it were read. */
+  readonly through: number;
+}
+
+/** Dependencies and limits of a read. */
+export interface LogReadOptions {
+  readonly replica: Pick<ReplicaView, "store" | "hold" | "closedVersion" | "horizons">;
+  readonly clock: Clock;
+  /** Name of the holder, for operators. */
+  readonly owner: string;
+  /** The part of the usual size at which it ends; all by default. */
+  readonly share?: number;
+  /** The way to all shards, once they are placed. */
+  readonly placed?: { readonly reads: PlacedExecutor };
+}
+
+type LogContext = Omit<LogReadOptions, "placed"> & DispatchContext;
+
+const gatherMsMax = 10_000;
+/** Bytes and writes after which a part ends with the commit. */
+const sizeBytesMax = 8_388_608;
+const writeCountMax = 65_536;
+const writesPerStep = 32;
+
+/** The part of the thread that shipping may take, so that requests hardly feel it. */
+export const shippingThreadShare = 0.25;
+
+/** Returns the `share` that keeps a part within a size. */
+export function shareWithin(sizeBytes: number = Infinity): number {
+  return Math.min(1, sizeBytes / sizeBytesMax);
+}
+
+const logCall: ShardCall<LogSpan & { owner: string; share: number }, LogPart | undefined> = {
+  name: "log",
+  async answer({ after, through, owner, share }, { shard, clock, deadlineMs }) {
+    await reachHere(shard, through, { deadlineMs });
+    return await readLog({ replica: shard.replica, clock, owner, share }, { after, through });
+  },
+};
+
+/** The descriptor of {@linkcode readLog}. A merged part ends where the shortest part ends. */
+export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
+  call: logCall,
+  read: readLocal,
+  async gather(span, placed, { owner, deadlineMs }) {
+    const shards = placed.shardsOf({});
+    const payload = { ...span, owner, share: 1 / shards.length };
+    const parts = await Promise.all(
+      shards.map((shard) => shard.ask(logCall, payload, { deadlineMs })),
+    );
+    const read = parts.filter((part) => part !== undefined);
+    if (read.length < parts.length) return undefined;
+    const through = Math.min(...read.map((part) => part.through));
+    const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
+    const all = mergeCatalogChanges(read.map((part) => part.changes));
+    const changes = changesWithin(all, { after: span.after, to: through });
+    const records = read.every((part) => part.records !== undefined) &&
+      read.flatMap((part) => part.records ?? []).filter(({ version }) => version <= through);
+    return { writes, through, ...records && { records }, ...changes && { changes } };
+  },
+};
+
+/**
+ * Reads the writes of a span, up to about 8 MiB. Lets requests in between.
+ *
+ * @returns Undefined if VACUUM was there before: then something of the span may be gone.
+ * @throws {ShardError} @throws {StorageError} as reads of the tree do.
+ */
+export async function readLog(
+  reading: LogReadOptions,
+  span: LogSpan,
+): Promise<LogPart | undefined> {
+  const { replica, clock, owner, share, placed } = reading;
+  const deadlineMs = clock.monotonicMs() + gatherMsMax;
+  const context = { replica, clock, owner, share, placed: placed?.reads, deadlineMs };
+  return await dispatch(logRead, span, context);
+}
+
+/** Tells whether a part has nothing to archive. A failed condition leaves a record, but no write. */
+export function isEmptyPart({ writes, records = [], changes }: LogPart): boolean {
+  return writes.length === 0 && records.length === 0 && changes === undefined;
+}
+
+async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
+  const hold = holdAt(reading, span.after);
+  if (hold === undefined) return undefined;
+  try {
+    const written = await readHeld(reading, span);
+    const part = written && await withRecords(written, span, reading);
+    const nothing = { writes: [], through: span.after };
+    // From now on only the holders of the shards know their catalog.
+    if (isPlaced(reading.placed)) return nothing;
+    // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
+    if (reading.replica.closedVersion < span.through) return nothing;
+    const again = holdAt(reading, span.after);
+    again?.release();
+    if (again === undefined) return undefined;
+    // All is there, but was read from two trees, or while nothing kept it.
+    return hold.isEnded ? nothing : part && withChanges(part, span, reading);
+  } catch (error) {
+    // The shards were placed meanwhile.
+    throw error instanceof ConsensusError ? toShardError(error) : error;
+  } finally {
+    hold.release();
+  }
+}
+
+/** Adds the idempotency records. If they are large, the part ends earlier. */
+async function withRecords(
+  part: LogPart,
+  span: LogSpan,
+  { replica, clock, share = 1 }: LogContext,
+): Promise<LogPart> {
+  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  const found = await readRecords(replica.store, {
+    after: span.after,
+    through: part.through,
+    task,
+    sizeBytesMax: share * sizeBytesMax,
+    isBacklog: part.through < span.through,
+  });
+  if (found === undefined) return part;
+  return { ...found, writes: part.writes.filter(({ version }) => version <= found.through) };
+}
+
+function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext): LogPart {
+  const changes = changesWithin(replica.horizons.catalog, { after, to: part.through });
+  return changes === undefined ? part : { ...part, changes };
+}
+
+/** Holds all that is newer than a version. Returns undefined if a horizon has passed it. */
+function holdAt({ replica, owner }: LogContext, version: number): SnapshotHold | undefined {
+  try {
+    return replica.hold({ kind: "backup", owner }, { version, readsChanges: true });
+  } catch (error) {
+    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
+    throw error;
+  }
+}
+
+async function readHeld(
+  { replica: { store }, clock, share = 1 }: LogContext,
+  { after, through }: LogSpan,
+): Promise<LogPart | undefined> {
+  const writes: SegmentWrite[] = [];
+  let sizeBytes = 0;
+  let reached = after;
+  let stepCount = 0;
+  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  const commits = new PeekingCommits(changesOf(store, { after, through }, task));
+  const keyOf = ({ key, entry }: Change) => entry ?? treeKeyOf(key);
+  const prefetch = ({ change, version }: VersionedChange) => store.entry(keyOf(change), version);
+  for (const commit of commits) {
+    if (++stepCount % writesPerStep === 0 || commit === undefined) await task.pause();
+    if (commit === undefined || commit.version <= after) continue;
+    const { version, changes } = commit;
+    if (sizeBytes >= share * sizeBytesMax || writes.length >= share * writeCountMax) {
+      return { writes, through: reached };
+    }
+    for (const [slot, change] of changes.entries()) {
+      const key = keyOf(change);
+      const upcoming = { items: () => commits.upcoming(slot), read: prefetch };
+      const entry = await task.lookup(() => store.entry(key, version), upcoming);
+      if (entry?.version !== version) return undefined;
+      const { kind, source, valueStart, valueEnd } = entry;
+      // A view would keep the whole block in memory.
+      const value = source.slice(valueStart, valueEnd);
+      writes.push({ key, version, kind, value });
+      sizeBytes += key.length + value.length;
+      if (writes.length % writesPerStep === 0) await task.pause();
+    }
+    reached = version;
+  }
+  return { writes, through };
+}

@@ -1,0 +1,131 @@
+/**
+ * The replay worker's access to placed shards, which a former primary keeps as a standby.
+ *
+ * Imports go to the leaders like any command. Each read goes to a replica, which first applies all that its leader
+ * has committed. The calls belong to peer protocol 17, without which no primary becomes a standby.
+ *
+ * @module
+ */
+import type { Clock } from "../../storage/env/mod.ts";
+import type { HolderKind } from "../router/holder_calls.ts";
+import type { PlacedShard } from "../router/placed_shard.ts";
+import type { PlacedShards } from "../router/placed_shards.ts";
+import { resharding } from "../shard/model/failures.ts";
+import type { Replica } from "../shard/replica/replica.ts";
+import { applyCommitted, shardCallMsMax, type StandbyShard } from "./following_shard.ts";
+import {
+  type BatchRequest,
+  type EntryBatch,
+  type EntryRequest,
+  readBatch,
+  readEntry,
+  type ReplayedData,
+} from "./replayed_data.ts";
+
+type ReplicaState = Pick<Replica, "appliedIndex" | "following" | "abandoned" | "horizons">;
+
+/** Each entry of a batch may cost the worker a round trip, during which replay waits. */
+const batchKeyCount = 512;
+const shardKeyCountMin = 16;
+
+const stateKind = currentKind("replay_state", (_: null, { shard }): ReplicaState => {
+  const { appliedIndex, following, abandoned, horizons } = shard.replica;
+  return { appliedIndex, following, abandoned, horizons };
+});
+const entryKind = currentKind(
+  "replay_entry",
+  (request: EntryRequest, { shard }) => readEntry(shard.replica, request),
+);
+const batchKind = currentKind(
+  "replay_batch",
+  (request: BatchRequest & { readonly countMax: number }, { shard, clock }) =>
+    readBatch(shard.replica.store, request, { clock, countMax: request.countMax }),
+);
+
+/** Makes and serves the worker's calls to replicas. */
+export class PlacedReplay implements ReplayedData {
+  readonly #placed: PlacedShards;
+  readonly #clock: Clock;
+  readonly #views = new WeakMap<PlacedShard, StandbyShard>();
+
+  constructor(placed: PlacedShards, clock: Clock) {
+    this.#placed = placed;
+    this.#clock = clock;
+    for (const kind of [stateKind, entryKind, batchKind]) {
+      placed.holders.serve<never, unknown>(kind);
+    }
+  }
+
+  /** All shards, in order. */
+  get shards(): readonly StandbyShard[] {
+    return this.#placed.shards.map((shard) => this.#views.get(shard) ?? this.#addView(shard));
+  }
+
+  get(request: EntryRequest): ReturnType<ReplayedData["get"]> {
+    return this.#ask(this.#placed.reads.shardOf(request.key), entryKind, request);
+  }
+
+  async batch(request: BatchRequest): Promise<EntryBatch> {
+    const { shards } = this.#placed;
+    const countMax = Math.max(shardKeyCountMin, Math.ceil(batchKeyCount / shards.length));
+    const parts = await Promise.all(
+      shards.map((shard) => this.#ask(shard, batchKind, { ...request, countMax })),
+    );
+    const nextKey = parts.flatMap((part) => part.nextKey ?? []).sort().at(0);
+    const entries = parts.flatMap((part) => part.entries)
+      .filter(({ key }) => nextKey === undefined || key < nextKey)
+      .sort((left, right) => left.key < right.key ? -1 : 1);
+    return { entries, nextKey };
+  }
+
+  #ask<Request, Response>(
+    shard: PlacedShard,
+    kind: HolderKind<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
+    const options = { deadlineMs: this.#clock.monotonicMs() + shardCallMsMax };
+    return this.#placed.reads.retry(options, () => shard.ask(kind, request, options));
+  }
+
+  #addView(shard: PlacedShard): StandbyShard {
+    const { holds } = this.#placed;
+    const { abandoned, horizons } = shard;
+    let fetched: ReplicaState = { appliedIndex: 0, following: undefined, abandoned, horizons };
+    // Only the first shard draws versions, and the worker leads it.
+    const drawAbove = (): never => {
+      throw resharding();
+    };
+    const view: StandbyShard = {
+      group: shard,
+      leader: shard,
+      get replica() {
+        const local = shard.readable?.replica;
+        return local !== undefined && local.appliedIndex >= fetched.appliedIndex
+          ? local
+          : { ...fetched, versionNow: holds.versionNow, drawAbove };
+      },
+      async catchUp(options) {
+        const state = await shard.ask(stateKind, null, options);
+        if (state.appliedIndex >= fetched.appliedIndex) fetched = state;
+      },
+    };
+    this.#views.set(shard, view);
+    return view;
+  }
+}
+
+/** Returns a call that sees all committed imports. */
+function currentKind<Request, Response>(
+  name: string,
+  read: HolderKind<Request, Response>["answer"],
+): HolderKind<Request, Response> {
+  return {
+    name,
+    async answer(request, context) {
+      const { shard, deadlineMs } = context;
+      await applyCommitted(shard, { deadlineMs });
+      if (!shard.replica.isServing) throw resharding();
+      return await read(request, context);
+    },
+  };
+}
