@@ -10,7 +10,8 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import type { Job } from "./jobs.ts";
+import type { StoredEntry } from "../node/mod.ts";
+import type { ItemName } from "../wire/queue_item.ts";
 
 /** Dependencies of a {@linkcode LeaseGrace}. */
 export interface LeaseGraceConfig {
@@ -18,6 +19,8 @@ export interface LeaseGraceConfig {
   readonly cluster: { leadershipChangedAtMs?(): number };
   readonly database: { readonly versionNow: number };
 }
+
+type DueJob = ItemName & { readonly prefix: string; readonly entry: StoredEntry };
 
 /** The time for which one queue has been available to the workers of its expired job leases. */
 interface Availability {
@@ -63,7 +66,7 @@ export class LeaseGrace {
    * Returns how long some due jobs still have to be left to their workers, at least. Call it after each successful
    * read of their queue, which shows that the queue is available.
    */
-  remainingMs(jobs: readonly Job[]): number {
+  remainingMs(jobs: readonly DueJob[]): number {
     const { clock, cluster, database } = this.#config;
     const changedAtMs = cluster.leadershipChangedAtMs?.() ?? -Infinity;
     const nowMs = clock.monotonicMs();
