@@ -269,6 +269,17 @@ export class PeerChannel {
     return this.#transport.protocolOf(nodeId);
   }
 
+  /** Raises `ownProtocol`. Open connections keep their version until `renegotiate`. */
+  raiseProtocol(version: number): void {
+    this.#transport.raiseProtocol(version);
+  }
+
+  /** Raises the version of the current connection to a node, which has made a new offer on it. */
+  renegotiate(nodeId: NodeId, offer: number): void {
+    const version = Math.min(offer, this.ownProtocol);
+    if (version > this.protocolOf(nodeId)) this.#transport.renegotiated.set(nodeId, version);
+  }
+
   /** Returns why a node is not connected, if the transport knows. */
   whyDisconnected(nodeId: NodeId): string | undefined {
     return this.#transport.whyDisconnected?.(nodeId);
@@ -629,6 +640,7 @@ export class PeerChannel {
 
   #up(nodeId: NodeId): void {
     this.#connected.add(nodeId);
+    this.#transport.renegotiated.delete(nodeId);
     this.#heardAtMs.set(nodeId, this.#clock.monotonicMs());
     for (const observer of this.#observers) observer.up?.(nodeId);
   }

@@ -86,10 +86,13 @@ export interface PeerGreeterConfig extends PeerSecret {
 export class PeerGreeter {
   /** The accepted secrets, the current one first. */
   readonly secrets: readonly PeerSecret[];
+  /** Newest version to offer. It only rises. */
+  versionMax: number;
   readonly #config: PeerGreeterConfig;
 
   constructor(config: PeerGreeterConfig) {
     this.#config = config;
+    this.versionMax = config.versionMax;
     this.secrets = config.previous === undefined ? [config] : [config, config.previous];
   }
 
@@ -107,12 +110,12 @@ export class PeerGreeter {
       ...identity,
       purpose,
       versionMin: protocolVersionMin,
-      versionMax: this.#config.versionMax,
+      versionMax: this.versionMax,
       nonce: randomBytes(nonceSizeBytes),
     };
     connection.send(encodeHello(hello));
     const challenge = decodeChallenge(await received(connection));
-    if (challenge.version < protocolVersionMin || challenge.version > this.#config.versionMax) {
+    if (challenge.version < protocolVersionMin || challenge.version > hello.versionMax) {
       throw new HandshakeRefusedError(`it uses protocol version ${challenge.version}`);
     }
     const { nodeId, clusterId, version } = challenge;
@@ -141,11 +144,11 @@ export class PeerGreeter {
     const hello = decodeHello(await received(connection));
     const version = commonVersion(hello, {
       min: protocolVersionMin,
-      max: this.#config.versionMax,
+      max: this.versionMax,
     });
     if (version === undefined) {
       const theirs = `peer protocol versions ${hello.versionMin} to ${hello.versionMax}`;
-      const own = `${protocolVersionMin} to ${this.#config.versionMax}`;
+      const own = `${protocolVersionMin} to ${this.versionMax}`;
       refuse(connection, `node ${hello.nodeId} supports ${theirs}, but this node supports ${own}`);
     }
     if (identity.nodeId === 0 && hello.purpose !== "ask") {

@@ -1,9 +1,10 @@
 /**
  * The versions of the peer protocol, and the features that each introduced.
  *
- * Two nodes use the highest version that both support; `--peer-protocol` lowers what a node offers. A version covers
- * replicated commands as well as the wire format. A replica stops applying its log at a command that it does not know,
- * so each feature has a row in `sharding/cluster/feature_table.ts` that says when it may be used.
+ * Two nodes use the highest version that both support; `--peer-protocol` lowers what a node offers, until the upgrade
+ * is finalized. A version covers replicated commands as well as the wire format. A replica stops applying its log at a
+ * command that it does not know, so each feature has a row in `sharding/cluster/feature_table.ts` that says when it
+ * may be used.
  *
  * A released number never changes, and gains no features. Add a feature under the unreleased version, or raise
  * {@linkcode protocolVersionMax}.

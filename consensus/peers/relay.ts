@@ -102,6 +102,8 @@ interface Peer {
 
 /** A transport that adds tunnels to the direct connections of another. */
 export class RelayTransport implements Transport {
+  /** Versions that were agreed after the handshake. The channel deletes an entry when its peer connects again. */
+  readonly renegotiated: Map<NodeId, number> = new Map();
   readonly #config: RelayConfig;
   readonly #direct: Transport;
   readonly #peers = new Map<NodeId, Peer>();
@@ -143,7 +145,12 @@ export class RelayTransport implements Transport {
   }
 
   protocolOf(target: NodeId): number {
-    return this.#peers.get(target)?.tunnel?.version ?? this.#direct.protocolOf(target);
+    return this.renegotiated.get(target) ?? this.#peers.get(target)?.tunnel?.version ??
+      this.#direct.protocolOf(target);
+  }
+
+  raiseProtocol(version: number): void {
+    this.#direct.raiseProtocol?.(version);
   }
 
   whyDisconnected(target: NodeId): string | undefined {
@@ -285,7 +292,8 @@ export class RelayTransport implements Transport {
   }
 
   #canRelay(nodeId: NodeId): boolean {
-    return this.#neighbors.has(nodeId) && this.#direct.protocolOf(nodeId) >= protocolSince.relay;
+    const version = this.renegotiated.get(nodeId) ?? this.#direct.protocolOf(nodeId);
+    return this.#neighbors.has(nodeId) && version >= protocolSince.relay;
   }
 
   #take({ type, id, route, payload }: Required<RelayPacket>, lane: Lane): void {

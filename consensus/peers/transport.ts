@@ -56,6 +56,8 @@ export interface Transport {
   identify(identity: TransportIdentity): void;
   /** Returns the protocol version agreed on with a node; the oldest before they have met. */
   protocolOf(target: NodeId): number;
+  /** Raises `protocolVersionMax` for new connections. */
+  raiseProtocol?(version: number): void;
   /** Returns why there is no connection with a node, if that is known. */
   whyDisconnected?(target: NodeId): string | undefined;
   /**

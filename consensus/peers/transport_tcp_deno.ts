@@ -123,8 +123,12 @@ export class TcpTransport implements Transport {
     return this.#options.keptSizeBytesMax;
   }
 
-  get protocolVersionMax(): number | undefined {
-    return this.#options.protocolVersionMax;
+  get protocolVersionMax(): number {
+    return this.#greeter.versionMax;
+  }
+
+  raiseProtocol(version: number): void {
+    this.#greeter.versionMax = version;
   }
 
   /** Its address, with the chosen port. @throws {TypeError} before `start`. */

@@ -180,8 +180,12 @@ export const commandGroups: Readonly<Record<string, Commands>> = {
       load: async () => (await import("./cluster/members_verb.ts")).defineFailover,
     },
     "drain": {
-      description: "move leadership off a member so that it can stop without downtime",
+      description: "move leadership off a member and keep it off. A restart does not need this",
       load: async () => (await import("./cluster/members_verb.ts")).defineDrain,
+    },
+    "upgrade": {
+      description: "show the progress of a rolling upgrade, or finalize it",
+      load: async () => (await import("./cluster/upgrade_verb.ts")).defineUpgrade,
     },
     "cluster-settings": {
       description: "show or change cluster-wide settings",

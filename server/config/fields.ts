@@ -335,8 +335,8 @@ const clusterFields = [
   {
     name: "peerProtocol",
     kind: "integer",
-    description: "highest peer protocol version to use; pin it to the previous release's during " +
-      "a rolling upgrade to keep a downgrade possible",
+    description: "highest peer protocol version to use until a later one is finalized; set it to " +
+      "the previous release's during a rolling upgrade to keep a downgrade possible",
     default: protocolVersionMax,
     bounds: [protocolVersionMin, protocolVersionMax],
   },

@@ -20,6 +20,7 @@ import { openFolderKeys } from "../../sharding/cluster/directory/folder_keys.ts"
 import { IdentityFile, type NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
 import { LogEnds } from "../../sharding/cluster/bootstrap/log_ends.ts";
 import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
+import { followFinalizedProtocol } from "../../sharding/cluster/protocol_negotiation.ts";
 import { layoutFrom, layoutText } from "../../sharding/cluster/state/shard_layout.ts";
 import { OffsetRecorder } from "./offset_recorder.ts";
 import { type Groups, openGroups, openStores, type Setting, type Stores } from "./stores.ts";
@@ -113,6 +114,7 @@ async function openHeld(
   time.onLook(() => offsets.samples());
   // The log is applied now, and the last version known.
   time.start(() => groups.metaGroup.membership.voters);
+  held.defer(followFinalizedProtocol({ machine: groups.machine, channel, clock }));
   channel.identify({ nodeId, clusterId });
   opened.use(held.move());
   return { ...membered, file, stores, groups, logEnds, time, offsets };

@@ -5,7 +5,20 @@
  */
 import type { Examples } from "./example_parts.ts";
 
+const upgrade = {
+  state: "finalized",
+  protocol: 18,
+  targetProtocol: 18,
+  downgradeProtocol: null,
+  blockers: [],
+  nextStep: "none",
+  members: [{ name: "node1", version: "0.5.0", protocol: 18, protocolMax: 18 }],
+  standbys: [],
+};
+
 export const clusterExamples: Examples = {
+  getUpgrade: { url: "/v1/admin/upgrade", response: upgrade },
+  finalizeUpgrade: { url: "/v1/admin/upgrade/finalize", body: {}, response: upgrade },
   getCluster: {
     url: "/v1/cluster",
     response: {

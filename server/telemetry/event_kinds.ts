@@ -21,7 +21,7 @@ export const eventKinds: Readonly<Record<ClusterEvent["kind"], string>> = {
   member_lost: "A member has been unreachable for 3 s; without a quorum, recorded after its return",
   member_found: "A lost member is reachable again",
   membership: "The membership of a Raft group changed",
-  settings: "Cluster settings or the layout of the leaders changed",
+  settings: "Cluster settings or the layout of the leaders changed, or an upgrade was finalized",
   split: "A shard split started, completed or was aborted",
   merge: "A shard merge started, completed or was aborted",
   move: "A replica move started or completed, or a shard's preferred leader changed",

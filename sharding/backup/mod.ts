@@ -114,6 +114,7 @@ export { type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 export { FeatureGate, featureRefusal, isInUse, whyUnavailable } from "../cluster/feature_gate.ts";
 export type { GateSources } from "../cluster/feature_table.ts";
 export {
+  commonProtocol,
   type FeatureSources,
   isConfirmed,
   knownOlderMember,

@@ -13,7 +13,6 @@ import {
   type Feature,
   type NodeId,
   type PeerChannel,
-  peerSupports,
   protocolVersionMax,
   protocolVersionMin,
   versionSupports,
@@ -39,17 +38,22 @@ export function protocolMark(version: number): string {
 }
 
 /** Returns the version that all members are recorded to support, and that a node needs to join; 0 for none. */
-export function recordedProtocol({ features = [] }: Pick<MetaState, "features">): number {
-  return Math.max(0, ...features.map(versionOfRecord));
+export function recordedProtocol(
+  { features = [], finalizedProtocol = 0 }: Pick<MetaState, "features" | "finalizedProtocol">,
+): number {
+  return Math.max(finalizedProtocol, ...features.map(versionOfRecord));
 }
 
 /** Tells whether a member, which may be this node, supported a feature when it was last seen. */
 export function isConfirmed(sources: FeatureSources, nodeId: NodeId, feature: Feature): boolean {
-  const { channel, identity } = sources;
-  if (nodeId === identity.nodeId) return versionSupports(channel.ownProtocol, feature);
-  if (peerSupports(channel, nodeId, feature)) return true;
-  return isUnseen(sources, nodeId) &&
-    versionSupports(recordedProtocol(sources.machine.state), feature);
+  return versionSupports(memberProtocol(sources, nodeId), feature);
+}
+
+/** Returns the highest version that all members are known to offer. */
+export function commonProtocol(sources: FeatureSources): number {
+  const versions = knownMembers(sources.machine, sources.identity)
+    .flatMap(({ nodeId, isExpected }) => isExpected ? [] : memberProtocol(sources, nodeId));
+  return Math.min(sources.channel.ownProtocol, ...versions);
 }
 
 /** Tells whether a member is this node or connected, and lacks a feature. */
@@ -100,6 +104,17 @@ export function whyUnconfirmed(
   if (unconfirmed === undefined) return undefined;
   const { nodeId, name } = unconfirmed;
   return `${name} ${channel.isConnected(nodeId) ? "runs an older version" : "is unreachable"}`;
+}
+
+function memberProtocol(sources: FeatureSources, nodeId: NodeId): number {
+  const { channel, identity, machine } = sources;
+  if (nodeId === identity.nodeId) return channel.ownProtocol;
+  const seen = channel.protocolOf(nodeId);
+  if (channel.isConnected(nodeId)) return seen;
+  const { state } = machine;
+  // A member that was last seen pinned will apply the finalized protocol when it returns.
+  const known = isUnseen(sources, nodeId) ? recordedProtocol(state) : state.finalizedProtocol;
+  return Math.max(seen, known ?? 0);
 }
 
 /** Tells whether a member has not been connected since this node started. */

@@ -158,13 +158,15 @@ export class PeerBook {
     const { machine } = this.#parts;
     // The group applies entries until it closes, which is later. Then no flush would be waited for.
     if (this.#task.isStopped) return;
-    const { members, access, namingKey } = machine.state;
+    const { members, access, namingKey, finalizedProtocol } = machine.state;
     const isOther = members !== this.#members;
     // The audit of a closed folder is checked against the seals in the file.
     const isSealed = access?.seals !== this.#seals && access?.seals.length !== 0;
     // After a restart with another secret, tokens need their IDs before the log is applied.
     const hasNewKey = namingKey !== machine.durableState.namingKey;
-    if (!isOther && !isSealed && !hasNewKey) return;
+    // A restart must ignore `--peer-protocol` from its first connection on.
+    const isFinalized = finalizedProtocol !== machine.durableState.finalizedProtocol;
+    if (!isOther && !isSealed && !hasNewKey && !isFinalized) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();
     this.#requestFlush();

@@ -16,7 +16,7 @@ import {
   type RunResult,
 } from "../../storage/env/mod.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
-import { type FeatureSources, protocolMark, recordedProtocol } from "./features.ts";
+import { commonProtocol, type FeatureSources, protocolMark, recordedProtocol } from "./features.ts";
 import type { MetaProposer } from "./parts.ts";
 import { wasRestored } from "./state/meta_state.ts";
 
@@ -34,18 +34,14 @@ const proposalMsMax = 5_000;
 
 /** Keeps the record current while this node leads the meta group. Returns the function that stops it. */
 export function recordProtocol(config: ProtocolRecordConfig): () => void {
-  const { machine, channel, identity, metaGroup, control, clock, logger } = config;
+  const { machine, channel, metaGroup, control, clock, logger } = config;
   const members = () => machine.state.members.filter(({ isExpected }) => !isExpected);
   const isDue = (): boolean =>
     (machine.state.standby !== undefined || wasRestored(machine.state)) && members().length > 1 &&
     canRecord(channel.ownProtocol) && recordedProtocol(machine.state) < channel.ownProtocol;
   const run = async (): Promise<RunResult> => {
     if (!isDue()) return "idle";
-    const version = Math.min(
-      ...members().map(({ nodeId }) =>
-        nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)
-      ),
-    );
+    const version = commonProtocol(config);
     const isNewer = canRecord(version) && version > recordedProtocol(machine.state);
     if (!metaGroup.isLeader || !isNewer) return;
     const deadlineMs = clock.monotonicMs() + proposalMsMax;

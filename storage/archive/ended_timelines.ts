@@ -25,7 +25,7 @@ import {
 import { deleteTimelineRecord, listTimelineRecords, type TimelineRecord } from "./timeline.ts";
 import { isBaseBackup, segmentsIn } from "./segment.ts";
 import { promotionsOf } from "./promotion_records.ts";
-import { type StandbyPosition, standbyPositions } from "./standby_positions.ts";
+import { silenceMicrosMax, type StandbyPosition, standbyPositions } from "./standby_positions.ts";
 
 /** A timeline whose record may be corrupt or gone. */
 type Timeline = Partial<TimelineRecord> & Pick<TimelineRecord, "name" | "beganAt">;
@@ -48,8 +48,6 @@ export interface TimelinesOutcome extends ExpireOutcome {
 
 const hourMicros = 3_600_000_000;
 const dayMicros = 24 * hourMicros;
-/** A standby or another cluster that has written nothing for this long is taken to be gone. */
-const silenceMicrosMax = 7 * dayMicros;
 /** An idle cluster archives once a minute, so the present may be that far beyond its last segment. */
 const idleMicros = 60_000_000;
 

@@ -2,7 +2,7 @@
  * The positions that standbys publish in the archive, so that expiry keeps what they have yet to replay.
  *
  * ```
- * standby/<cluster id>-<time>-<timeline>-<position>-<held or current>     an empty object
+ * standby/<cluster id>-<time>-<timeline>-<position>-<held or current>     the peer protocol, in decimal
  * ```
  *
  * @module
@@ -20,19 +20,27 @@ export interface StandbyPosition {
   readonly isHeld: boolean;
 }
 
+/** The peer protocol that all members of a standby use. */
+export interface StandbyProtocol extends Pick<StandbyPosition, "clusterId" | "publishedAt"> {
+  /** Null for release 0.4.0, whose objects are empty. */
+  readonly protocol: number | null;
+}
+
+/** A standby or another cluster that has written nothing for this long is taken to be gone. */
+export const silenceMicrosMax: number = 7 * 86_400_000_000;
+
 const folder = "standby/";
 const namePattern = /^standby\/(\w+)-([\dT.]+)-(.+)-([\dT.]+)-(held|current)$/;
 
 /** Replaces the position of a standby. @throws {ArchiveError} */
 export async function putStandbyPosition(
   store: ObjectStore,
-  { clusterId, publishedAt, timeline, position, isHeld }: StandbyPosition,
+  standby: StandbyPosition & { readonly protocol?: number },
 ): Promise<void> {
-  const parts = [clusterId, versionName(publishedAt), timeline, versionName(position)];
-  const name = `${folder}${parts.join("-")}-${isHeld ? "held" : "current"}`;
-  await store.put(name, new Uint8Array());
+  const name = nameOf(standby);
+  await store.put(name, new TextEncoder().encode(String(standby.protocol ?? "")));
   // A stale listing may lack the new object, so the previous one stays.
-  const others = (await namesOf(store, clusterId)).filter((other) => other < name);
+  const others = (await namesOf(store, standby.clusterId)).filter((other) => other < name);
   for (const other of others.slice(0, -1)) await store.delete(other);
 }
 
@@ -52,6 +60,24 @@ export async function standbyPositions(store: ObjectStore): Promise<readonly Sta
     last.set(clusterId, { clusterId, publishedAt, timeline, position, isHeld: mode === "held" });
   }
   return [...last.values()];
+}
+
+/** Returns the protocol of each standby that is not gone. @throws {ArchiveError} */
+export async function standbyProtocols(
+  store: ObjectStore,
+  nowMicros: number,
+): Promise<readonly StandbyProtocol[]> {
+  const standbys = (await standbyPositions(store))
+    .filter(({ publishedAt }) => nowMicros - publishedAt < silenceMicrosMax);
+  return await Promise.all(standbys.map(async (standby) => {
+    const text = new TextDecoder().decode(await store.get(nameOf(standby)));
+    return { ...standby, protocol: Number(text) || null };
+  }));
+}
+
+function nameOf({ clusterId, publishedAt, timeline, position, isHeld }: StandbyPosition): string {
+  const parts = [clusterId, versionName(publishedAt), timeline, versionName(position)];
+  return `${folder}${parts.join("-")}-${isHeld ? "held" : "current"}`;
 }
 
 async function namesOf(store: ObjectStore, clusterId: string): Promise<readonly string[]> {

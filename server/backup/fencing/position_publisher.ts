@@ -18,6 +18,8 @@ import type { SuccessionConfig } from "./succession.ts";
 /** Dependencies of a {@linkcode PositionPublisher}. */
 export interface PositionPublisherConfig extends Omit<SuccessionConfig, "url" | "state"> {
   replay(): Standby["here"];
+  /** Returns the peer protocol that all members use. The primary checks it before it finalizes an upgrade. */
+  protocol(): number;
 }
 
 const periodMs = 60_000;
@@ -42,7 +44,8 @@ export class PositionPublisher {
     const { from, past: timeline, position, delayMs, isPaused, end } = here;
     if (end === undefined) this.#url ??= from;
     const isHeld = delayMs > 0 || isPaused;
-    const terms = [from, timeline, isHeld, position === 0, end].join();
+    const protocol = this.#config.protocol();
+    const terms = [from, timeline, isHeld, position === 0, end, protocol].join();
     const atMs = clock.monotonicMs();
     if (this.#url === undefined || !isWorker()) return;
     if (terms === this.#last.terms && atMs - this.#last.atMs < periodMs) return;
@@ -52,7 +55,8 @@ export class PositionPublisher {
         const store = this.#storeOf(from);
         await requireArchive(store, { target: from, knownPast: () => timeline });
         const publishedAt = versionNow();
-        await putStandbyPosition(store, { clusterId, publishedAt, timeline, position, isHeld });
+        const standby = { clusterId, publishedAt, timeline, position, isHeld, protocol };
+        await putStandbyPosition(store, standby);
       }
       if (end !== undefined || this.#url !== from) {
         await deleteStandbyPosition(this.#storeOf(this.#url), clusterId);

@@ -47,7 +47,11 @@ import {
   proposeMeta,
   shardGroupsOf,
 } from "../../../sharding/cluster/parts.ts";
-import { FeatureGate, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
+import {
+  FeatureGate,
+  joinRefusal,
+  whyUnavailable,
+} from "../../../sharding/cluster/feature_gate.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
@@ -215,6 +219,11 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     const reason = whyUnavailable(this.#parts, "tokenNaming");
     if (reason === undefined) await this.propose({ kind: "naming_key", key }, options);
     return reason;
+  }
+
+  /** Tells whether a release with this protocol can read all that the cluster is known to have written. */
+  admitsProtocol(protocolVersion: number): boolean {
+    return joinRefusal(this.#parts, { name: "", protocolVersion }) === undefined;
   }
 
   /** Lost files come first: the advice for them keeps an operator from a harmful restart. */

@@ -4,6 +4,7 @@
  * ```
  * STATE   JSON line: {"format":1,"index","term","checksum","state"}
  *         format 2 is the same, with made tokens or further threads
+ *         the format "peer protocol N" is the same, once the upgrade to that protocol is finalized
  *         with encryption: {"format":3,"checksum","encrypted":"<that line, in base64>"}
  * entry   u64 microseconds since the Unix epoch (the header) | each command as JSON
  * ```
@@ -14,12 +15,13 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type {
-  CommittedEntry,
-  EntryId,
-  SnapshotSink,
-  SnapshotSource,
-  StateMachine,
+import {
+  type CommittedEntry,
+  type EntryId,
+  protocolVersionMax,
+  type SnapshotSink,
+  type SnapshotSource,
+  type StateMachine,
 } from "../../../consensus/mod.ts";
 import {
   type Clock,
@@ -64,6 +66,8 @@ const fileFormat = 1;
 /** The same, with made tokens or further threads. An older program would let everybody in, or let threads vote. */
 const closedFormat = 2;
 const encryptedFormat = 3;
+/** Older releases quote an unknown format in their error, so this one names the cause. */
+const finalizedFormat = /^peer protocol (\d+)$/;
 const headerSizeBytes = 8;
 
 /** The contents of the file: the state as of a log entry. */
@@ -279,7 +283,8 @@ function encode({ index, term, state }: MetaFile): Uint8Array {
   const text = JSON.stringify(state);
   const checksum = crc32(`${index} ${term} ${text}`);
   const isNew = state.access?.isClosed === true || state.members.some(isThread);
-  const format = isNew ? closedFormat : fileFormat;
+  const plainFormat = isNew ? closedFormat : fileFormat;
+  const format = state.finalizedProtocol ? `peer protocol ${state.finalizedProtocol}` : plainFormat;
   const head = JSON.stringify({ format, index, term, checksum });
   return new TextEncoder().encode(`${head.slice(0, -1)},"state":${text}}\n`);
 }
@@ -312,10 +317,12 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
       throw isMalformed ? corrupt(error.message) : asStorageError(error);
     }
   }
-  if (format !== fileFormat && format !== closedFormat) {
+  const isSupported = format === fileFormat || format === closedFormat ||
+    Number(finalizedFormat.exec(String(format))?.[1]) <= protocolVersionMax;
+  if (!isSupported) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot read ${path}: it has format ${String(format)}, expected ${encryptedFormat}`,
+      `Cannot read ${path}: it has format ${String(format)}, which requires a newer release`,
     );
   }
   const found = crc32(`${String(index)} ${String(term)} ${JSON.stringify(state)}`);

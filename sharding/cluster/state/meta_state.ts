@@ -10,7 +10,7 @@
  *
  * @module
  */
-import type { NodeId } from "../../../consensus/mod.ts";
+import { type NodeId, protocolVersionMax } from "../../../consensus/mod.ts";
 import { UnknownFormatError } from "../../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, withArchive } from "./archive_state.ts";
@@ -93,6 +93,8 @@ export interface MetaState extends RoleState {
   readonly isRestored?: true;
   /** Protocol features that have left data behind: see `feature_table.ts`. Absent until the first. */
   readonly features?: readonly string[];
+  /** Members offer at least this peer protocol, and older releases stop. Absent until an upgrade is finalized. */
+  readonly finalizedProtocol?: number;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -171,6 +173,8 @@ export type MetaCommand =
   | { readonly kind: "access"; readonly change: AccessChange }
   /** Known since version 15. */
   | { readonly kind: "feature"; readonly feature: string }
+  /** Proposed once the releases of `memberIds` support the protocol. Known since release 0.5.0. */
+  | { readonly kind: "finalize"; readonly protocol: number; readonly memberIds: readonly NodeId[] }
   /** Proposed by the worker of a standby before it releases the shards. Known since version 17. */
   | { readonly kind: "retry_scope"; readonly scope: RetryScope }
   /** The first key stays, unless a standby inherits that of its archive. Known since version 17. */
@@ -340,6 +344,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "feature":
       return done({ ...state, features: [...new Set(state.features).add(command.feature)] });
+    case "finalize":
+      return finalize(state, command, atMicros);
     case "links":
       return done({ ...state, links: command.positions });
     case "access": {
@@ -429,6 +435,22 @@ function isRefusedAfterSwitchover(command: MetaCommand, state: MetaState): boole
   if (command.kind === "archive") return isFenced || state.switchover?.phase === "done";
   return command.kind === "shards" || command.kind === "set" ||
     (command.kind === "standby" && command.change.step === "follow");
+}
+
+function finalize(
+  state: MetaState,
+  { protocol, memberIds }: Extract<MetaCommand, { kind: "finalize" }>,
+  atMicros: number,
+): MetaApplied {
+  if (protocol <= (state.finalizedProtocol ?? 0)) return done(state);
+  const joined = state.members.find((one) => !one.isExpected && !memberIds.includes(one.nodeId));
+  if (joined !== undefined) refused("changing", `${joined.name} has joined meanwhile: try again`);
+  const reason = `the upgrade to peer protocol ${protocol} was finalized`;
+  if (protocol > protocolVersionMax) {
+    throw new UnknownFormatError(`This release is too old: ${reason}`);
+  }
+  const finalized = { ...state, finalizedProtocol: protocol };
+  return done(withEvent(finalized, text("settings", "", reason), atMicros));
 }
 
 function changeRole(state: MetaState, command: RoleCommand, atMicros: number): MetaApplied {

@@ -67,9 +67,14 @@ Deno.test("a bare command group prints its help, unless it has a default subcomm
         deepEqual([exitCode, stderr], [2, "ankylo: invalid_usage: missing subcommand\n"]);
         continue;
       }
-      const subcommand =
-        { archive: "status", fencing: "status", reserve: "show", standby: "status" }[name] ??
-          "list";
+      const subcommand = {
+        archive: "status",
+        fencing: "status",
+        reserve: "show",
+        standby: "status",
+        upgrade: "status",
+      }[name] ??
+        "list";
       const named = await cli([name, subcommand], { environment });
       // Later output has times and free space, which change between two runs.
       deepEqual([exitCode, stdout.slice(0, 10)], [named.exitCode, named.stdout.slice(0, 10)], name);

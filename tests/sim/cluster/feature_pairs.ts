@@ -22,6 +22,7 @@ const clusterFeatures = [
   "archive",
   "older protocol",
   "oldest protocol",
+  "finalizing",
   "clock drift",
   "earlier data",
   "overload",
@@ -54,6 +55,8 @@ const impossiblePairs: ReadonlySet<string> = new Set([
   // The oldest protocol has neither.
   pairOf("oldest protocol", "archive"),
   pairOf("oldest protocol", "indexes and drops"),
+  // All members of such a run have the current release.
+  pairOf("oldest protocol", "finalizing"),
   // An overloaded cluster may reject any request.
   pairOf("leaderless shard", "overload"),
   // These are different kinds of run.

@@ -49,6 +49,7 @@ export function openDoor(
       archives: node.archives,
       links: node.links,
       standby: node.standby,
+      upgrade: node.upgrade,
       scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
       agreedMicros: () => node.agreedMicros(),
       get shortage() {

@@ -19,6 +19,7 @@ export interface PlainLayout extends
     | "replicaCount"
     | "options"
     | "protocolVersion"
+    | "isPinned"
     | "tokensOf"
     | "secretsOf"
     | "isHeadless"

@@ -49,6 +49,8 @@ export interface MemberWorld {
   readonly isUpgraded?: boolean;
   /** The protocol of an earlier release, which half of all starts speak. */
   readonly previousProtocol?: number;
+  /** Set if every start runs the current release, with the older protocol as its `--peer-protocol`. */
+  readonly isPinned?: boolean;
   /** Pins the peer protocol of all members. */
   readonly protocolVersion?: number;
   /** The archive that all members know. */
@@ -87,7 +89,7 @@ export interface MemberSetting {
 
 const oldShare = 6;
 /** The protocols from which a rolling upgrade must work. */
-const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17];
+export const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17];
 
 /** Draws the `previousProtocol` of a run. One run in four has one. */
 export function drawPreviousProtocol(random: Random): number | undefined {
@@ -242,7 +244,8 @@ export class SimMember {
       coverageMark("member of protocol 13", protocolVersion === 13);
     }
     const { whenRunning } = clock;
-    const transport = network.transport(this.address, { protocolVersion, whenRunning });
+    const { isPinned } = this.world;
+    const transport = network.transport(this.address, { protocolVersion, isPinned, whenRunning });
     const process: Process = {
       disk,
       clock,
@@ -389,8 +392,8 @@ export class SimMember {
   }
 
   #drawProtocol(): number {
-    const { random, previousProtocol } = this.world;
-    return previousProtocol !== undefined && random.below(2) === 0
+    const { random, previousProtocol, isPinned } = this.world;
+    return previousProtocol !== undefined && (isPinned || random.below(2) === 0)
       ? previousProtocol
       : protocolVersionMax;
   }

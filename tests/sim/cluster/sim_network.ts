@@ -36,6 +36,8 @@ export interface Weather {
 export interface SimProcess {
   /** The newest version of the peers' protocol that it speaks. */
   readonly protocolVersion: number;
+  /** Set if that version comes from `--peer-protocol`, and not from an older release. */
+  readonly isPinned?: boolean;
   /** Holds back while it is paused. */
   whenRunning(run: () => void): void;
 }
@@ -166,21 +168,32 @@ export class SimNetwork {
 /** One process's end of the network. */
 export class SimTransport implements Transport {
   readonly address: string;
-  readonly protocolVersion: number;
+  protocolVersion: number;
+  readonly #isPinned: boolean;
   readonly #network: SimNetwork;
   readonly #gate: (run: () => void) => void;
   #handler: TransportHandler | undefined;
   identity: TransportIdentity = { nodeId: 0, clusterId: "" };
   #peers = new Map<NodeId, string>();
   readonly #connected = new Map<NodeId, SimTransport>();
-  readonly #lastProtocols = new Map<NodeId, number>();
+  /** The result of the last handshake with each peer. */
+  readonly #protocols = new Map<NodeId, number>();
   #isClosed = false;
 
   constructor(network: SimNetwork, address: string, process: SimProcess) {
     this.#network = network;
     this.address = address;
     this.protocolVersion = process.protocolVersion;
+    this.#isPinned = process.isPinned === true;
     this.#gate = (run) => process.whenRunning(run);
+  }
+
+  get protocolVersionMax(): number | undefined {
+    return this.#isPinned ? this.protocolVersion : undefined;
+  }
+
+  raiseProtocol(version: number): void {
+    this.protocolVersion = version;
   }
 
   start(handler: TransportHandler): Promise<void> {
@@ -194,8 +207,8 @@ export class SimTransport implements Transport {
   }
 
   protocolOf(target: NodeId): number {
-    const version = this.#connected.get(target)?.protocolVersion ?? this.#lastProtocols.get(target);
-    return version === undefined ? protocolVersionMin : Math.min(this.protocolVersion, version);
+    const isKnown = this.#connected.has(target) || this.#network.remembersProtocols;
+    return (isKnown ? this.#protocols.get(target) : undefined) ?? protocolVersionMin;
   }
 
   setPeers(peers: readonly PeerAddress[]): void {
@@ -297,7 +310,7 @@ export class SimTransport implements Transport {
     const { nodeId } = other.identity;
     if (this.#connected.has(nodeId)) this.#forget(nodeId);
     this.#connected.set(nodeId, other);
-    if (this.#network.remembersProtocols) this.#lastProtocols.set(nodeId, other.protocolVersion);
+    this.#protocols.set(nodeId, Math.min(this.protocolVersion, other.protocolVersion));
     this.#gate(() => this.#handler?.peerUp(nodeId));
   }
 

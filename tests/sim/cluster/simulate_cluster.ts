@@ -74,6 +74,7 @@ import {
 } from "./resharding_operator.ts";
 import { drawRunKind, hasOneShard, isIdleSeed, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
+import { drawPin, UpgradeOperator } from "./upgrade_operator.ts";
 import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
@@ -204,6 +205,8 @@ async function simulateBusy(
   const layouts = drawLeaderLayouts(new SeededRandom(seed).fork("leader layouts"));
   run.trace.note("run", `sets the leader layouts [${layouts}]`);
   clients.push(runLayoutOperator(nemesis, { layouts, durationMs: kind.durationMs }));
+  const upgrading = new UpgradeOperator(nemesis);
+  clients.push(upgrading.run(mended.signal));
   await scheduler.until(injectFaults(nemesis, swarm), kind.durationMs + strikeMsMax);
   mendCluster(nemesis);
   mended.abort();
@@ -221,6 +224,7 @@ async function simulateBusy(
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
   await scheduler.until(waitUntil(stage, () => stage.notes.outcomes.has("committed"), mendedMsMax));
+  if (run.features.finalizing) await scheduler.until(upgrading.judge(mendedMsMax), 2 * mendedMsMax);
   easing.cancel();
   // The remaining phases are long, and send requests of their own.
   if (stage.pace !== undefined) stage.pace.slowdown *= 5;
@@ -357,6 +361,8 @@ function begin(
   // A member of the oldest protocol turns most features off, and allows neither declarations nor an archive.
   const hasOldest = kind.isDeclaring !== true && archive === undefined &&
     random.fork("oldest protocol").below(3) === 0;
+  const previousProtocol = drawPreviousProtocol(random.fork("protocols"));
+  const mayPin = givenKind === undefined && !hasOldest && previousProtocol === undefined;
   const world: MemberWorld = {
     over,
     scheduler,
@@ -375,7 +381,8 @@ function begin(
     latencyMs: kind.latencyMs,
     shardCount: kind.shardCount,
     isUpgraded: !hasOldest,
-    previousProtocol: drawPreviousProtocol(random.fork("protocols")),
+    previousProtocol,
+    ...mayPin && drawPin(random.fork("pin")),
     note: trace.note,
     onFatal: (member, error, hasOpened) => {
       trace.note(member.name, "ended itself", { reason: String(error) });
@@ -460,6 +467,7 @@ function begin(
     "archive": archive !== undefined,
     "older protocol": world.previousProtocol !== undefined,
     "oldest protocol": hasOldest,
+    "finalizing": world.isPinned === true,
     "clock drift": !notes.isTimeKept,
     "earlier data": kind.earlierSizeBytes > 0,
     "overload": kind.isNarrow,

@@ -120,6 +120,10 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     indexFigures: () => Promise.resolve([]),
     prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},
+    upgrade: {
+      status: () => Promise.resolve(finalizedUpgrade),
+      finalize: () => Promise.resolve({ isDone: true, status: finalizedUpgrade }),
+    },
     vacuum: nothing,
     encryption: () => ({ keyId: null, bytesByKeyId: {} }),
     reencrypt: () => Promise.resolve(),
@@ -215,3 +219,8 @@ export async function problem(
   equal(typeof body.retryable, "boolean");
   return body;
 }
+
+const finalizedUpgrade = {
+  ...{ state: "finalized", protocol: 18, targetProtocol: 18, downgradeProtocol: null },
+  ...{ members: [], standbys: [], blockers: [] },
+} as const;

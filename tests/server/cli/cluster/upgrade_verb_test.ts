@@ -1,0 +1,95 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import { protocolVersionMax } from "../../../../consensus/mod.ts";
+import { createServer, readConfig } from "../../../../server/mod.ts";
+import { productVersion } from "../../../../server/wire/version.ts";
+import { silentLogger } from "../../../../storage/env/mod.ts";
+import { untilHolds } from "../../../cluster/cluster_life.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
+import { cli, smallNode } from "../harness.ts";
+
+/** Starts a single node that is pinned to protocol 16. Returns a function that runs commands against it. */
+async function startPinned(stack: AsyncDisposableStack, given: Record<string, string>) {
+  const flags = { listen: "127.0.0.1:0", ...smallNode, peerProtocol: "16", ...given };
+  const server = createServer({ config: readConfig({ flags }), parts: { logger: silentLogger } });
+  stack.defer(() => server.stop());
+  await server.start();
+  return (...words: string[]) => cli([...words, "--url", server.url]);
+}
+
+Deno.test("upgrade finalize waits for the standby, and then enables features", () =>
+  withFolder(async (folder) => {
+    await using stack = new AsyncDisposableStack();
+    Deno.mkdirSync(`${folder}/archive`);
+    const archive = `file://${folder}/archive`;
+    const primary = await startPinned(stack, { dataDir: `${folder}/p`, archive });
+    await primary("put", "a", "{}", "--type", "application/json");
+    await untilHolds(async () => equal((await primary("backup", "full")).exitCode, 0));
+    const standby = await startPinned(stack, { dataDir: `${folder}/s`, follow: archive });
+    await untilHolds(async () => {
+      const { stdout } = await primary("upgrade");
+      match(stdout, new RegExp(`│ ${productVersion} +│ 16 +│ ${protocolVersionMax} `));
+      match(
+        stdout,
+        /standby \w+: protocol 16.*\n.*blocked\ndowngrade: possible.* 16\nnext step: standby/,
+      );
+    });
+    const refused = await primary("upgrade", "finalize");
+    equal(refused.exitCode, 1);
+    match(refused.stderr, /refused: .*standby \w+ does not use.*--ignore-standbys/);
+    const patch = ["patch", "a", '{"b":1}', "--ttl", "1h"];
+    match((await primary(...patch)).stderr, /upgrading/);
+
+    match((await standby("upgrade", "finalize")).stdout, /finalized\n.*not possible\n.*primary/);
+    await untilHolds(async () =>
+      match((await primary("upgrade")).stdout, /step: run ankylo upgrade/)
+    );
+    const done = JSON.parse((await primary("upgrade", "finalize", "--output", "json")).stdout);
+    deepEqual([done.state, done.protocol, done.downgradeProtocol], [
+      "finalized",
+      protocolVersionMax,
+      null,
+    ]);
+    equal((await primary(...patch)).stderr, "");
+    await untilHolds(async () => match((await standby("get", "a")).stdout, /"b": ?1/));
+  }));
+
+Deno.test("upgrade finalize needs an admin token, and a readable archive unless told otherwise", () =>
+  withFolder(async (folder) => {
+    await using stack = new AsyncDisposableStack();
+    const path = `${folder}/archive`;
+    const token = "a-root-token-for-this-test-only-0123456789";
+    Deno.mkdirSync(path);
+    Deno.writeTextFileSync(`${folder}/tokens`, token, { mode: 0o600 });
+    const run = await startPinned(stack, {
+      ...{ dataDir: `${folder}/p`, archive: `file://${path}`, stopTimeout: "1s" },
+      accessTokenFile: `${folder}/tokens`,
+    });
+    const root = (...words: string[]) => run(...words, "--token", token);
+    await untilHolds(async () => equal((await root("backup", "full")).exitCode, 0));
+    const limited = await root("token", "create", "shop", "--admin", "shop/");
+    for (const verb of ["status", "finalize"]) {
+      match(
+        (await run("upgrade", verb, "--token", limited.stdout.trim())).stderr,
+        /forbidden/,
+      );
+    }
+    // An unmounted disk leaves an empty directory.
+    Deno.renameSync(path, `${path}.unmounted`);
+    Deno.mkdirSync(path, { recursive: true });
+    match((await root("upgrade")).stdout, /blocked\n.*\nnext step: the standbys cannot be listed/);
+    match((await root("upgrade", "finalize", "--ignore-standbys")).stdout, /finalized/);
+  }));
+
+Deno.test("upgrade explains a node that lacks the route", async () => {
+  await using old = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    () =>
+      Response.json({ code: "not_found", status: 404 }, {
+        status: 404,
+        headers: { "content-type": "application/problem+json" },
+      }),
+  );
+  const { exitCode, stderr } = await cli(["upgrade", "--url", `http://127.0.0.1:${old.addr.port}`]);
+  equal(exitCode, 1);
+  match(stderr, /older_version: .*--peer-protocol/);
+});

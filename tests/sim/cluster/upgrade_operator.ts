@@ -1,0 +1,99 @@
+/**
+ * An operator who finalizes an upgrade over HTTP, while faults strike. Every start of a member is pinned to the
+ * previous protocol, also after finalizing.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import { protocolVersionMax } from "../../../consensus/mod.ts";
+import { coverageMark, type Random } from "../../../storage/env/mod.ts";
+import { type ClusterNemesis, sleepExactly } from "./faults/fault.ts";
+import { HttpConnections } from "./http_door.ts";
+import { type MemberWorld, releasedProtocols, type SimMember } from "./sim_member.ts";
+
+type Stage = Pick<ClusterNemesis, "scheduler" | "random" | "members" | "kind" | "note" | "wrong">;
+
+/** Of the runs that have no older release, one in this many is pinned. */
+const pinnedShare = 6;
+const pollMs = 200;
+
+/** Draws whether a run begins with an upgrade that is not finalized. */
+export function drawPin(random: Random): Pick<MemberWorld, "previousProtocol" | "isPinned"> {
+  const previousProtocol = releasedProtocols.at(
+    random.below(pinnedShare * releasedProtocols.length),
+  );
+  return previousProtocol === undefined ? {} : { previousProtocol, isPinned: true };
+}
+
+/** Tells whether all members run, and use the newest protocol on all their connections. */
+export function usesNewestProtocol(members: readonly SimMember[]): boolean {
+  return members.every(({ node }) =>
+    node?.peers.ownProtocol === protocolVersionMax &&
+    members.every(({ identity: { nodeId } }) =>
+      nodeId === node.cluster.identity.nodeId ||
+      node.peers.protocolOf(nodeId) === protocolVersionMax
+    )
+  );
+}
+
+/** The operator of one run. */
+export class UpgradeOperator {
+  readonly #stage: Stage;
+  readonly #random: Random;
+  readonly #connections: HttpConnections;
+  #isFinalized = false;
+
+  constructor(stage: Stage) {
+    this.#stage = stage;
+    this.#random = stage.random.fork("upgrade");
+    this.#connections = new HttpConnections(stage.scheduler, this.#random);
+  }
+
+  /** Tries to finalize from a random time on, and then checks the reported state, until the faults end. */
+  async run(mended: AbortSignal): Promise<void> {
+    const stage = this.#stage;
+    const { world } = stage.members[0];
+    if (!world.isPinned) return;
+    await sleepExactly(stage, this.#random.below(Math.ceil(stage.kind.durationMs / 2)));
+    for (const { name, node, protocolVersion } of stage.members) {
+      if ((node?.peers.ownProtocol ?? 0) > protocolVersion) stage.wrong(`${name} ignores its pin`);
+    }
+    while (!mended.aborted) {
+      await this.#request();
+      coverageMark("upgrade finalized during faults", this.#isFinalized && !mended.aborted);
+      await sleepExactly(stage, this.#random.below(this.#isFinalized ? 10 * pollMs : pollMs));
+    }
+  }
+
+  /** Requires that a healthy cluster finalizes, and that all connections follow without a restart. */
+  async judge(withinMs: number): Promise<void> {
+    const { scheduler, members } = this.#stage;
+    const endMs = scheduler.nowMs + withinMs;
+    do {
+      const response = await this.#request();
+      ok(scheduler.nowMs < endMs, `The upgrade does not take effect: ${response}`);
+      await sleepExactly(this.#stage, pollMs);
+    } while (!this.#isFinalized || !usesNewestProtocol(members));
+  }
+
+  /** Finalizes through a random member or, once that has succeeded, reads the state. */
+  async #request(): Promise<string> {
+    const { members, note, wrong } = this.#stage;
+    const { door, name } = members[this.#random.below(members.length)];
+    if (door === undefined) return `${name} is down`;
+    const response = await this.#connections.send(door, {
+      method: this.#isFinalized ? "GET" : "POST",
+      target: `/v1/admin/upgrade${this.#isFinalized ? "" : "/finalize"}`,
+      headers: {},
+    });
+    if (typeof response === "string") return response;
+    const { status, text } = response;
+    note("upgrade operator", `${name} responds with ${status}`);
+    if (status === 200) {
+      const { state, downgradeProtocol } = JSON.parse(text);
+      if (state !== "finalized" || downgradeProtocol !== null) wrong(`${name} reports ${text}`);
+      this.#isFinalized = true;
+    } else if (![409, 429, 503, 504, 507].includes(status)) wrong(`${name} responds with ${text}`);
+    return text;
+  }
+}

@@ -1,0 +1,139 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { protocolVersionMax } from "../../../consensus/mod.ts";
+import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
+import type { SimMember } from "./sim_member.ts";
+import { usesNewestProtocol } from "./upgrade_operator.ts";
+
+const previous = protocolVersionMax - 1;
+
+async function pinnedCluster(layout: Partial<PlainLayout> = {}): Promise<PlainCluster> {
+  const cluster = new PlainCluster(1, {
+    ...{ roles: ["data", "data", "data"], shardCount: 1, isHeadless: true, options: {} },
+    ...{ protocolVersion: previous, isPinned: true, ...layout },
+  });
+  cluster.network.remembersProtocols = true;
+  await cluster.settle();
+  return cluster;
+}
+
+function nodeOf({ node }: SimMember): NonNullable<SimMember["node"]> {
+  ok(node !== undefined);
+  return node;
+}
+
+function status(member: SimMember) {
+  return member.world.scheduler.until(nodeOf(member).upgrade.status(member.deadline(5_000)));
+}
+
+/** Returns "done", or the reason for the refusal. */
+async function finalize(member: SimMember): Promise<string> {
+  const finalizing = nodeOf(member).upgrade.finalize(member.deadline(5_000));
+  const outcome = await member.world.scheduler.until(finalizing);
+  return outcome.isDone ? "done" : outcome.reason;
+}
+
+Deno.test("finalizing reaches every role, closes no connection and outlasts the pin", async () => {
+  using cluster = await pinnedCluster({
+    roles: ["data", "data", "witness"],
+    joining: ["learner", "router"],
+    protocolVersion: 13,
+  });
+  const { members, scheduler, network } = cluster;
+  const [first, second, , learner, router] = members;
+  const before = await status(router);
+  deepEqual([before.state, before.downgradeProtocol], ["ready", 13]);
+  let closedCount = 0;
+  for (const member of members) nodeOf(member).peers.onPeer({ down: () => closedCount++ });
+  equal(await finalize(router), "done");
+  ok(usesNewestProtocol(members));
+  equal(closedCount, 0);
+
+  // Relaying came with protocol 15, and works on the connections that were opened before.
+  network.cuts.add(`${first.address}>${second.address}`);
+  await scheduler.run(5_000);
+  equal(nodeOf(first).peers.relaysTo(second.identity.nodeId).length, 1);
+  network.heal();
+
+  for (const member of members) member.kill();
+  first.start();
+  await scheduler.run(3_000);
+  equal(nodeOf(first).peers.ownProtocol, protocolVersionMax, "without a quorum");
+  learner.replaceDisk();
+  for (const member of members) member.start();
+  await scheduler.run(10_000);
+  ok(usesNewestProtocol(members));
+  const after = await status(learner);
+  deepEqual([after.state, after.downgradeProtocol], ["finalized", null]);
+});
+
+Deno.test("a member that is down, silent or older blocks finalizing, but only once", async () => {
+  using cluster = await pinnedCluster({ joining: ["router"] });
+  const { members: [first, , , router], scheduler } = cluster;
+  router.pause();
+  match(await finalize(first), /^n4 has not reported/);
+  router.kill();
+  match(await finalize(first), /^n4 is unreachable/);
+  router.start();
+  await scheduler.run(3_000);
+  const report = (protocolMax: number): void =>
+    nodeOf(router).peers.handle("upgrade_report", () => Promise.resolve(packBody({ protocolMax })));
+  report(previous);
+  match(await finalize(first), new RegExp(`^n4 .* --peer-protocol ${previous}$`));
+  // In the next upgrade, this release is the older one.
+  report(protocolVersionMax + 1);
+  match(await finalize(first), /^n1 .*; n2 .*; n3 /);
+  equal((await status(first)).downgradeProtocol, previous);
+
+  report(protocolVersionMax);
+  const expected = {
+    kind: "add",
+    name: "n5",
+    peerAddress: "n5:1",
+    role: "data",
+    zone: "",
+  } as const;
+  ok((await scheduler.until(nodeOf(first).cluster.run(expected, first.deadline(1_000)))).isDone);
+  equal(await finalize(first), "done");
+  router.kill();
+  equal(await finalize(first), "done");
+});
+
+Deno.test("a member that dies while the upgrade is finalized withholds no feature", async () => {
+  using cluster = await pinnedCluster({ joining: ["learner"], protocolVersion: 16 });
+  const [first, , , learner] = cluster.members;
+  const { cluster: admin, peers } = nodeOf(first);
+  const { nodeId } = learner.identity;
+  admin.onAccess(() => peers.ownProtocol > 16 && learner.kill());
+  ok(!admin.features.isAvailable("bulkColocation"));
+  equal(await finalize(first), "done");
+  equal(peers.protocolOf(nodeId), 16);
+  ok(admin.features.isAvailable("bulkColocation"));
+});
+
+Deno.test("a renegotiated version ends with its connection", async () => {
+  using cluster = await pinnedCluster();
+  const { members: [first, second], scheduler } = cluster;
+  equal(await finalize(first), "done");
+  const versions: number[] = [];
+  const { peers } = nodeOf(first);
+  peers.onPeer({ up: (nodeId) => versions.push(peers.protocolOf(nodeId)) });
+  // Its next handshake is that of the previous release.
+  cluster.network.at(second.address)!.protocolVersion = 14;
+  cluster.network.at(cluster.members[2].address)?.kill();
+  cluster.network.reset(first.address, second.address);
+  await scheduler.run(150);
+  equal(versions.at(0), 14);
+});
+
+Deno.test("finalizing works on full disks, and survives a restart", async () => {
+  using cluster = await pinnedCluster();
+  const { members, scheduler } = cluster;
+  for (const { disk } of members) disk!.capacityBytes = 0;
+  equal(await finalize(members[0]), "done");
+  ok(usesNewestProtocol(members));
+  for (const member of members) member.kill();
+  for (const member of members) member.start();
+  await scheduler.run(10_000);
+  ok(usesNewestProtocol(members));
+});
