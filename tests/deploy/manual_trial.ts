@@ -36,7 +36,8 @@ trial(
       // The last block of the setup stops the nodes.
       ...setup.slice(-1),
     ]);
-    equal(output.match(/"ready":true/g)?.length, 9, output);
+    equal(output.match(/"ready":true/g)?.length, 6, output);
+    match(output, /: finalized\ndowngrade: not possible/);
     match(output, /(voter.*){3}hello.*hello(.*voter){3}/s);
     match(output, /^([1-9]\d*)\n\1$/m, "every acknowledged write is stored");
   },

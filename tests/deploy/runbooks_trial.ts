@@ -141,13 +141,11 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   first.setFaults({});
   await eventually(async () => equal(await readiness(), '{"ready":true}'));
 
-  await run("ankylo drain node1");
-  await eventually(async () => notEqual(await cluster.leader(), first));
   equal(await first.stop(), 0);
-  const [, protocol] = /ANKYLO_PEER_PROTOCOL\D+(\d+)/.exec(await run("ankylo help config")) ?? [];
-  first.start(["--peer-protocol", protocol]);
+  first.start(["--peer-protocol", "17"]);
   await first.whenReady();
-  await run("ankylo drain node1 --undo");
+  await eventually(async () => match(await run("ankylo upgrade"), /: ready\n/));
+  match(await run("ankylo upgrade finalize"), /: finalized\n/);
 
   await run("ankylo status");
   await run("ankylo drain node2");

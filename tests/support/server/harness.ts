@@ -221,6 +221,11 @@ export async function problem(
 }
 
 const finalizedUpgrade = {
-  ...{ state: "finalized", protocol: 18, targetProtocol: 18, downgradeProtocol: null },
-  ...{ members: [], standbys: [], blockers: [] },
+  state: "finalized",
+  protocol: 18,
+  targetProtocol: 18,
+  downgradeProtocol: null,
+  members: [],
+  standbys: [],
+  blockers: [],
 } as const;

@@ -22,7 +22,6 @@ Deno.test("upgrade finalize waits for the standby, and then enables features", (
     Deno.mkdirSync(`${folder}/archive`);
     const archive = `file://${folder}/archive`;
     const primary = await startPinned(stack, { dataDir: `${folder}/p`, archive });
-    await primary("put", "a", "{}", "--type", "application/json");
     await untilHolds(async () => equal((await primary("backup", "full")).exitCode, 0));
     const standby = await startPinned(stack, { dataDir: `${folder}/s`, follow: archive });
     await untilHolds(async () => {
@@ -36,7 +35,7 @@ Deno.test("upgrade finalize waits for the standby, and then enables features", (
     const refused = await primary("upgrade", "finalize");
     equal(refused.exitCode, 1);
     match(refused.stderr, /refused: .*standby \w+ does not use.*--ignore-standbys/);
-    const patch = ["patch", "a", '{"b":1}', "--ttl", "1h"];
+    const patch = ["patch", "a", '{"b":1}', "--upsert", "--ttl", "1h"];
     match((await primary(...patch)).stderr, /upgrading/);
 
     match((await standby("upgrade", "finalize")).stdout, /finalized\n.*not possible\n.*primary/);
