@@ -22,9 +22,9 @@ const header =
 #
 # Clients use http://ankylo:4512 with the token. To scale, edit \`replicas\` in this file.
 #
-# If your installation has no admission policies yet, apply them first, so that they protect the upgrade:
+# If NO pod becomes ready, correct this file, apply it, and replace all pods. Their volumes are kept:
 #
-#   kubectl apply -f ankylo.yaml -l app.kubernetes.io/component=policy
+#   kubectl delete pod -l app.kubernetes.io/name=ankylo
 #
 # docs/kubernetes.md describes all procedures.
 `;
@@ -40,10 +40,7 @@ export function renderManifest(): string {
   ];
   const documents = execFileSync("helm", args, { encoding: "utf8" })
     .split(/^---\n# Source: .*\n/m).slice(1).map((text) => `${text.trim()}\n`);
-  // kubectl applies objects in order, and the policies should precede what they protect.
-  const rank = (text: string): number =>
-    Number(/^kind: StatefulSet$/m.test(text)) - Number(/^kind: Validating/m.test(text));
-  return `${header}\n${documents.sort((left, right) => rank(left) - rank(right)).join("---\n")}`;
+  return `${header}\n${documents.join("---\n")}`;
 }
 
 if (import.meta.main) Deno.writeTextFileSync(manifestUrl, renderManifest());

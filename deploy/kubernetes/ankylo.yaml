@@ -8,197 +8,12 @@
 #
 # Clients use http://ankylo:4512 with the token. To scale, edit `replicas` in this file.
 #
-# If your installation has no admission policies yet, apply them first, so that they protect the upgrade:
+# If NO pod becomes ready, correct this file, apply it, and replace all pods. Their volumes are kept:
 #
-#   kubectl apply -f ankylo.yaml -l app.kubernetes.io/component=policy
+#   kubectl delete pod -l app.kubernetes.io/name=ankylo
 #
 # docs/kubernetes.md describes all procedures.
 
-# Kubernetes counts pods, but a quorum counts members. This refuses to drop the pod of a member.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: ankylo-scale
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  paramKind:
-    apiVersion: v1
-    kind: Pod
-  matchConstraints:
-    resourceRules:
-      - apiGroups: [apps]
-        apiVersions: [v1]
-        operations: [CREATE, UPDATE]
-        resources: [statefulsets, statefulsets/scale]
-        resourceNames: [ankylo]
-  matchConditions:
-    - name: fewer-replicas
-      expression: oldObject == null || object.spec.?replicas.orValue(0) < oldObject.spec.?replicas.orValue(0)
-  validations:
-    - expression: object.spec.?replicas.orValue(0) >= 3
-      message: >-
-        Cannot lower replicas below 3. To stop the whole cluster, delete the StatefulSet or uninstall
-        the release; the volumes are kept
-    - expression: >-
-        int(params.metadata.labels['apps.kubernetes.io/pod-index']) < object.spec.?replicas.orValue(0) ||
-        params.metadata.labels[?'ankylo/removed'].orValue('') == 'true'
-      messageExpression: >-
-        'Cannot lower replicas: POD may still be a member of the cluster. Keep the current replicas, or first run `kubectl exec ankylo-0 -- ankylo remove POD` and then `kubectl label pod POD ankylo/removed=true`'
-        .replace('POD', params.metadata.name)
----
-# A rollout ignores the disruption budget, and unready pods with lower numbers. This makes it wait.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: ankylo-rollout
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  paramKind:
-    apiVersion: v1
-    kind: Pod
-  matchConstraints:
-    objectSelector:
-      matchLabels:
-        app.kubernetes.io/name: ankylo
-    resourceRules:
-      - apiGroups: [""]
-        apiVersions: [v1]
-        operations: [DELETE]
-        resources: [pods]
-  matchConditions:
-    # The StatefulSet controller has its own account only in some clusters. Unlike kubectl, the garbage
-    # collector and the namespace controller, it sends no propagation policy.
-    - name: by-the-controller
-      expression: >-
-        request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller' ||
-        !has(request.options.propagationPolicy)
-    - name: in-service
-      expression: >-
-        'apps.kubernetes.io/pod-index' in oldObject.metadata.labels &&
-        !has(oldObject.metadata.deletionTimestamp) && oldObject.status.phase == 'Running' &&
-        oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True') &&
-        !oldObject.status.conditions.exists(c, c.type == 'DisruptionTarget' && c.status == 'True')
-  validations:
-    - expression: oldObject.metadata.labels[?'ankylo/removed'].orValue('') != 'true'
-      messageExpression: >-
-        'POD is labelled as removed, but is still ready. It stops after `ankylo remove POD`'
-        .replace('POD', oldObject.metadata.name)
-    - expression: >-
-        !has(params.metadata.deletionTimestamp) &&
-        params.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
-      messageExpression: >-
-        'The rollout waits until POD is ready, to keep the quorum. See `kubectl describe pod POD`. If it needs the new template, run `kubectl delete pod POD`'
-        .replace('POD', params.metadata.name)
----
-# The controller can recreate one pod and delete the next before the rollout policy sees the new pod.
-# This one counts the ready pods with lower numbers, so it also notices a pod that does not exist.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: ankylo-endpoints
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  paramKind:
-    apiVersion: discovery.k8s.io/v1
-    kind: EndpointSlice
-  matchConstraints:
-    objectSelector:
-      matchLabels:
-        app.kubernetes.io/name: ankylo
-    resourceRules:
-      - apiGroups: [""]
-        apiVersions: [v1]
-        operations: [DELETE]
-        resources: [pods]
-  matchConditions:
-    # The StatefulSet controller has its own account only in some clusters. Unlike kubectl, the garbage
-    # collector and the namespace controller, it sends no propagation policy.
-    - name: by-the-controller
-      expression: >-
-        request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller' ||
-        !has(request.options.propagationPolicy)
-    - name: in-service
-      expression: >-
-        'apps.kubernetes.io/pod-index' in oldObject.metadata.labels &&
-        !has(oldObject.metadata.deletionTimestamp) && oldObject.status.phase == 'Running' &&
-        oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True') &&
-        !oldObject.status.conditions.exists(c, c.type == 'DisruptionTarget' && c.status == 'True')
-  variables:
-    - name: index
-      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index'])
-    - name: ready
-      expression: >-
-        !has(params.endpoints) || dyn(params.endpoints) == null ? [] :
-        params.endpoints.filter(e, e.conditions.ready && e.targetRef.name.matches('^ankylo-[0-9]+$'))
-    - name: lower
-      expression: variables.ready.map(e, int(e.targetRef.name.replace('ankylo-', ''))).filter(i, i < variables.index)
-    - name: missing
-      expression: (variables.lower + [-1]).map(i, i + 1).filter(i, !(i in variables.lower)).min()
-  validations:
-    - expression: >-
-        !variables.ready.exists(e, e.targetRef.uid == oldObject.metadata.uid) ||
-        variables.missing == variables.index
-      messageExpression: >-
-        'The rollout waits until POD is ready, to keep the quorum. See `kubectl describe pod POD`. If it needs the new template, run `kubectl delete pod POD`'
-        .replace('POD', 'ankylo-' + string(variables.missing))
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: ankylo-scale
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  policyName: ankylo-scale
-  validationActions: [Deny]
-  # The policy must hold with each of these objects, in the request's namespace, as `params`.
-  paramRef:
-    parameterNotFoundAction: Allow
-    selector:
-      matchLabels:
-        app.kubernetes.io/name: ankylo
-      matchExpressions:
-        - key: apps.kubernetes.io/pod-index
-          operator: Exists
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: ankylo-rollout
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  policyName: ankylo-rollout
-  validationActions: [Deny]
-  # The policy must hold with each of these objects, in the request's namespace, as `params`.
-  paramRef:
-    parameterNotFoundAction: Allow
-    selector:
-      matchLabels:
-        app.kubernetes.io/name: ankylo
-      matchExpressions:
-        - key: apps.kubernetes.io/pod-index
-          operator: Exists
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: ankylo-endpoints
-  labels:
-    app.kubernetes.io/component: policy
-spec:
-  policyName: ankylo-endpoints
-  validationActions: [Deny]
-  # The policy must hold with each of these objects, in the request's namespace, as `params`.
-  paramRef:
-    parameterNotFoundAction: Allow
-    selector:
-      matchLabels:
-        kubernetes.io/service-name: ankylo-join
----
 # Machine maintenance evicts one pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -209,10 +24,8 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels:
-      app.kubernetes.io/name: ankylo
+    matchLabels: { app.kubernetes.io/name: ankylo }
 ---
-# A DNS name for each pod, including those that are not ready yet.
 apiVersion: v1
 kind: Service
 metadata:
@@ -220,8 +33,23 @@ metadata:
   labels:
     app.kubernetes.io/name: ankylo
 spec:
+  # A DNS name for each pod, including those that are not ready yet.
   clusterIP: None
   publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ankylo
+  ports:
+    - name: peers
+      port: 4513
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ankylo-join
+  labels:
+    app.kubernetes.io/name: ankylo
+spec:
+  # A new pod joins through any node that is ready.
   selector:
     app.kubernetes.io/name: ankylo
   ports:
@@ -241,20 +69,6 @@ spec:
   ports:
     - name: api
       port: 4512
----
-# A new pod joins through any node that is ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: ankylo-join
-  labels:
-    app.kubernetes.io/name: ankylo
-spec:
-  selector:
-    app.kubernetes.io/name: ankylo
-  ports:
-    - name: peers
-      port: 4513
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -278,8 +92,7 @@ spec:
   # A replaced pod has a new address. A rollout waits until DNS caches have dropped the old one.
   minReadySeconds: 30
   selector:
-    matchLabels:
-      app.kubernetes.io/name: ankylo
+    matchLabels: { app.kubernetes.io/name: ankylo }
   template:
     metadata:
       labels:
@@ -295,23 +108,21 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: ankylo
+                matchLabels: { app.kubernetes.io/name: ankylo }
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/name: ankylo
+                  matchLabels: { app.kubernetes.io/name: ankylo }
       terminationGracePeriodSeconds: 300
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1993
-        runAsGroup: 1993
         fsGroup: 1993
+        runAsGroup: 1993
+        runAsUser: 1993
         # Preserves the owner-only modes of the data files.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
@@ -365,24 +176,18 @@ spec:
               done
               [ -z "$ANKYLO_ZONE" ] || echo "$ANKYLO_ZONE" >/data/zone || true
               unset ANKYLO_TLS_CA # Only the CLI uses it.
-              case $ANKYLO_NAME in
-                *-[012]) [ -z "${FIRST_MEMBERS:-}" ] || exec ankylo serve --cluster "$FIRST_MEMBERS" ;;
+              case $POD_IPS in
+                *:*) ANKYLO_LISTEN=[::]:4512 ;;
               esac
-              exec ankylo serve --join "ankylo-join.$NAMESPACE.svc:4513"
+              join=ankylo-join.$NAMESPACE.svc
+              # A new volume joins any ready member, whose cluster may have begun with other members.
+              [ -e /data/node ] || ! deno eval "setTimeout(Deno.exit, 10000, 1);
+                await Deno.connect({ hostname: '$join', port: 4513 }); Deno.exit()" 2>/dev/null || FIRST_MEMBERS=
+              case ${FIRST_MEMBERS:-} in
+                *"$ANKYLO_NAME="*) exec ankylo serve --cluster "$FIRST_MEMBERS" ;;
+              esac
+              exec ankylo serve --join "$join:4513"
           env:
-            - name: NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
-            - name: MACHINE
-              valueFrom:
-                fieldRef:
-                  fieldPath: spec.nodeName
-            # If this is empty, pods only join, and never create a cluster.
-            - name: FIRST_MEMBERS
-              value: "ankylo-0=ankylo-0.ankylo-peers.$(NAMESPACE).svc:4513,\
-                ankylo-1=ankylo-1.ankylo-peers.$(NAMESPACE).svc:4513,\
-                ankylo-2=ankylo-2.ankylo-peers.$(NAMESPACE).svc:4513"
             - name: ANKYLO_NAME
               valueFrom:
                 fieldRef:
@@ -391,6 +196,23 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: POD_IPS
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIPs
+            # If this is empty, pods only join, and never create a cluster.
+            - name: FIRST_MEMBERS
+              value: "ankylo-0=ankylo-0.ankylo-peers.$(NAMESPACE).svc:4513,\
+                ankylo-1=ankylo-1.ankylo-peers.$(NAMESPACE).svc:4513,\
+                ankylo-2=ankylo-2.ankylo-peers.$(NAMESPACE).svc:4513"
             - name: ANKYLO_LISTEN
               value: 0.0.0.0:4512
             - name: ANKYLO_ADVERTISE
@@ -424,29 +246,20 @@ spec:
               containerPort: 4513
           # A pod that is short of CPU has ten minutes to open its port.
           startupProbe:
-            httpGet:
-              path: /livez
-              port: api
-              scheme: HTTP
+            httpGet: { path: /livez, port: api, scheme: HTTP }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
             terminationGracePeriodSeconds: 30
           livenessProbe:
-            httpGet:
-              path: /livez
-              port: api
-              scheme: HTTP
+            httpGet: { path: /livez, port: api, scheme: HTTP }
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
           # Evictions and rollouts count every ready pod as a voter, so a pod is not ready until its
           # replicas vote.
           readinessProbe:
-            httpGet:
-              path: /readyz/replicas
-              port: api
-              scheme: HTTP
+            httpGet: { path: /readyz/replicas, port: api, scheme: HTTP }
             periodSeconds: 2
             timeoutSeconds: 2
           # The service still routes requests here briefly after termination begins.

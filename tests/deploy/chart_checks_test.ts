@@ -1,5 +1,5 @@
 /**
- * The chart's checks of a restore against the objects of an installation. A copy of the chart looks these up in its
+ * The chart's checks against the objects of an installation. A copy of the chart looks these up in its
  * values instead of a cluster.
  *
  * @module
@@ -24,7 +24,7 @@ function renderRestore(chart: string, remains: Remains): { stdout: string; stder
   const { command, claims, service = {}, job = {} } = remains;
   const items = claims.map((suffix) => ({ metadata: { name: `data-ankylo-${suffix}` } }));
   const global = {
-    StatefulSet: { prod: { ankylo: {} } },
+    StatefulSet: { prod: { ankylo: {}, "ankylo-db": {} } },
     Service: { prod: { ankylo: service } },
     Job: { prod: { "ankylo-restore": job } },
     Pod: { prod: { "": { items: [] } } },
@@ -37,44 +37,54 @@ function renderRestore(chart: string, remains: Remains): { stdout: string; stder
   ], { input, encoding: "utf8" });
 }
 
-Deno.test("restore.from is refused wherever it would not restore, and never blocks a recovery", {
-  ignore: !isLongRun || findProgram("helm") === undefined,
-}, async (t) => {
-  const chart = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
-  try {
-    cpSync(chartPath, chart, { recursive: true });
-    const path = `${chart}/templates/_checks.tpl`;
-    const checks = Deno.readTextFileSync(path);
-    Deno.writeTextFileSync(path, checks.replaceAll(/lookup "\S+"/g, "index $$.Values.global"));
-    const first = renderRestore(chart, { command: "install", claims: [] });
-    equal(first.stderr, "");
-    const [restored, other] = [/ankylo\/restore: "(\w+)"/.exec(first.stdout)?.[1], "other"]
-      .map((digest) => ({ metadata: { annotations: { "ankylo/restore": digest } } }));
-    const [failed, complete] = [{ status: { failed: 1 } }, { status: { succeeded: 1 } }];
-    const [accepted, refused] = [/^$/, /needs a new release/];
-    const cases: Record<string, [Remains, RegExp]> = {
-      "a second attempt beside another release": [
-        { command: "install", claims: [0, "1-1"] },
-        accepted,
-      ],
-      "a surviving volume": [{ command: "install", claims: [2] }, refused],
-      "recovery from the first volume": [
-        { command: "upgrade", claims: [0], service: restored },
-        accepted,
-      ],
-      "a surplus volume after a gap": [
-        { command: "upgrade", claims: [4], service: restored },
-        /data-ankylo-4 shows/,
-      ],
-      "a stopped release": [{ command: "upgrade", claims: [0, 1, 2], service: other }, refused],
-      "a release without volumes": [{ command: "upgrade", claims: [], service: other }, refused],
-      "a failed Job": [{ command: "upgrade", claims: [0], job: failed }, /did not finish/],
-      "a Job that outlasted Helm": [{ command: "upgrade", claims: [0], job: complete }, accepted],
-    };
-    for (const [name, [remains, error]] of Object.entries(cases)) {
-      await t.step(name, () => match(renderRestore(chart, remains).stderr, error));
+Deno.test(
+  "values that would ignore an archive or abandon volumes are refused, but no recovery is",
+  {
+    ignore: !isLongRun || findProgram("helm") === undefined,
+  },
+  async (t) => {
+    const chart = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
+    try {
+      cpSync(chartPath, chart, { recursive: true });
+      const path = `${chart}/templates/_checks.tpl`;
+      const checks = Deno.readTextFileSync(path);
+      Deno.writeTextFileSync(path, checks.replaceAll(/lookup "\S+"/g, "index $$.Values.global"));
+      const first = renderRestore(chart, { command: "install", claims: [] });
+      equal(first.stderr, "");
+      const [restored, other] = [/ankylo\/restore: "(\w+)"/.exec(first.stdout)?.[1], "other"]
+        .map((digest) => ({ metadata: { annotations: { "ankylo/restore": digest } } }));
+      const [failed, complete] = [{ status: { failed: 1 } }, { status: { succeeded: 1 } }];
+      const [accepted, refused] = [/^$/, /needs a new release/];
+      const cases: Record<string, [Remains, RegExp]> = {
+        "a second attempt beside another release": [
+          { command: "install", claims: [0, "1-1"] },
+          accepted,
+        ],
+        "a surviving volume": [{ command: "install", claims: [2] }, refused],
+        "recovery from the first volume": [
+          { command: "upgrade", claims: [0], service: restored },
+          accepted,
+        ],
+        "a surplus volume after a gap": [
+          { command: "upgrade", claims: [4], service: restored },
+          /data-ankylo-4 shows/,
+        ],
+        "a stopped release": [{ command: "upgrade", claims: [0, 1, 2], service: other }, refused],
+        "a release without volumes": [{ command: "upgrade", claims: [], service: other }, refused],
+        "a failed Job": [{ command: "upgrade", claims: [0], job: failed }, /did not finish/],
+        "a Job that outlasted Helm": [{ command: "upgrade", claims: [0], job: complete }, accepted],
+      };
+      for (const [name, [remains, error]] of Object.entries(cases)) {
+        await t.step(name, () => match(renderRestore(chart, remains).stderr, error));
+      }
+      await t.step("an alias beside the volumes of the name without it", () => {
+        // Helm applies an alias by renaming the chart.
+        Deno.writeTextFileSync(`${chart}/Chart.yaml`, "apiVersion: v2\nname: db\nversion: 1.0.0\n");
+        const { stderr } = renderRestore(chart, { command: "upgrade", claims: [0, 1, 2] });
+        match(stderr, /Set db.fullnameOverride to ankylo to keep/);
+      });
+    } finally {
+      Deno.removeSync(chart, { recursive: true });
     }
-  } finally {
-    Deno.removeSync(chart, { recursive: true });
-  }
-});
+  },
+);

@@ -5,6 +5,7 @@
  */
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { cpSync } from "node:fs";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
 import project from "../../deno.json" with { type: "json" };
 import { chartPath, manifestUrl, renderManifest } from "../../deploy/helm/manifest.ts";
@@ -30,6 +31,7 @@ const everything = {
   nodeSelector: { pool: "data" },
   tolerations: [{ operator: "Exists" }],
   serviceAccountName: "backups",
+  admissionPolicy: true,
 };
 
 function helm(args: readonly string[], values: object = {}): string {
@@ -136,18 +138,102 @@ Deno.test("the chart's features reach the settings, probes and other objects", w
 });
 
 Deno.test(
-  "scaling leaves the pod template unchanged, and no rollout runs without the policies",
+  "scaling leaves the pod template unchanged, and the defaults need only a namespace",
   withHelm,
   () => {
-    const [three, five] = [{}, { replicas: 5, admissionPolicy: false }].map((values) =>
-      render(values)
-    );
+    const [zero, five] = [0, 5].map((replicas) => render({ replicas }));
     const key = "StatefulSet/shop-ankylo";
-    deepEqual(five[key].spec.template, three[key].spec.template);
-    deepEqual(five[key].spec.updateStrategy, { type: "OnDelete" });
-    deepEqual(Object.keys(five).filter((name) => name.startsWith("Validating")), []);
+    deepEqual(five[key].spec.template, zero[key].spec.template);
+    equal(five[key].spec.updateStrategy.type, "RollingUpdate");
+    for (const { metadata } of Object.values(five)) equal(metadata.namespace, "prod");
   },
 );
+
+Deno.test("patches add to the chart's fields, change them and remove them", withHelm, () => {
+  const variable = { name: "TOKEN", valueFrom: { secretKeyRef: { name: "a", key: "b" } } };
+  const mount = { name: "scratch", mountPath: "/cache" };
+  const objects = render({
+    restore: { from: "s3://old" },
+    userId: "auto",
+    groupId: 1_000_680_000,
+    podTemplate: {
+      metadata: { labels: { team: "0123" } },
+      spec: {
+        terminationGracePeriodSeconds: 900,
+        volumes: [{ name: "scratch", emptyDir: { medium: "Memory" } }],
+        containers: [{ name: "sidecar", image: "proxy" }],
+      },
+    },
+    container: {
+      env: [variable],
+      volumeMounts: [mount],
+      livenessProbe: null,
+      readinessProbe: { periodSeconds: 7 },
+      securityContext: { readOnlyRootFilesystem: false },
+    },
+    service: {
+      spec: { type: "NodePort", ipFamilies: ["IPv6"], ports: [{ name: "api", nodePort: 30_000 }] },
+    },
+  });
+  const [node, job] = ["StatefulSet/shop-ankylo", "Job/shop-ankylo-restore"].map((key) =>
+    objects[key].spec.template
+  );
+  for (
+    const { metadata, spec: { securityContext, volumes, containers: [container] } } of [node, job]
+  ) {
+    equal(metadata.labels.team, "0123");
+    deepEqual([securityContext.runAsUser, securityContext.fsGroup], [undefined, 1_000_680_000]);
+    deepEqual([volumes.length, volumes[1].emptyDir], [3, { medium: "Memory" }]);
+    deepEqual([container.env.at(-1), container.volumeMounts.at(-1)], [variable, mount]);
+    equal(container.volumeMounts[2].mountPath, "/tmp");
+    equal(container.securityContext.readOnlyRootFilesystem, false);
+    equal(container.livenessProbe, undefined);
+  }
+  deepEqual([node.spec.containers.length, job.spec.containers.length], [2, 1]);
+  equal(job.spec.containers[0].readinessProbe, undefined);
+  const { periodSeconds, httpGet } = containerOf(objects).readinessProbe;
+  deepEqual([periodSeconds, httpGet.path], [7, "/readyz/replicas"]);
+  equal(environmentOf(objects).ANKYLO_STOP_QUORUM_WAIT, "870s");
+  deepEqual(objects["Service/shop-ankylo"].spec.ports, [{
+    name: "api",
+    port: 4512,
+    nodePort: 30_000,
+  }]);
+  const { type, ipFamilies } = objects["Service/shop-ankylo-join"].spec;
+  deepEqual([type, ipFamilies], [undefined, ["IPv6"]]);
+});
+
+Deno.test("aliases in a parent chart are separate clusters", withHelm, () => {
+  const parent = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
+  try {
+    cpSync(chartPath, `${parent}/charts/ankylo`, { recursive: true });
+    const dependencies = ["shop", "jobQueue", "old"].map((alias) => ({
+      name: "ankylo",
+      version: "*",
+      alias,
+    }));
+    Deno.writeTextFileSync(
+      `${parent}/Chart.yaml`,
+      JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies }),
+    );
+    const objects = render({
+      jobQueue: { replicas: 5 },
+      old: { replicas: 1, fullnameOverride: "shop-ankylo" },
+    }, parent);
+    deepEqual(
+      ["shop", "jobqueue", "ankylo"].map((name) =>
+        objects[`StatefulSet/shop-${name}`].spec.replicas
+      ),
+      [3, 5, 1],
+    );
+    equal(
+      environmentOf(objects).FIRST_MEMBERS,
+      "shop-ankylo-0=shop-ankylo-0.shop-ankylo-peers.prod.svc:4513",
+    );
+  } finally {
+    Deno.removeSync(parent, { recursive: true });
+  }
+});
 
 Deno.test("values reach the node as they were written", withHelm, () => {
   const text = 'a: "b" #c $(NAMESPACE) $$ {{ .Release.Name }} \\ é\n---\n\'';
@@ -168,7 +254,8 @@ Deno.test(
   "unknown, invalid and contradictory values are errors that name the value",
   withHelm,
   () => {
-    const cases: readonly [object, RegExp][] = [
+    // Helm reports all violations of the schema at once.
+    const invalid: readonly [object, RegExp][] = [
       [{ replicaCount: 5 }, /replicaCount/],
       [{ tls: { enabled: true } }, /tls.*enabled/],
       [{ replicas: 2 }, /replicas/],
@@ -176,6 +263,20 @@ Deno.test(
       [{ image: { repository: "ankylo:1" } }, /image.repository/],
       [{ networkPolicy: { enabled: true, clients: [] } }, /networkPolicy.clients/],
       [{ archive: { url: "file:///data/archive" } }, /archive.url/],
+      [{ userId: 0 }, /userId/],
+      [{ service: { type: "NodePort" } }, /service.*type/],
+      [{ podTemplate: { affinity: {} } }, /podTemplate.*affinity/],
+      [{ container: { args: ["--shards=4"] } }, /container.args/],
+    ];
+    throws(
+      () => render(Object.assign({}, ...invalid.map(([values]) => values))),
+      (error: Error) => {
+        for (const [, message] of invalid) match(error.message, message);
+        return true;
+      },
+    );
+    const cases: readonly [object, RegExp][] = [
+      [{ container: { env: [{ name: "ANKYLO_NAME", value: "a" }] } }, /env.ANKYLO_NAME/],
       [{ archive: { url: "file:///backup" } }, /needs archive.claimName/],
       [{ archive: { secretName: "aws" } }, /need archive.url/],
       [{ restore: { to: "14:05" } }, /need restore.from/],

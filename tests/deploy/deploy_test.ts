@@ -26,6 +26,7 @@ const manual: readonly string[] = [
   "replication",
   "security",
   "standby",
+  "reference/chart",
   "reference/operational-limits",
   "reference/protocol-versions",
 ]

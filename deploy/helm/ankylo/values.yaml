@@ -1,5 +1,8 @@
 # docs/kubernetes.md explains these values. NAME is the release's name if that contains "ankylo", and
-# otherwise RELEASE-ankylo.
+# otherwise RELEASE-ankylo. Under an alias in a parent chart, it is RELEASE-ALIAS.
+
+# Replaces NAME. Volumes are found by name, so another name is another cluster.
+fullnameOverride: ""
 
 image:
   repository: ankylo
@@ -9,7 +12,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# 3 to 100. Lowering it is refused until you have removed the surplus members.
+# 1, or 3 to 100. Remove the surplus members before you lower it. 0 stops the cluster, and keeps its data.
 replicas: 3
 
 # An existing Secret with the keys `tokens` and `secret`, mounted at /etc/ankylo. NAME by default.
@@ -80,6 +83,17 @@ podAnnotations: {}
 # An existing service account, for example one with a role for the archive's bucket.
 serviceAccountName: ""
 
+# The pods' user, and the group of the pods and their volumes. `auto` sets none, for clusters that assign
+# IDs themselves, such as OpenShift.
+userId: 1993
+groupId: 1993
+
+# Merged into the pod template (`metadata` and `spec`), the node's container, and the clients' Service
+# (`metadata` and `spec`). An object in a list is merged into the one with its name, or else appended.
+podTemplate: {}
+container: {}
+service: {}
+
 bootstrap:
   # If false, pods with empty volumes only join, and never create a cluster.
   enabled: true
@@ -89,13 +103,13 @@ bootstrap:
 # The pause between two pods of a rollout. Keep it at or above the DNS cache time.
 minReadySeconds: 30
 
-# Installs the cluster-scoped admission policies that protect the quorum. Without them, a change of
-# the pod template takes effect only as you delete the pods.
-admissionPolicy: true
+# Adds admission policies, which refuse an unsafe scale-down from any tool, and hold a rollout while a pod
+# is not ready. They are cluster-scoped, so every Helm command then needs permission to manage them.
+admissionPolicy: false
 
 # Lets Helm read the machines' zones, which needs permission to list nodes. From Kubernetes 1.35 on,
 # pods know their zone without it.
-zoneLookup: true
+zoneLookup: false
 
 # Renders objects that fit any namespace. Only deploy/kubernetes/ankylo.yaml is meant to use it.
 plainManifest: false

@@ -2,14 +2,16 @@
 {{- define "ankylo.checkValues" }}
   {{- $name := include "ankylo.name" . }}
   {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
-    {{- fail (printf "Choose another release name: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
+    {{- fail (printf "Choose another release name or fullnameOverride: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
   {{- end }}
   {{- $reserved := list "ANKYLO_CLUSTER" "ANKYLO_JOIN" "ANKYLO_PEER_LISTEN" "ANKYLO_TLS_CERT" "ANKYLO_TLS_KEY" "ANKYLO_ETCD_LISTEN" "ANKYLO_FOLLOW" }}
   {{- range include "ankylo.env" . | fromYamlArray }}
     {{- $reserved = append $reserved .name }}
   {{- end }}
   {{- with .Values }}
-    {{- range $variable, $_ := .env }}
+    {{- $variables := keys (.env | default dict) }}
+    {{- range (.container).env }}{{ $variables = append $variables .name }}{{ end }}
+    {{- range $variable := $variables }}
       {{- if has $variable $reserved }}
         {{- fail (printf "env.%s cannot be set, because the chart derives it from other values" $variable) }}
       {{- end }}
@@ -40,8 +42,6 @@
   {{- $replicas := int .Values.replicas }}
   {{- $live := lookup "apps/v1" "StatefulSet" $namespace $name }}
   {{- $peerMode := empty .Values.tls.secretName | ternary "off" .Values.tls.peerMode }}
-  {{- /* Helm creates the policies last, too late for the first pod of this rollout. */}}
-  {{- $isUnguarded := and .Values.admissionPolicy (not (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s-rollout.%s" $name $namespace))) }}
   {{- range (lookup "v1" "Pod" $namespace "").items }}
     {{- $pod := .metadata.name }}
     {{- if and (regexMatch (printf "^%s-[0-9]+$" $name) $pod) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $name) }}
@@ -50,14 +50,9 @@
         {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
       {{- end }}
       {{- $isReady = and $isReady (not .metadata.deletionTimestamp) }}
-      {{- if ge (splitList "-" $pod | last | atoi) $replicas }}
-        {{- if ne (get .metadata.labels "ankylo/removed") "true" }}
-          {{- fail (include "ankylo.removalAdvice" $ | replace "POD" $pod) }}
-        {{- else if and $isReady (or $isUnguarded (not $.Values.admissionPolicy)) }}
-          {{- fail (replace "POD" $pod "POD is labelled as removed, but is still ready. Try again ten seconds after `ankylo remove POD`") }}
-        {{- end }}
-      {{- else if and $isUnguarded (not $isReady) (or $live (not .metadata.deletionTimestamp)) }}
-        {{- fail (printf "%s is not ready, and no admission policy protects the quorum yet. Try again when all pods are ready" $pod) }}
+      {{- $isSurplus := and $replicas (ge (splitList "-" $pod | last | atoi) $replicas) }}
+      {{- if and $isSurplus (ne .status.phase "Pending") (ne (get .metadata.labels "ankylo/removed") "true") }}
+        {{- fail (include "ankylo.removalAdvice" $ | replace "POD" $pod) }}
       {{- end }}
       {{- $env := dict }}
       {{- range .spec.containers }}
@@ -74,12 +69,17 @@
   {{- end }}
 
   {{- $lastClaim := -1 }}
+  {{- $formerName := "" }}
   {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
     {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
       {{- $lastClaim = splitList "-" .metadata.name | last | atoi | max $lastClaim }}
+    {{- else if eq .metadata.name (printf "data-%s-0" (include "ankylo.unaliasedName" $)) }}
+      {{- $formerName = include "ankylo.unaliasedName" $ }}
     {{- end }}
   {{- end }}
-  {{- if and (not $live) (ge $lastClaim $replicas) }}
+  {{- if and $formerName (lt $lastClaim 0) (not .Values.fullnameOverride) }}
+    {{- fail (printf "Set %s.fullnameOverride to %s to keep that cluster's data, or to %s for a new cluster" .Chart.Name $formerName $name) }}
+  {{- else if and $replicas (not $live) (ge $lastClaim $replicas) }}
     {{- fail (printf "The claim data-%s-%d shows that the cluster had more than %d members. Raise replicas, or delete the claim if its member was removed" $name $lastClaim $replicas) }}
   {{- end }}
   {{- $storage := dig "metadata" "annotations" "ankylo/storage" "" $live }}

@@ -2,32 +2,23 @@
 {{- define "ankylo.env" -}}
 {{- $name := include "ankylo.name" . }}
 {{- $scheme := include "ankylo.scheme" . }}
-{{- $domain := printf "%s-peers.$(NAMESPACE).svc" $name -}}
-- name: NAMESPACE
+{{- $domain := printf "%s-peers.$(NAMESPACE).svc" $name }}
+{{- range $variable, $field := dict "NAMESPACE" "metadata.namespace" "MACHINE" "spec.nodeName" "POD_IPS" "status.podIPs"
+  "ANKYLO_NAME" "metadata.name" "ANKYLO_ZONE" "metadata.labels['topology.kubernetes.io/zone']" }}
+- name: {{ $variable }}
   valueFrom:
     fieldRef:
-      fieldPath: metadata.namespace
-- name: MACHINE
-  valueFrom:
-    fieldRef:
-      fieldPath: spec.nodeName
+      fieldPath: {{ $field }}
+{{- end }}
 # If this is empty, pods only join, and never create a cluster.
 - name: FIRST_MEMBERS
   {{- if and .Values.bootstrap.enabled (not .Values.restore.from) }}
-  value: "{{ $name }}-0={{ $name }}-0.{{ $domain }}:4513,\
+  value: "{{ $name }}-0={{ $name }}-0.{{ $domain }}:4513{{ if ne (int .Values.replicas) 1 }},\
     {{ $name }}-1={{ $name }}-1.{{ $domain }}:4513,\
-    {{ $name }}-2={{ $name }}-2.{{ $domain }}:4513"
+    {{ $name }}-2={{ $name }}-2.{{ $domain }}:4513{{ end }}"
   {{- else }}
   value: ""
   {{- end }}
-- name: ANKYLO_NAME
-  valueFrom:
-    fieldRef:
-      fieldPath: metadata.name
-- name: ANKYLO_ZONE
-  valueFrom:
-    fieldRef:
-      fieldPath: metadata.labels['topology.kubernetes.io/zone']
 - name: ANKYLO_LISTEN
   value: 0.0.0.0:4512
 - name: ANKYLO_ADVERTISE
@@ -53,7 +44,7 @@
   value: {{ .Values.bootstrap.wait }}
 # A deleted pod keeps running while the quorum depends on it, for most of its grace period.
 - name: ANKYLO_STOP_QUORUM_WAIT
-  value: 270s
+  value: {{ sub (dig "spec" "terminationGracePeriodSeconds" 300 (.Values.podTemplate | default dict)) 30 }}s
 {{- if .Values.tls.secretName }}
 {{- range $variable, $file := dict "TLS_CERT" "tls.crt" "TLS_KEY" "tls.key" "TLS_CA" "ca.crt" }}
 - name: ANKYLO_{{ $variable }}

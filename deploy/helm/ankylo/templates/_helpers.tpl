@@ -1,10 +1,19 @@
 {{- define "ankylo.name" -}}
+{{- $aliased := print .Release.Name "-" (lower .Chart.Name | replace "_" "-") -}}
+{{ .Values.fullnameOverride | default (eq .Chart.Name "ankylo" | ternary (include "ankylo.unaliasedName" .) $aliased) }}
+{{- end }}
+
+{{- define "ankylo.unaliasedName" -}}
 {{ .Release.Name }}{{ if not (contains "ankylo" .Release.Name) }}-ankylo{{ end }}
 {{- end }}
 
 {{/* A selector is immutable, and the first manifest had only this label. So its value identifies the release. */}}
 {{- define "ankylo.label" -}}
 app.kubernetes.io/name: {{ include "ankylo.name" . }}
+{{- end }}
+
+{{- define "ankylo.match" -}}
+matchLabels: { {{ include "ankylo.label" . }} }
 {{- end }}
 
 {{/* The metadata of a namespaced object. Takes the context and a suffix for the name. */}}
@@ -64,9 +73,13 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 1993
-  runAsGroup: 1993
-  fsGroup: 1993
+  {{- range $field, $value := dict "runAsUser" "userId" "runAsGroup" "groupId" "fsGroup" "groupId" }}
+  {{- /* The reused values of 0.4.0 have no IDs. */}}
+  {{- $id := hasKey $.Values $value | ternary (get $.Values $value) 1993 }}
+  {{- if ne (toString $id) "auto" }}
+  {{ $field }}: {{ int64 $id }}
+  {{- end }}
+  {{- end }}
   # Preserves the owner-only modes of the data files.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:

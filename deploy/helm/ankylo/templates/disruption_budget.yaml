@@ -5,5 +5,4 @@ kind: PodDisruptionBudget
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels:
-      {{ include "ankylo.label" . }}
+    {{ include "ankylo.match" . }}

@@ -4,15 +4,13 @@ kind: NetworkPolicy
 {{ include "ankylo.metadata" (list . "") }}
 spec:
   podSelector:
-    matchLabels:
-      {{ include "ankylo.label" . }}
+    {{ include "ankylo.match" . }}
   policyTypes: [Ingress]
   ingress:
     # All ports, because each data thread has its own peer port.
     - from:
         - podSelector:
-            matchLabels:
-              {{ include "ankylo.label" . }}
+            {{ include "ankylo.match" . }}
     - from:
         {{- toYaml .Values.networkPolicy.clients | nindent 8 }}
       ports:

@@ -29,26 +29,38 @@ kind: Job
 spec:
   backoffLimit: 0
   template:
-    spec:
-      restartPolicy: Never
-      {{- include "ankylo.pod" . | nindent 6 }}
-        - name: data
-          persistentVolumeClaim:
-            claimName: {{ $claim }}
-      containers:
-        - name: restore
-          {{- include "ankylo.container" . | nindent 10 }}
-          args:
-            - restore
-            - --data-dir=/data/node
-            - {{ include "ankylo.literal" (print "--from=" .Values.restore.from) }}
-            {{- $to := .Values.restore.to }}
-            - {{ include "ankylo.literal" (print "--to=" (kindIs "string" $to | ternary $to (toJson $to))) }}
-            {{- if .Values.restore.withTokens }}
-            - --with-tokens
-            {{- end }}
-          {{- with include "ankylo.userEnv" . }}
-          env:
-            {{- trim . | nindent 12 }}
-          {{- end }}
+    {{- /* A sidecar would keep the Job from finishing. */}}
+    {{- $patch := .Values.podTemplate | default dict | deepCopy }}
+    {{- $_ := unset ($patch.spec | default dict) "containers" }}
+    {{- include "ankylo.patched" (list (include "ankylo.restorePod" .) $patch) | nindent 4 }}
+{{- end }}
+
+{{- define "ankylo.restorePod" -}}
+spec:
+  restartPolicy: Never
+  {{- include "ankylo.pod" . | nindent 2 }}
+    - name: data
+      persistentVolumeClaim:
+        claimName: data-{{ include "ankylo.name" . }}-0
+  containers:
+    - name: restore
+      {{- $patch := omit (.Values.container | default dict) "startupProbe" "livenessProbe" "readinessProbe" "lifecycle" "ports" }}
+      {{- include "ankylo.patched" (list (include "ankylo.restoreContainer" .) $patch) | nindent 6 }}
+{{- end }}
+
+{{- define "ankylo.restoreContainer" -}}
+{{ include "ankylo.container" . }}
+args:
+  - restore
+  - --data-dir=/data/node
+  - {{ include "ankylo.literal" (print "--from=" .Values.restore.from) }}
+  {{- $to := .Values.restore.to }}
+  - {{ include "ankylo.literal" (print "--to=" (kindIs "string" $to | ternary $to (toJson $to))) }}
+  {{- if .Values.restore.withTokens }}
+  - --with-tokens
+  {{- end }}
+{{- with include "ankylo.userEnv" . }}
+env:
+  {{- trim . | nindent 2 }}
+{{- end }}
 {{- end }}

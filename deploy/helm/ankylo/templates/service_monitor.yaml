@@ -7,8 +7,7 @@ kind: ServiceMonitor
     {{- end }}
 spec:
   selector:
-    matchLabels:
-      {{ include "ankylo.label" . }}
+    {{ include "ankylo.match" . }}
   endpoints:
     - port: api
       path: /metrics

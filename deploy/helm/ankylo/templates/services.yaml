@@ -1,16 +1,28 @@
-# A DNS name for each pod, including those that are not ready yet.
+{{- range list "-peers" "-join" -}}
 apiVersion: v1
 kind: Service
-{{ include "ankylo.metadata" (list . "-peers") }}
+{{ include "ankylo.metadata" (list $ .) }}
 spec:
+  {{- if eq . "-peers" }}
+  # A DNS name for each pod, including those that are not ready yet.
   clusterIP: None
   publishNotReadyAddresses: true
+  {{- else }}
+  # A new pod joins through any node that is ready.
+  {{- end }}
+  {{- with pick (($.Values.service).spec | default dict) "ipFamilies" "ipFamilyPolicy" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
   selector:
-    {{ include "ankylo.label" . }}
+    {{ include "ankylo.label" $ }}
   ports:
     - name: peers
       port: 4513
 ---
+{{ end -}}
+{{ include "ankylo.patched" (list (include "ankylo.service" .) .Values.service) }}
+
+{{- define "ankylo.service" -}}
 # Clients reach any node that is ready.
 apiVersion: v1
 kind: Service
@@ -30,14 +42,4 @@ spec:
     - name: etcd
       port: 2379
     {{- end }}
----
-# A new pod joins through any node that is ready.
-apiVersion: v1
-kind: Service
-{{ include "ankylo.metadata" (list . "-join") }}
-spec:
-  selector:
-    {{ include "ankylo.label" . }}
-  ports:
-    - name: peers
-      port: 4513
+{{- end }}
