@@ -1,6 +1,7 @@
 /**
  * Operates Ankylo on a real Kubernetes cluster while an application uses it. After each step, no call may have failed,
- * no acknowledged write may be missing, and a majority of the members must have been ready throughout.
+ * no acknowledged write may be missing, and a majority of the members must have been ready throughout, unless
+ * the step takes them down on purpose.
  *
  * Rollouts mostly wait, so the scenarios run side by side, each in its own namespace. Arguments select steps.
  *
@@ -10,46 +11,70 @@ import { deepEqual, ok } from "node:assert/strict";
 import { sh } from "../support/programs.ts";
 import { startSeaweed } from "../support/seaweedfs.ts";
 import { Installation, type Surroundings } from "./kubernetes/installation.ts";
+import type { Network } from "./kubernetes/cluster.ts";
 import {
-  adopt,
-  bucket,
+  correctInstall,
   drain,
+  scaleDownByMistake,
+  scaleWithPolicies,
+} from "./kubernetes/mistake_steps.ts";
+import {
+  bucket,
+  grow,
   installChart,
-  installPrevious,
   loseVolume,
-  reapply,
   restore,
   rotateSecret,
-  scale,
-  upgrade,
 } from "./kubernetes/steps.ts";
+import {
+  installPreviousChart,
+  installPreviousManifest,
+  reapply,
+  scaleToZero,
+  shrinkAndAdopt,
+  upgradeChart,
+  upgradeManifest,
+} from "./kubernetes/upgrade_steps.ts";
 import { tell, trial } from "./trials.ts";
 
 type Step = (site: Installation) => Promise<void>;
 
 interface Scenario {
   readonly namespace: string;
-  /** Its pods run only on these. A scenario that drains machines shares none. */
-  readonly machines: readonly number[];
+  /** Its pods run only on the machines with this network. A scenario that drains machines shares none. */
+  readonly network: Network;
   /** `install` runs whenever another step is selected. */
   readonly steps: Readonly<Record<string, readonly Step[]>>;
 }
 
 const scenarios: readonly Scenario[] = [
   {
+    namespace: "chart",
+    network: "ipv4",
+    steps: { install: [installPreviousChart], upgrade: [upgradeChart, scaleToZero] },
+  },
+  {
     namespace: "manifest",
-    machines: [1, 2, 3, 4, 5],
-    steps: { install: [installPrevious], upgrade: [upgrade, reapply, adopt] },
+    network: "ipv4",
+    steps: {
+      install: [installPreviousManifest],
+      manifest: [upgradeManifest, reapply, shrinkAndAdopt],
+    },
   },
   {
     namespace: "secrets",
-    machines: [1, 2, 3, 4, 5],
-    steps: { install: [installChart], rotate: [rotateSecret], restore: [restore] },
+    network: "dual",
+    steps: { install: [installChart, grow], rotate: [rotateSecret], restore: [restore] },
   },
   {
     namespace: "machines",
-    machines: [6, 7, 8, 9, 10],
-    steps: { install: [installChart], scale: [scale], drain: [drain], volume: [loseVolume] },
+    network: "ipv6",
+    steps: {
+      install: [correctInstall],
+      scale: [scaleDownByMistake, scaleWithPolicies],
+      drain: [drain],
+      volume: [loseVolume],
+    },
   },
 ];
 
@@ -75,14 +100,11 @@ trial("routine steps on Kubernetes", ["kubectl", "helm", "weed"], async ({ folde
 
 /** Runs the selected steps until one fails. @returns Its name, or nothing. */
 async function run(
-  { namespace, machines, steps }: Scenario,
+  { namespace, network, steps }: Scenario,
   surroundings: Surroundings,
 ): Promise<string[]> {
-  await sh(`kubectl create namespace ${namespace}
-    kubectl label namespace ${namespace} pod-security.kubernetes.io/enforce=restricted
-    kubectl label node ${machines.map((number) => `node${number}`).join(" ")} ${namespace}=true
-    kubectl annotate namespace ${namespace} scheduler.alpha.kubernetes.io/node-selector=${namespace}=true`);
   await using site = new Installation(namespace, surroundings);
+  await site.create(network);
   const selected = Object.keys(steps).filter((name) => name === "install" || isSelected(name));
   for (const step of selected.flatMap((name) => steps[name])) {
     const title = `${namespace}/${step.name}`;

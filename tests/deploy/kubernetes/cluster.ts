@@ -11,14 +11,28 @@ import { findProgram, succeeds } from "../../support/programs.ts";
 import { prepareImages, previousRelease } from "./images.ts";
 
 /** How long DNS can serve the old address of a replaced pod. Every rollout waits for that. Most clusters have 30. */
-export const dnsCacheSeconds: number = Number(Deno.env.get("ANKYLO_TEST_DNS_SECONDS") ?? 10);
+export const dnsCacheSeconds: number = Number(Deno.env.get("ANKYLO_TEST_DNS_SECONDS") ?? 5);
 
-/** Five for the release whose machines are drained, and five for the others. */
-const machineCount = 10;
+/** The addresses that a machine gives to its pods. It is also the machine's label `network`. */
+export type Network = "ipv4" | "ipv6" | "dual";
+
+const machines: readonly Network[] = ["ipv4", "dual", "ipv6", "ipv6", "ipv6"];
 
 const programs: readonly string[] = [
   ...["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet"],
-  ...["kubectl", "helm", "coredns", "etcd", "ctr", "nft", "curl", "openssl", "git", "weed"],
+  ...[
+    "kubectl",
+    "helm",
+    "helm3",
+    "coredns",
+    "etcd",
+    "ctr",
+    "nft",
+    "curl",
+    "openssl",
+    "git",
+    "weed",
+  ],
 ];
 
 /** Returns why the Kubernetes trial cannot run on this machine, or undefined if it can. */
@@ -49,7 +63,8 @@ export async function runInKubernetes(command: readonly string[]): Promise<numbe
     args: ["--pdeathsig", "TERM", ...scripts, ...command],
     env: {
       KUBE_IMAGES: await prepareImages(),
-      KUBE_NODES: String(machineCount),
+      KUBE_NODES: String(machines.length),
+      KUBE_NETWORKS: machines.join(" "),
       KUBE_DNS_SECONDS: String(dnsCacheSeconds),
       CNI_PATH: findNetworkPlugins() ?? "",
     },

@@ -14,7 +14,7 @@ import { locked } from "../../support/lockfile.ts";
 import { runApart, sh } from "../../support/programs.ts";
 
 /** The release that the trial upgrades from. Its image is tagged with its version. */
-export const previousRelease = { version: "0.3.0", commit: "9159f226", protocol: 16 } as const;
+export const previousRelease = { version: "0.4.0", commit: "d7ca4cf5", protocol: 17 } as const;
 
 /** The tag of this checkout's image. */
 export const imageTag = "test";

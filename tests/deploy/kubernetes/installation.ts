@@ -3,10 +3,11 @@
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { sh } from "../../support/programs.ts";
 import type { SeaweedServer } from "../../support/seaweedfs.ts";
 import { eventually } from "../trials.ts";
+import type { Network } from "./cluster.ts";
 import { type Pod, PodWatch } from "./pod_watch.ts";
 import { Workload } from "./workload.ts";
 
@@ -32,6 +33,9 @@ export interface Surroundings {
   readonly store: SeaweedServer;
 }
 
+/** The limit of every wait. It is meant for a step that hangs, not for a slow machine. */
+export const waitMsMax = 600_000;
+
 /** The state that the steps of a scenario pass on. */
 export class Installation implements AsyncDisposable {
   readonly namespace: string;
@@ -41,12 +45,13 @@ export class Installation implements AsyncDisposable {
   /** It has no name, so the server derives the identity that owns its leases. */
   readonly token: string = crypto.getRandomValues(new Uint8Array(32)).toHex();
   /** The name of the release, its StatefulSet and its Service. */
-  name = "ankylo";
+  name: string;
   #tlsClient: Deno.HttpClient | undefined;
   #clusterId: string | undefined;
 
   constructor(namespace: string, { logFolder, store }: Surroundings) {
     this.namespace = namespace;
+    this.name = `ankylo-${namespace}`;
     this.store = store;
     this.watch = new PodWatch(namespace, `${logFolder}/${namespace}.log`);
   }
@@ -55,8 +60,35 @@ export class Installation implements AsyncDisposable {
     return `${this.#tlsClient ? "https" : "http"}://${this.name}.${this.namespace}.svc:4512`;
   }
 
-  /** Runs shell commands in which `kubectl` and `helm` use the namespace, and `$NAME` is the release. */
-  async run(script: string, env: Readonly<Record<string, string>> = {}): Promise<string> {
+  /** Creates the namespace, its user and the credentials of the database. */
+  async create(network: Network): Promise<void> {
+    await this.runAsAdmin(`kubectl create namespace $HELM_NAMESPACE
+      kubectl label namespace $HELM_NAMESPACE pod-security.kubernetes.io/enforce=restricted
+      kubectl annotate namespace $HELM_NAMESPACE scheduler.alpha.kubernetes.io/node-selector=network=${network}
+      kubectl create serviceaccount user
+      kubectl create rolebinding user --clusterrole edit --serviceaccount $HELM_NAMESPACE:user
+      token=$(kubectl create token user --duration 24h)
+      umask 077
+      sed "s/token: [^}]*/token: $token/" "$KUBECONFIG" >${this.#userConfig}`);
+    await eventually(() => this.run("kubectl auth can-i create statefulsets"), waitMsMax);
+    await rejects(this.run("kubectl get nodes"), /forbidden/);
+    await this.run(
+      "kubectl create secret generic ankylo --from-literal=tokens=$TOKEN --from-literal=secret=$(openssl rand -hex 32)",
+      { TOKEN: this.token },
+    );
+  }
+
+  get #userConfig(): string {
+    return `${Deno.env.get("TMPDIR")}/${this.namespace}.config`;
+  }
+
+  /** Runs shell commands as a user who has the role `edit` in the namespace, and no other. `$NAME` is the release. */
+  run(script: string, env: Readonly<Record<string, string>> = {}): Promise<string> {
+    return this.runAsAdmin(script, { ...env, KUBECONFIG: this.#userConfig });
+  }
+
+  /** Like `run`, for what only a cluster's administrator may do: manage machines and admission policies. */
+  async runAsAdmin(script: string, env: Readonly<Record<string, string>> = {}): Promise<string> {
     this.watch.log(`$ ${script}`);
     return await sh(`kubectl() { command kubectl -n "$HELM_NAMESPACE" "$@"; }\n${script}`, {
       env: { ...env, HELM_NAMESPACE: this.namespace, NAME: this.name },
@@ -75,34 +107,45 @@ export class Installation implements AsyncDisposable {
     this.watch.members = this.#podNames(count);
   }
 
-  /** Waits for a new cluster of three, and starts the workload on it. @param ca Enables TLS. */
-  async connect(ca?: string): Promise<void> {
+  /** Waits for a new cluster, and starts the workload on it. @param ca Enables TLS. */
+  async connect(count: number, ca?: string): Promise<void> {
     this.#tlsClient = ca === undefined ? undefined : Deno.createHttpClient({ caCerts: [ca] });
     this.#clusterId = undefined;
-    await this.untilHealthy(3);
+    await this.resume(count);
+  }
+
+  /** Stops the workload and the check of the quorum, before a step that takes the database down. */
+  async suspend(): Promise<void> {
+    await this.workload.stop();
+    this.expectMembers(0);
+  }
+
+  /** Waits for the same cluster as before, and starts the workload again. */
+  async resume(count: number): Promise<void> {
+    await this.untilHealthy(count);
     await this.workload.start(this.#url, { token: this.token, fetch: this.#fetch });
   }
 
   /** Waits until every pod has the current template, and the cluster is healthy. */
   async untilRolledOut(): Promise<ClusterView> {
-    await this.run("kubectl rollout status statefulset/$NAME --timeout 6m");
+    await this.run("kubectl rollout status statefulset/$NAME --timeout 15m");
     return await this.untilHealthy(this.watch.members.length);
   }
 
   /** Waits until exactly these pods exist, and all are ready voters of the same cluster as before. */
   async untilHealthy(count: number): Promise<ClusterView> {
     const names = this.#podNames(count);
+    let view!: ClusterView;
     await eventually(async () => {
       const pods = [...this.watch.pods].map(([name, { isReady }]) => [name, isReady]);
       deepEqual(pods.sort(), names.map((name) => [name, true]));
-      const { members } = await this.view();
+      view = await this.view();
       deepEqual(
-        members.map(({ name, state, alive }) => [name, state, alive]).sort(),
+        view.members.map(({ name, state, alive }) => [name, state, alive]).sort(),
         names.map((name) => [name, "voter", true]),
       );
-    }, 180_000);
+    }, waitMsMax);
     this.expectMembers(count);
-    const view = await this.view();
     equal(view.clusterId, this.#clusterId ??= view.clusterId, "The pods have a different cluster");
     return view;
   }
@@ -116,12 +159,9 @@ export class Installation implements AsyncDisposable {
   async verify(): Promise<string> {
     await eventually(async () => {
       const { problems, cannotLose } = await this.#get<Record<string, unknown>>("/v1/overview");
-      deepEqual(
-        { problems, cannotLose },
-        { problems: [], cannotLose: [] },
-        JSON.stringify({ problems, cannotLose }),
-      );
-    });
+      deepEqual(problems, [], JSON.stringify(problems));
+      if (this.watch.members.length > 1) deepEqual(cannotLose, []);
+    }, waitMsMax);
     const summary = await this.workload.verify();
     deepEqual([...this.watch.violations], []);
     return summary;

@@ -33,15 +33,18 @@ export class PodWatch implements Disposable {
   readonly violations: Set<string> = new Set();
   /** The pods of the current members. A majority of them must be ready, and none may restart. */
   members: readonly string[] = [];
+  /** The containers that have started. */
+  readonly containers: Set<string> = new Set();
   readonly #namespace: string;
   readonly #logPath: string;
-  readonly #containers = new Set<string>();
   readonly #children: ChildProcess[] = [];
 
   constructor(namespace: string, logPath: string) {
     this.#namespace = namespace;
     this.#logPath = logPath;
-    const path = `/api/v1/namespaces/${namespace}/pods?watch=true&timeoutSeconds=86400`;
+    // Without a version, the server waits for its cache to reach that of etcd, and gives up unless a pod changes.
+    const path =
+      `/api/v1/namespaces/${namespace}/pods?watch=true&resourceVersion=0&timeoutSeconds=86400`;
     this.#follow(["get", "--raw", path], (line) => this.#update(JSON.parse(line)))
       .on("exit", () => this.violations.add("The watch of the pods has ended"));
   }
@@ -55,7 +58,12 @@ export class PodWatch implements Disposable {
     for (const child of this.#children) child.kill();
   }
 
-  #update({ type, object: { metadata, spec, status } }: PodEvent): void {
+  #update({ type, object }: PodEvent): void {
+    if (type === "ERROR") {
+      this.violations.add(`The watch of the pods has failed: ${JSON.stringify(object)}`);
+      return;
+    }
+    const { metadata, spec, status } = object;
     const { name, uid, deletionTimestamp } = metadata;
     const isReady = deletionTimestamp === undefined &&
       status.conditions?.find(({ type }) => type === "Ready")?.status === "True";
@@ -66,8 +74,8 @@ export class PodWatch implements Disposable {
     else this.pods.set(name, { uid, machine: spec.nodeName, isReady });
 
     const { restartCount = 0, containerID } = status.containerStatuses?.[0] ?? {};
-    if (containerID !== undefined && !this.#containers.has(containerID)) {
-      this.#containers.add(containerID);
+    if (containerID !== undefined && !this.containers.has(containerID)) {
+      this.containers.add(containerID);
       this.#follow(["logs", "--follow", name], (line) => this.log(`${name}: ${line}`));
     }
     if (restartCount > 0 && this.members.includes(name)) this.violations.add(`${name} has crashed`);

@@ -3,13 +3,13 @@
 #
 # Starts Kubernetes, and runs a command with kubectl and Helm configured for it. The daemons write their logs to
 # $KUBE, and end with the namespaces. $CNI_PATH is the directory of the network plugins, and $KUBE_DNS_SECONDS is the
-# cache time of DNS.
+# cache time of DNS. $KUBE_NETWORKS has one word for each machine: ipv4, ipv6 or dual.
 set -euo pipefail
 [ $$ = 1 ] && [ -d "${KUBE:-}" ] || { echo "Run this script through isolate.sh" >&2; exit 2; }
-host=10.244.0.1
+host=10.244.0.1 host6=fd00:244::1
 
 await() {
-  local end=$((SECONDS + 300))
+  local end=$((SECONDS + 900))
   until "$@" >/dev/null 2>&1; do
     if [ "$SECONDS" -gt "$end" ]; then
       echo "Kubernetes did not start: $* keeps failing"
@@ -29,11 +29,20 @@ create_network() {
   ip link set cni0 up
   ip route add 10.96.0.0/24 dev cni0
   echo 1 >/proc/sys/net/ipv4/ip_forward
-  mkdir cni
-  cat >cni/pods.conflist <<END
+  ip addr add $host6/64 dev cni0 nodad
+  ip route add fd00:96::/112 dev cni0
+  echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
+}
+
+# Prints the network of a machine's pods. $1 is ipv4, ipv6 or dual.
+pod_network() {
+  local ranges=() routes=() IFS=,
+  [ "$1" = ipv6 ] || ranges+=('[{"subnet": "10.244.0.0/16"}]') routes+=('{"dst": "10.96.0.0/24"}')
+  [ "$1" = ipv4 ] || ranges+=('[{"subnet": "fd00:244::/64"}]') routes+=('{"dst": "fd00:96::/112"}')
+  cat <<END
 {"cniVersion": "1.0.0", "name": "pods", "plugins": [{
   "type": "bridge", "bridge": "cni0", "hairpinMode": true,
-  "ipam": {"type": "host-local", "subnet": "10.244.0.0/16", "routes": [{"dst": "10.96.0.0/24"}], "dataDir": "$KUBE/ipam"}
+  "ipam": {"type": "host-local", "ranges": [${ranges[*]}], "routes": [${routes[*]}], "dataDir": "$KUBE/ipam"}
 }]}
 END
 }
@@ -56,7 +65,7 @@ END
     --{listen,advertise}-client-urls=http://127.0.0.1:21379
   daemon kube-apiserver --etcd-servers http://127.0.0.1:21379 --advertise-address $host --secure-port 21443 \
     --tls-cert-file cert --tls-private-key-file key --token-auth-file tokens --authorization-mode RBAC \
-    --service-cluster-ip-range 10.96.0.0/24 --kubelet-preferred-address-types InternalIP \
+    --service-cluster-ip-range 10.96.0.0/24,fd00:96::/112 --kubelet-preferred-address-types InternalIP \
     --enable-admission-plugins PodNodeSelector --service-account-{key-file=cert,signing-key-file=key,issuer=kube}
   await curl -f --cacert cert -H "Authorization: Bearer $token" https://$host:21443/readyz
 }
@@ -69,7 +78,7 @@ start_controllers() {
     --conntrack-{max-per-core,tcp-timeout-established,tcp-timeout-close-wait}=0
   cat >Corefile <<END
 . {
-  bind $host
+  bind $host $host6
   cache $KUBE_DNS_SECONDS
   kubernetes cluster.local {
     kubeconfig $KUBECONFIG
@@ -94,7 +103,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "pause:test"
 restrict_oom_score_adj = true
-cni = { bin_dir = "$CNI_PATH", conf_dir = "$KUBE/cni" }
+cni = { bin_dir = "$CNI_PATH", conf_dir = "/var/lib/networks" }
 END
   cat >kubelet.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -107,7 +116,6 @@ maxOpenFiles: $(ulimit -Hn)
 failSwapOn: false
 healthzPort: 0
 resolvConf: ""
-clusterDNS: [$host]
 clusterDomain: cluster.local
 volumePluginDir: /run/plugins
 makeIPTablesUtilChains: false
@@ -118,8 +126,12 @@ authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
 END
   export -f await daemon
-  for number in $(seq "$KUBE_NODES"); do
-    node=$number host=$host unshare --mount --propagation slave bash -ec '
+  local number=0
+  for network in $KUBE_NETWORKS; do
+    mkdir "node$((++number))/lib/networks"
+    pod_network "$network" >"node$number/lib/networks/pods.conflist"
+    if [ "$network" = ipv6 ]; then dns=$host6; else dns=$host; fi
+    node=$number host=$host dns=$dns network=$network unshare --mount --propagation slave bash -ec '
       mount --bind node$node/lib /var/lib
       mount --bind node$node/log /var/log
       mount -t tmpfs none /run
@@ -127,8 +139,8 @@ END
       daemon containerd --config containerd.toml
       await test -S /run/containerd/containerd.sock
       daemon kubelet --config kubelet.yaml --kubeconfig config --hostname-override node$node --node-ip $host \
-        --port $((21250 + node)) --node-labels topology.kubernetes.io/zone=zone$node \
-        --housekeeping-interval 60s' &
+        --port $((21250 + node)) --node-labels topology.kubernetes.io/zone=zone$node,network=$network \
+        --cluster-dns $dns --housekeeping-interval 60s' &
   done
 }
 

@@ -8,7 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { type Client, connect, type ConnectOptions, type Lease } from "../../../client/mod.ts";
 
 const writerCount = 2;
-const pauseMs = 400;
+const pauseMs = 800;
 
 /** Writes unique keys, counts them in the same transaction, reads them back, and holds a lease. */
 export class Workload {
@@ -29,6 +29,12 @@ export class Workload {
     await db.set("leased", url, { lease });
     await this.#write(db);
     this.#resume(db);
+  }
+
+  /** Makes one more write, and reads it back. */
+  async writeNow(): Promise<void> {
+    ok(this.#session, "The workload has not started");
+    await this.#write(this.#session.db);
   }
 
   /** Checks that no call has failed, and that each write was applied exactly once. @returns A summary. */

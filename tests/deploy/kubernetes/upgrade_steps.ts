@@ -1,0 +1,113 @@
+/**
+ * Installations of the previous release, and their upgrades.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import project from "../../../deno.json" with { type: "json" };
+import { dnsCacheSeconds } from "./cluster.ts";
+import {
+  bootstrapWait,
+  chart,
+  helmUpgrade,
+  oneMachineValues,
+  stopAndStart,
+  untilPodCount,
+} from "./commands.ts";
+import { imageTag, previousRelease } from "./images.ts";
+import type { Installation } from "./installation.ts";
+
+const { commit, version, protocol } = previousRelease;
+const manifestPath = "deploy/kubernetes/ankylo.yaml";
+/** Edits a manifest as `oneMachineValues` does. No machine has the label `none`. */
+const fitManifest = `sed -e 's/minReadySeconds: 30/minReadySeconds: ${dnsCacheSeconds}/' \\
+  -e 's/value: 35s/value: ${bootstrapWait}/; s/cpu: 500m/cpu: 50m/; s/memory: 1Gi/memory: 256Mi/' \\
+  -e 's|kubernetes.io/hostname|none|'`;
+/** Applies this checkout's manifest, as an operator edits it for the upgrade. */
+const applyManifest = `sed -E -e 's/image: "?ankylo:.*/image: ankylo:${imageTag}/' \\
+  -e 's/^( *)env:$/&\\n\\1  - { name: ANKYLO_PEER_PROTOCOL, value: "${protocol}" }/' \\
+  ${manifestPath} | ${fitManifest} | kubectl apply -f -`;
+
+/** Installs the previous release's chart, with the values that it needs for a user of one namespace. */
+export async function installPreviousChart(site: Installation): Promise<void> {
+  await site.run(`folder=$(mktemp -d)
+    git archive ${commit} ${chart} | tar -x -C "$folder"
+    helm install $NAME "$folder/${chart}" ${oneMachineValues},admissionPolicy=false,zoneLookup=false`);
+  await site.connect(3);
+}
+
+/** Installs the previous release's manifest, whose admission policies need an administrator. */
+export async function installPreviousManifest(site: Installation): Promise<void> {
+  site.name = "ankylo";
+  await site.runAsAdmin(`git show ${commit}:${manifestPath} | ${fitManifest} | kubectl apply -f -`);
+  await site.connect(3);
+}
+
+/** Upgrades with `--reuse-values`, which also keeps the previous chart's defaults. */
+export async function upgradeChart(site: Installation): Promise<void> {
+  await upgrade(
+    site,
+    `${helmUpgrade} --set image.tag=${imageTag},env.ANKYLO_PEER_PROTOCOL=${protocol}`,
+  );
+}
+
+/** Upgrades under the previous manifest's admission policies, and then deletes them. */
+export async function upgradeManifest(site: Installation): Promise<void> {
+  await upgrade(site, applyManifest);
+  await site.runAsAdmin(
+    "kubectl delete validatingadmissionpolicybinding,validatingadmissionpolicy ankylo-scale ankylo-rollout ankylo-endpoints",
+  );
+}
+
+/** Scales to zero and back. The pods still have the old protocol in their settings. */
+export async function scaleToZero(site: Installation): Promise<void> {
+  await stopAndStart(site, (count) => site.run(`${helmUpgrade} --set replicas=${count}`));
+  await expectFinalized(site);
+}
+
+/** Applying the manifest undoes `kubectl scale` by mistake. Scaling up must bring the same members back. */
+export async function reapply(site: Installation): Promise<void> {
+  const scaleUp = async (): Promise<Set<number>> => {
+    await site.run("kubectl scale statefulset $NAME --replicas=5");
+    return new Set((await site.untilHealthy(5)).members.map(({ nodeId }) => nodeId));
+  };
+  const before = await scaleUp();
+  await site.run(applyManifest);
+  await untilPodCount(site, 3);
+  await site.workload.writeNow();
+  deepEqual(await scaleUp(), before);
+}
+
+/** Removes two of five members, and makes the manifest's objects a release of Helm 3 with three replicas. */
+export async function shrinkAndAdopt(site: Installation): Promise<void> {
+  for (const index of [4, 3]) {
+    site.expectMembers(index);
+    await site.run(`kubectl exec $NAME-0 -- ankylo remove $NAME-${index}
+      kubectl label pod $NAME-${index} ankylo/removed=true`);
+  }
+  await site.run(`${applyManifest}
+    kubectl delete pvc data-$NAME-3 data-$NAME-4 --timeout 10m
+    kubectl delete statefulset $NAME --cascade=orphan
+    helm3 install $NAME ${chart} ${oneMachineValues},image.tag=${imageTag} --take-ownership`);
+  await site.untilRolledOut();
+}
+
+/** Runs a command that changes the image, and finalizes the upgrade. Each pod may restart only once. */
+async function upgrade(site: Installation, command: string): Promise<void> {
+  for (const member of (await site.view()).members) equal(member.version, version);
+  const startCount = site.watch.containers.size;
+  await site.run(command);
+  for (const member of (await site.untilRolledOut()).members) {
+    deepEqual([member.version, member.protocol], [project.version, protocol]);
+  }
+  await site.run("kubectl exec $NAME-0 -- ankylo upgrade finalize");
+  await expectFinalized(site);
+  await site.workload.writeNow();
+  equal(site.watch.containers.size - startCount, 3);
+}
+
+async function expectFinalized(site: Installation): Promise<void> {
+  const status = JSON.parse(await site.run("kubectl exec $NAME-0 -- ankylo upgrade --output json"));
+  equal(status.state, "finalized");
+  ok(status.protocol > protocol);
+}
