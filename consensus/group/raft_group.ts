@@ -389,7 +389,7 @@ export class RaftGroup<Result> implements Ticked {
     if (!wasPrompt) group.sendDeferred();
   }
 
-  /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`; `not_leader` at a fence. */
+  /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`; `not_leader` at a fence, or once retired. */
   whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void> {
     return this.#reads.whenApplied(index, options.deadlineMs);
   }
@@ -470,6 +470,12 @@ export class RaftGroup<Result> implements Ticked {
       this.#reads.forgetEntries();
       this.#group.machine.forgetNote?.();
     });
+  }
+
+  /** Fails the requests that wait for entries, which a removed member may never receive. Raft itself continues. */
+  retire(): void {
+    this.#reads.retire();
+    if (!this.isLeader) this.#proposals.abandonAll("the replica was removed");
   }
 
   /** Has the group go on from this log with other members, in the term of its fence. May be called again. */

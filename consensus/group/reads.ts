@@ -45,6 +45,7 @@ export class GroupReads {
   /** Distance between wall clock and monotonic clock, as of the last time that it changed much. */
   #wallAheadMs: number;
   #stop: ConsensusError | undefined;
+  #isRetired = false;
   /** Time of the last check of the lease. */
   checkedAtMs = -Infinity;
   quiet: QuietReads | undefined;
@@ -160,6 +161,12 @@ export class GroupReads {
     for (const waiter of this.#waiting.splice(0)) waiter.reject(notLeader());
   }
 
+  /** Rejects the callers that wait for an entry, now and later. */
+  retire(): void {
+    this.#isRetired = true;
+    this.forgetEntries();
+  }
+
   /** Rejects all callers, those to come too. */
   stop(error: ConsensusError): void {
     if (this.#stop !== undefined) return;
@@ -190,6 +197,7 @@ export class GroupReads {
 
   #waitFor(index: number, waiter: Waiter): void {
     if (index <= this.#group.machine.appliedIndex) return waiter.resolve();
+    if (this.#isRetired) return waiter.reject(notLeader());
     const { deadlineMs, resolve, reject } = waiter;
     this.#waiting.push({ index, deadlineMs, resolve, reject });
     this.#smallestIndex = Math.min(this.#smallestIndex, index);

@@ -96,7 +96,10 @@ export function openShards(config: NodeConfig, given: Given): OpenShards {
       return shard;
     },
     route: (next) => router.use(mapOf(next.map(({ record }) => record), identity), next),
-    onLeave: (shard) => given.formerShards.add(shard),
+    onLeave: (shard) => {
+      given.formerShards.add(shard);
+      shard.group.retire();
+    },
     remove: async (shard) => {
       const { groupId, group } = shard;
       control.forget(group);
