@@ -331,7 +331,7 @@ async function judgeLast(world: World): Promise<void> {
   const disk = new SimDisk(world.image, { clock: new SimClock(scheduler) });
   const node = await scheduler.until(SimNode.open({ disk, scheduler, random }));
   await scheduler.until(judgeLife(node, world, { life, retentionMs: 0 }));
-  await checkSpace(scheduler, () => [node.node]);
+  await checkSpace(scheduler, [{ node: node.node }]);
   await scheduler.until(node.node.close());
   ok(disk.openFileCount === 0, `${disk.openFileCount} files are open after close`);
 }

@@ -281,7 +281,7 @@ async function simulateBusy(
     await judgeLogSizes(nemesis.members, scheduler);
     calming.cancel();
   }
-  await checkSpace(scheduler, () => nemesis.members.map(({ node }) => node));
+  await checkSpace(scheduler, nemesis.members);
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
   const movedCount = movedCountOf(judge);
