@@ -85,6 +85,7 @@ export interface ShardProgress {
   readonly appliedIndex: number;
   readonly closedVersion: number;
   readonly watermark: number;
+  readonly locks: ShardParts["replica"]["locks"];
 }
 
 /** Memory that all trees share. */
@@ -272,7 +273,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
 
 /** Returns the place of one shard in its log and in time. */
 export function shardProgress(
-  { groupId, group, replica: { closedVersion, watermark } }: ShardParts,
+  { groupId, group, replica: { closedVersion, watermark, locks } }: ShardParts,
 ): ShardProgress {
   const { term, lastIndex, appliedIndex } = group.statistics();
   const { isLeader } = group;
@@ -285,6 +286,7 @@ export function shardProgress(
     appliedIndex,
     closedVersion,
     watermark,
+    locks,
   };
 }
 

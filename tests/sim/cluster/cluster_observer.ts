@@ -8,6 +8,7 @@ import type { ShardProgress } from "../../../server/node/statistics.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { wallStartMicros } from "../sim_clock.ts";
 import type { ClusterNotes } from "./cluster_clients.ts";
+import { LockAgreement } from "./lock_agreement.ts";
 import type { SimMember } from "./sim_member.ts";
 
 const everyMs = 100;
@@ -38,6 +39,7 @@ export class ClusterObserver {
   readonly #held = new Map<SimMember, readonly number[]>();
   /** Names of members, by their ids and clusters. */
   readonly #names = new Map<string, string>();
+  readonly #locks = new LockAgreement();
   lookCount = 0;
   #isOver = false;
 
@@ -85,6 +87,8 @@ export class ClusterObserver {
         const name = ` in group ${shard.groupId}`;
         if (shard.isLeader) this.#lead(member, `${shard.term}${name} of ${clusterId}`);
         this.#lookAt(member, { name, shard });
+        const difference = this.#locks.differenceOf(member, shard);
+        if (difference !== undefined) this.#notes.wrongs.push(difference);
       }
     }
   }

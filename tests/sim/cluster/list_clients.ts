@@ -45,12 +45,13 @@ export async function runListClient(stage: ClusterStage, id: number): Promise<vo
     const member = memberOf(stage);
     if (member === undefined) continue;
     client.count++;
-    const choice = stage.random.below(12);
+    const choice = stage.random.below(14);
     if (choice < 4) await append(stage, member, { client, found: {}, checks: [] });
     else if (choice < 6) await appendToSeen(stage, member, client);
     else if (choice < 9) await readOne(stage, member, client);
     else if (choice < 11) await readMany(stage, member, client);
-    else await readAll(stage, member, client);
+    else if (choice < 12) await readAll(stage, member, client);
+    else await raceOnNewLists(stage, member, client);
   }
 }
 
@@ -94,16 +95,18 @@ export function textsOf(
 async function append(
   stage: ClusterStage,
   first: SimMember,
-  { client, found, checks }: {
+  { client, found, checks, ...given }: {
     readonly client: ListClient;
     readonly found: Lists;
     readonly checks: readonly Check[];
+    /** The lists to append to and to read, which are drawn by default. */
+    readonly keys?: readonly string[];
+    readonly reads?: readonly string[];
   },
 ): Promise<void> {
   const { random, scheduler, notes } = stage;
   const element = `${client.id}.${client.count} `;
-  const keys = drawLists(stage);
-  const reads = checks.length > 0 ? [] : drawLists(stage);
+  const { keys = drawLists(stage), reads = checks.length > 0 ? [] : drawLists(stage) } = given;
   const mutations = keys.map((key) => ({ op: "append" as const, key, value: text(element) }));
   const request = random.below(2) === 0 ? identityOf(client) : undefined;
   const startMs = scheduler.nowMs;
@@ -138,6 +141,33 @@ async function append(
     version: done?.version,
   };
   notes.appends.push(event);
+}
+
+/**
+ * Sends two transactions at once, of which each reads or checks the lists that the other appends to. The lists are new,
+ * because transactions on keys with a recent conflict run in rounds, and never rely on locks of their own.
+ */
+async function raceOnNewLists(
+  stage: ClusterStage,
+  member: SimMember,
+  client: ListClient,
+): Promise<void> {
+  const { random, kind } = stage;
+  const sides = ["a", "b"].map((side) => {
+    const length = drawSize(random, 1, Math.ceil(kind.keysPerTransactionMax / 2));
+    return Array.from(
+      { length },
+      (_, at) => `${listPrefix}${client.id}.${client.count}/${side}${at}`,
+    );
+  });
+  await Promise.all(sides.map((keys, side) => {
+    const others = sides[1 - side];
+    const [reads, absent] = random.below(2) === 0 ? [others, []] : [[], others];
+    const checks = absent.map((key) => ({ key, version: null }));
+    const found = textsOf(absent, []);
+    client.count++;
+    return append(stage, memberOf(stage) ?? member, { client, keys, reads, checks, found });
+  }));
 }
 
 /** Appends if lists are still as somebody has read them, however stale that was. */

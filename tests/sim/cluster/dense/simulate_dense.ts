@@ -3,7 +3,7 @@
  * bursts on a few keys, and faults are aimed at their messages. So a mistake in the protocol of shards shows within a
  * few seeds, for which `simulate_cluster.ts` would need thousands.
  *
- * Only what clients were told is judged, and that no node ends itself: `requests.ts`, `cluster_judge.ts`.
+ * No node may end itself. The other checks are in `requests.ts`, `cluster_observer.ts` and `cluster_judge.ts`.
  *
  * @module
  */
@@ -14,6 +14,7 @@ import { threadNames } from "../../../sharding/cluster/threaded_cluster.ts";
 import { PowerLossError, Scheduler } from "../../scheduler.ts";
 import { noClusterNotes } from "../cluster_clients.ts";
 import { judgeCluster } from "../cluster_judge.ts";
+import { ClusterObserver } from "../cluster_observer.ts";
 import { isResharded, reshardedCountOf } from "../resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
@@ -60,6 +61,7 @@ export async function simulateDense(
   const over = new AbortController();
   const stage = begin(seed, { kind, tell, over: over.signal });
   const { scheduler, members, notes } = stage;
+  const observer = new ClusterObserver(scheduler, () => members, notes);
   try {
     await finish(stage, ready(stage).then(() => spreadLeaders(stage)).then(() => ready(stage)));
     if (kind.hasThreads) watchVotes(stage);
@@ -73,6 +75,7 @@ export async function simulateDense(
     const reshardedCount = reshardedCountOf(members[0]);
     return { outcomes: notes.outcomes, reshardedCount };
   } finally {
+    observer.stop();
     for (const member of members) member.kill();
     over.abort();
   }
