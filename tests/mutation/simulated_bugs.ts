@@ -44,12 +44,12 @@ const names: ReadonlySet<string> = new Set([
   "a node does not hear that its folder is an older copy",
   "a write is passed on again though a node may have done it",
   "a body that breaks off counts as a whole one",
+  "keys that a transaction has only read are not locked",
   "unique: the decision of a step of a build is remembered where nobody asks for it",
 ]);
 
 /** Bugs of several shards that show without any fault, once transactions meet. */
 const busyNames: ReadonlySet<string> = new Set([
-  "keys that a transaction has only read are not locked",
   "a transaction stands at the version of its prepare in other shards",
   "a version is closed before all is decided that was on its way",
   "checks: a write enters a locked range",
@@ -61,7 +61,7 @@ const busyNames: ReadonlySet<string> = new Set([
 ]);
 
 export const simulatedBugs: readonly PlantedBug[] = [
-  ...simulated([...raftBugs, ...replicaBugs, ...clusterBugs, ...uniqueBugs], {
+  ...simulated([...raftBugs, ...replicaBugs, ...clusterBugs, ...shardBugs, ...uniqueBugs], {
     names,
     test: "tests/sim/cluster/simulate_cluster_test.ts",
   }),

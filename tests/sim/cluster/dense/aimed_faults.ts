@@ -110,6 +110,7 @@ export const aimedFaults = {
     const { members } = stage;
     await nextStep(stage, isSettle);
     for (const member of members) member.kill();
+    stage.notes.isTimeKept = false;
     for (const member of members) member.jump(11 * minuteMs);
     // No request of before is repeated behind the stop: it would count twice, and rightly so.
     await pause(stage, 20);
