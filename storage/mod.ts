@@ -24,10 +24,10 @@ export { dropTimeline, expireArchive } from "./archive/expire.ts";
 export { expireTimelines } from "./archive/ended_timelines.ts";
 export { getPromotion, type PromotionRecord, putPromotion } from "./archive/promotion_records.ts";
 export {
-  deleteStandbyPosition,
   putStandbyPosition,
-  type StandbyProtocol,
-  standbyProtocols,
+  type RegisteredStandby,
+  registeredStandbys,
+  registrationNames,
 } from "./archive/standby_positions.ts";
 export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedSegment, fetchManifest, fetchSegment } from "./archive/fetched_segment.ts";

@@ -1,26 +1,51 @@
 /**
- * A store for somebody who may have to stop at any moment, whatever the store does.
+ * Wrappers that add cancellation, a time limit or lazy opening to an object store.
+ *
+ * A call to a store can hang indefinitely, as on a lost NFS mount, and cannot be cancelled. The wrappers only stop
+ * waiting for it, so a put or a delete that they have rejected may still take effect.
  *
  * @module
  */
-import type { ObjectStore } from "../../storage/mod.ts";
+import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
+import { ArchiveError, type ObjectStore } from "../../storage/mod.ts";
 import { unlessAborted } from "../../sharding/backup/mod.ts";
 
-/** Returns a store whose calls reject once `signal` is aborted. What was sent may still have its effect. */
+const callMsMax = 10_000;
+
+/** Returns a store whose calls reject once `signal` is aborted. */
 export function abortableStore(store: ObjectStore, signal: AbortSignal): ObjectStore {
   return wrapStore(store, (call) => unlessAborted(signal, call));
 }
 
-/** Returns a store whose calls are made by a function, which may add something before and after. */
+/** Returns a store whose calls fail with `store_unavailable` after ten seconds. That is too short for large objects. */
+export function withCallTimeout(store: ObjectStore, clock: Clock): ObjectStore {
+  const message = `The archive has not responded for ${callMsMax / 1_000} s`;
+  const failure = (): ArchiveError => new ArchiveError("store_unavailable", message);
+  return wrapStore(store, (call) => withTimeLimit(call(), { clock, limitMs: callMsMax, failure }));
+}
+
+/** Returns a store that is opened by its first call. A failure to open it fails that call, and the next one retries. */
+export function lazyStore(open: () => Promise<ObjectStore>): ObjectStore {
+  let opened: ObjectStore | undefined;
+  const store = async (): Promise<ObjectStore> => opened ??= await open();
+  return {
+    put: async (name, bytes) => await (await store()).put(name, bytes),
+    get: async (name) => await (await store()).get(name),
+    list: async (prefix, options) => await (await store()).list(prefix, options),
+    delete: async (name) => await (await store()).delete(name),
+  };
+}
+
+/** Returns a store that passes each call to `intercept`, which makes the call and returns its result. */
 export function wrapStore(
   store: ObjectStore,
-  make: <Result>(call: () => Promise<Result>) => Promise<Result>,
+  intercept: <Result>(call: () => Promise<Result>) => Promise<Result>,
 ): ObjectStore {
   return {
-    put: (name, bytes) => make(() => store.put(name, bytes)),
-    get: (name) => make(() => store.get(name)),
-    list: (prefix, options) => make(() => store.list(prefix, options)),
-    delete: (name) => make(() => store.delete(name)),
+    put: (name, bytes) => intercept(() => store.put(name, bytes)),
+    get: (name) => intercept(() => store.get(name)),
+    list: (prefix, options) => intercept(() => store.list(prefix, options)),
+    delete: (name) => intercept(() => store.delete(name)),
     get remarks() {
       return store.remarks;
     },

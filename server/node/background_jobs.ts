@@ -70,6 +70,7 @@ const table = {
   segment_merge: { title: "Merging archive segments", stallMs: 60 * minuteMs },
   restore_drill: { title: "The restore drill", stallMs: 60 * minuteMs },
   standby_replay: { title: "Archive replay", stallMs: 10 * minuteMs, problem: "standby_stalled" },
+  standby_registration: { title: "Registering the standby in its archive" },
   link_copy: { title: "The full copy of a link", stallMs: 10 * minuteMs },
   link_upkeep: { title: "Link maintenance", stallMs: 5 * minuteMs },
   link_cleanup: { title: "Conflict record cleanup", stallMs: 10 * minuteMs },

@@ -162,6 +162,7 @@ function standbySource(parts: NodeParts): JobSource {
       yield ["standby_replay", { failure: state?.failure ?? standby.reason }];
     } else if (here !== undefined && here.end === undefined && standby?.leadsReplay) {
       yield ["standby_replay", state, here.from];
+      yield ["standby_registration", standby.registration, here.from];
     } else {
       state = undefined;
       return;

@@ -160,7 +160,6 @@ export async function openParts(
   const fencing: Fencing = new Fencing({
     ...{ ...archiving, control, archives, holdsData, open: config.openArchive },
     leaders: () => router.leaders,
-    replay: () => standby?.here,
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));

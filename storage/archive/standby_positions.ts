@@ -1,86 +1,92 @@
 /**
- * The positions that standbys publish in the archive, so that expiry keeps what they have yet to replay.
+ * The objects with which standbys register in an archive. They are all that a primary knows of its standbys: expiry
+ * keeps what those have yet to replay, `ankylo status` lists them, and an upgrade checks their protocol.
  *
  * ```
- * standby/<cluster id>-<time>-<timeline>-<position>-<held or current>     the peer protocol, in decimal
+ * standby/<cluster id>-<time>-<timeline>-<position>-<held or current>
  * ```
+ *
+ * Objects are immutable, so a standby writes a new one each time, and its newest counts. The position is in the name,
+ * so expiry needs only a listing.
  *
  * @module
  */
+import { getIntactMetadata, putMetadata } from "./metadata_object.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { parseVersionName, versionName } from "./segment.ts";
 
-/** How far a standby has replayed. */
+/** The name of a registration: how far a standby has replayed. */
 export interface StandbyPosition {
   readonly clusterId: string;
+  /** The time of the registration, in microseconds on the standby's clock. */
   readonly publishedAt: number;
   readonly timeline: string;
+  /** The version up to which the standby has replayed the timeline. */
   readonly position: number;
-  /** True if a delay or a pause holds it back. */
+  /** True if the replay is delayed or paused. */
   readonly isHeld: boolean;
 }
 
-/** The peer protocol that all members of a standby use. */
-export interface StandbyProtocol extends Pick<StandbyPosition, "clusterId" | "publishedAt"> {
-  /** Null for release 0.4.0, whose objects are empty. */
+/** The content of a registration. Both fields are null for release 0.4.0, whose objects are empty. */
+export interface StandbyDetails {
+  /** The peer protocol that all members of the standby use. */
   readonly protocol: number | null;
+  /** The URL of one of its nodes. */
+  readonly url: string | null;
 }
 
-/** A standby or another cluster that has written nothing for this long is taken to be gone. */
+/** The newest registration of a standby. */
+export type RegisteredStandby = StandbyPosition & StandbyDetails;
+
+/** A standby or another cluster that has written nothing for this long is considered gone. */
 export const silenceMicrosMax: number = 7 * 86_400_000_000;
 
 const folder = "standby/";
 const namePattern = /^standby\/(\w+)-([\dT.]+)-(.+)-([\dT.]+)-(held|current)$/;
 
-/** Replaces the position of a standby. @throws {ArchiveError} */
+/** Adds a registration, and returns its name. @throws {ArchiveError} */
 export async function putStandbyPosition(
   store: ObjectStore,
-  standby: StandbyPosition & { readonly protocol?: number },
-): Promise<void> {
-  const name = nameOf(standby);
-  await store.put(name, new TextEncoder().encode(String(standby.protocol ?? "")));
-  // A stale listing may lack the new object, so the previous one stays.
-  const others = (await namesOf(store, standby.clusterId)).filter((other) => other < name);
-  for (const other of others.slice(0, -1)) await store.delete(other);
+  { protocol, url, ...position }: StandbyPosition & Partial<StandbyDetails>,
+): Promise<string> {
+  const name = nameOf(position);
+  await putMetadata(store, name, { protocol, url });
+  return name;
 }
 
-/** Removes the positions of a standby. @throws {ArchiveError} */
-export async function deleteStandbyPosition(store: ObjectStore, clusterId: string): Promise<void> {
-  for (const name of await namesOf(store, clusterId)) await store.delete(name);
+/** Lists the names of one standby's registrations, oldest first. @throws {ArchiveError} */
+export async function registrationNames(store: ObjectStore, clusterId: string): Promise<string[]> {
+  const names = (await store.list(folder)).map(({ name }) => name);
+  return names.filter((name) => name.startsWith(`${folder}${clusterId}-`));
 }
 
-/** Returns the last position of each standby. @throws {ArchiveError} */
+/** Returns the newest position of each standby. @throws {ArchiveError} */
 export async function standbyPositions(store: ObjectStore): Promise<readonly StandbyPosition[]> {
-  const last = new Map<string, StandbyPosition>();
+  const newest = new Map<string, StandbyPosition>();
   for (const { name } of await store.list(folder)) {
     const match = namePattern.exec(name);
     if (match === null) continue;
     const [, clusterId, time, timeline, version, mode] = match;
     const [publishedAt, position] = [time, version].map(parseVersionName);
-    last.set(clusterId, { clusterId, publishedAt, timeline, position, isHeld: mode === "held" });
+    newest.set(clusterId, { clusterId, publishedAt, timeline, position, isHeld: mode === "held" });
   }
-  return [...last.values()];
+  return [...newest.values()];
 }
 
-/** Returns the protocol of each standby that is not gone. @throws {ArchiveError} */
-export async function standbyProtocols(
+/** Reads the registrations of the standbys that are not gone. @throws {ArchiveError} */
+export async function registeredStandbys(
   store: ObjectStore,
   nowMicros: number,
-): Promise<readonly StandbyProtocol[]> {
-  const standbys = (await standbyPositions(store))
+): Promise<readonly RegisteredStandby[]> {
+  const positions = (await standbyPositions(store))
     .filter(({ publishedAt }) => nowMicros - publishedAt < silenceMicrosMax);
-  return await Promise.all(standbys.map(async (standby) => {
-    const text = new TextDecoder().decode(await store.get(nameOf(standby)));
-    return { ...standby, protocol: Number(text) || null };
+  return await Promise.all(positions.map(async (position) => {
+    const details = await getIntactMetadata<StandbyDetails>(store, nameOf(position));
+    return { ...position, protocol: details?.protocol ?? null, url: details?.url ?? null };
   }));
 }
 
 function nameOf({ clusterId, publishedAt, timeline, position, isHeld }: StandbyPosition): string {
   const parts = [clusterId, versionName(publishedAt), timeline, versionName(position)];
   return `${folder}${parts.join("-")}-${isHeld ? "held" : "current"}`;
-}
-
-async function namesOf(store: ObjectStore, clusterId: string): Promise<readonly string[]> {
-  const names = (await store.list(folder)).map(({ name }) => name);
-  return names.filter((name) => name.startsWith(`${folder}${clusterId}-`));
 }

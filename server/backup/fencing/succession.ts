@@ -14,7 +14,7 @@ import {
 } from "../../../storage/mod.ts";
 import { type Failover, roleOf, type RoleState } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
-import { withCallTimeout } from "../standby/timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
 import { type BranchPoint, type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
 

@@ -37,7 +37,7 @@ import type { ReplayPosition } from "./promotion_check.ts";
 import { hasUnusedPendingLog, PromotionRun } from "./promotion_run.ts";
 import { runScratchJob } from "../scratch_job.ts";
 import { historyBytesMax } from "./replay_history.ts";
-import { withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import type { FollowerConfig } from "./follower_config.ts";
 import { catchUp, emptySpan, ShardImports } from "./shard_imports.ts";
 import { ShardRelease } from "./shard_release.ts";

@@ -19,9 +19,9 @@ import {
   withPendingLog,
 } from "../../../storage/mod.ts";
 import type { PromotionRefusal, ReplayTarget, StandbyState } from "../../../sharding/backup/mod.ts";
-import { abortableStore } from "../abortable_store.ts";
+import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { endBeyond, successorsOf, timelineEnd, withCallTimeout } from "./timeline_end.ts";
+import { endBeyond, successorsOf, timelineEnd } from "./timeline_end.ts";
 
 /** What the shards of a standby have. */
 export interface ReplayPosition {

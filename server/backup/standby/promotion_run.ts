@@ -25,7 +25,8 @@ import {
   type ReplayPosition,
   stillWritingWarning,
 } from "./promotion_check.ts";
-import { laterEnd, timelineEnd, type TimelinePosition, withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { laterEnd, timelineEnd, type TimelinePosition } from "./timeline_end.ts";
 
 /** What a promotion needs from the worker's node. */
 export interface PromotionContext {

@@ -21,7 +21,8 @@ import {
 import type { StandbyState } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { branchesOf, type TimelineBranches } from "./timeline_branches.ts";
-import { successorsOf, timelineEnd, withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { successorsOf, timelineEnd } from "./timeline_end.ts";
 
 /** The state of the replay at one look. */
 export interface WatchedReplay {

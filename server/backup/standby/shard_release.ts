@@ -21,7 +21,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { chooseRetryScope } from "./record_import.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
-import { withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import type { FollowerConfig } from "./follower_config.ts";
 import { catchUp, emptySpan, type ShardImports } from "./shard_imports.ts";
 

@@ -59,11 +59,11 @@ import { ArchiveFollower } from "./archive_follower.ts";
 import type { FollowerConfig, FollowerProgress } from "./follower_config.ts";
 import { catchUp, replayPosition } from "./shard_imports.ts";
 import { neverArchived } from "../restore/archived_configuration.ts";
-import { abortableStore } from "../abortable_store.ts";
-import { lazyStore } from "../lazy_store.ts";
+import { abortableStore, lazyStore, withCallTimeout } from "../abortable_store.ts";
 import { assessPromotion } from "./promotion_check.ts";
 import { finalReport } from "./promotion_run.ts";
 import { retryScopeStore } from "./record_import.ts";
+import { Registration } from "./registration.ts";
 import { ReplayPace } from "./replay_pace.ts";
 import { ReplayStalls, watchPeriodMs } from "./replay_stalls.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
@@ -78,7 +78,6 @@ import { findSource, type OpenedArchive } from "./standby_source.ts";
 import { StartupDelay } from "./startup_delay.ts";
 import { enableTimelinesForAll, rejoinShards, timelineAfter } from "./role_changes.ts";
 import { TimelineBranches } from "./timeline_branches.ts";
-import { withCallTimeout } from "./timeline_end.ts";
 
 /** Opens the store of an archive by its URL. @throws {ArchiveError} */
 export type OpenArchive = (url: string) => Promise<OpenedArchive>;
@@ -176,6 +175,7 @@ const attemptCountMax = 2 ** 24;
 
 /** Follows an archive, or shows that the cluster does. */
 export class Standby {
+  readonly registration: Registration;
   readonly #config: StandbyConfig;
   readonly #progress: FollowerProgress = { doneBytes: 0, totalBytes: 0 };
   readonly #pace: ReplayPace;
@@ -199,6 +199,7 @@ export class Standby {
 
   constructor(config: StandbyConfig) {
     this.#config = config;
+    this.registration = new Registration(config, this, this.#stopping.signal);
     this.#pace = new ReplayPace(config.clock);
     this.#stalls = new ReplayStalls(config);
     this.#commands = new StandbyCommands({
@@ -207,7 +208,7 @@ export class Standby {
       directory: `${config.directory}/${checkFolder}`,
       standby: () => this.#state,
       isStartingStandby: () => this.#isToFollow,
-      open: (url) => abortableStore(this.#storeOf(url), this.#stopping.signal),
+      open: (url) => abortableStore(this.storeOf(url), this.#stopping.signal),
       place: (options) => replayPosition(config, options),
       reach: (version, options) => this.reach(version, options),
       commit: (command, options) => this.#commit(command, options),
@@ -550,6 +551,7 @@ export class Standby {
   }
 
   #look(): void {
+    if (this.isActive) this.registration.start();
     if (this.#running !== undefined || !this.#isWanted) return;
     this.#aborter = new AbortController();
     this.#run(this.#work(this.#aborter.signal));
@@ -611,7 +613,7 @@ export class Standby {
     const standby = replayOf(machine.state);
     const group = firstGroup();
     if (standby === undefined || group === undefined) return;
-    const store = abortableStore(this.#storeOf(standby.from), signal);
+    const store = abortableStore(this.storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
     const worker = group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax;
     await rejoinShards(standby, { ...this.#config, worker });
@@ -636,7 +638,7 @@ export class Standby {
       archive: { url: standby.from, store },
       other: follow === undefined || follow.url === standby.from
         ? undefined
-        : { url: follow.url, store: abortableStore(this.#storeOf(follow.url), signal) },
+        : { url: follow.url, store: abortableStore(this.storeOf(follow.url), signal) },
     });
     let leftBehind: readonly string[] = [];
     const isSwitchover = (): boolean => this.#state?.isSwitchover === true;
@@ -763,7 +765,7 @@ export class Standby {
   }
 
   /** Returns a store that opens the archive at its first call, so that a promotion can go on without it. */
-  #storeOf(url: string): ObjectStore {
+  storeOf(url: string): ObjectStore {
     const { open = () => Promise.reject(cannotOpen()) } = this.#config;
     return lazyStore(async () => (await open(url)).store);
   }

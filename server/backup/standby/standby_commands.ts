@@ -39,7 +39,8 @@ import {
   type ReplayPosition,
   stillWritingWarning,
 } from "./promotion_check.ts";
-import { laterEnd, withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { laterEnd } from "./timeline_end.ts";
 
 interface Deadline {
   readonly deadlineMs: number;

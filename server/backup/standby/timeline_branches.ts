@@ -23,7 +23,8 @@ import {
 import type { NextTimeline } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { endBeyond, withCallTimeout } from "./timeline_end.ts";
+import { withCallTimeout } from "../abortable_store.ts";
+import { endBeyond } from "./timeline_end.ts";
 
 /** An archive, and the URL that opens it. */
 export interface NamedArchive {

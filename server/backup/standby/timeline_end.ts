@@ -15,9 +15,7 @@ import {
   segmentName,
   type TimelineRecord,
 } from "../../../storage/mod.ts";
-import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import { wrapStore } from "../abortable_store.ts";
 
 /** A timeline, and the version up to which a standby has replayed it. */
 export interface TimelinePosition {
@@ -43,19 +41,8 @@ export interface Successor {
   readonly branchVersion?: number;
 }
 
-const answerMsMax = 10_000;
 /** A running cluster archives at least once a minute. */
 export const idleMicrosMax = 120_000_000;
-
-/** Returns a store whose calls fail with `store_unavailable` after ten seconds. */
-export function withCallTimeout(store: ObjectStore, clock: Clock): ObjectStore {
-  const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
-  const failure = (): ArchiveError => new ArchiveError("store_unavailable", message);
-  return wrapStore(
-    store,
-    (call) => withTimeLimit(call(), { clock, limitMs: answerMsMax, failure }),
-  );
-}
 
 /**
  * Lists the end of a timeline.

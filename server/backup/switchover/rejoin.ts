@@ -21,11 +21,10 @@ import {
   roleOf,
   type SwitchoverState,
 } from "../../../sharding/backup/mod.ts";
-import { abortableStore } from "../abortable_store.ts";
+import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { OpenArchive } from "../standby/standby.ts";
 import { branchesOf } from "../standby/timeline_branches.ts";
-import { withCallTimeout } from "../standby/timeline_end.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Rejoin}. */

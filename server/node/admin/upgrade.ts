@@ -18,7 +18,7 @@ import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
 import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
 import { type CallKind, jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { ArchiveError, type StandbyProtocol, standbyProtocols } from "../../../storage/mod.ts";
+import { ArchiveError, type RegisteredStandby, registeredStandbys } from "../../../storage/mod.ts";
 import { requireArchive } from "../../backup/archiving/mount_check.ts";
 import type { NodeParts } from "../opening.ts";
 
@@ -45,7 +45,7 @@ export interface UpgradeStatus {
   /** The oldest protocol to which the cluster is known to be able to return. */
   readonly downgradeProtocol: number | null;
   readonly members: readonly MemberReport[];
-  readonly standbys: readonly StandbyProtocol[];
+  readonly standbys: readonly RegisteredStandby[];
   /** What to do before finalizing. */
   readonly blockers: readonly string[];
 }
@@ -61,7 +61,7 @@ interface UpgradeOptions {
 
 const reportKind = jsonKind<null, Report>("upgrade_report", { isForMembers: true });
 /** Returns the standbys of an archive, or why it cannot be read. */
-const standbysKind = jsonKind<string, readonly StandbyProtocol[] | string>("upgrade_standbys", {
+const standbysKind = jsonKind<string, readonly RegisteredStandby[] | string>("upgrade_standbys", {
   isForMembers: true,
 });
 const responseMsMax = 5_000;
@@ -156,7 +156,7 @@ export class Upgrade {
     });
   }
 
-  async #standbysOf(target: string): Promise<readonly StandbyProtocol[] | string> {
+  async #standbysOf(target: string): Promise<readonly RegisteredStandby[] | string> {
     const { archives, control, identity } = this.#parts;
     const store = archives.store(target);
     if (store === undefined) return `${identity.nodeName} no longer archives to ${target}`;
@@ -166,7 +166,7 @@ export class Upgrade {
         target,
         knownPast: () => archiveOf(archives.states(), target)?.knownPast,
       });
-      const standbys = await standbyProtocols(store, control.nowMicros());
+      const standbys = await registeredStandbys(store, control.nowMicros());
       return standbys.filter(({ clusterId }) => clusterId !== identity.clusterId);
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
@@ -223,7 +223,7 @@ function memberBlocker(
       `with --peer-protocol ${protocol}`;
 }
 
-function standbyBlockers(listing: readonly StandbyProtocol[] | string, target: number): string[] {
+function standbyBlockers(listing: readonly RegisteredStandby[] | string, target: number): string[] {
   const override = "or use --ignore-standbys";
   if (typeof listing === "string") {
     return [`the standbys cannot be listed (${listing}): repair the archive, ${override}`];

@@ -621,6 +621,15 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     await expectProblem(standby, "standby_replay", { repair });
   },
 
+  async standby_registration() {
+    await using primary = await archiving();
+    const mount = new Mount(primary.archive);
+    const repair = () => mount.refused = undefined;
+    mount.refused = /^put standby/;
+    await using standby = await standbyOf(primary, mount);
+    match(await expectProblem(standby, "standby_registration", { repair }), /access denied/);
+  },
+
   async link_copy() {
     await using all = await linked();
     for (const prefix of "abcd") await all.east.putAll(keysOf(prefix, 50), "x".repeat(10_000));
