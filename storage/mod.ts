@@ -79,7 +79,7 @@ export { restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { keyIdOf as archiveKeyIdOf } from "./archive/key_id.ts";
-export { checkStore } from "./archive/store_check.ts";
+export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { verifyArchive, verifyBackup } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";

@@ -160,6 +160,9 @@ export const protocolSince = {
   retryScopes: 17,
   /** The meta group records the key for the IDs of unnamed tokens (`server/access/token_naming.ts`). */
   tokenNaming: 17,
+
+  /** A node probes its permissions for the cluster's next role (`server/backup/readiness.ts`). */
+  readinessProbes: 18,
 } as const;
 
 /** The name of a protocol feature. */

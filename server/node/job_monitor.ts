@@ -73,13 +73,13 @@ export class JobMonitor {
     const observed = new Map<string, Observed>();
     for (const source of this.#sources) {
       for (const [job, state, subject] of source()) {
-        const { failure, position } = state ?? {};
+        const { failure, position, needsOperator } = state ?? {};
         if (failure === undefined && position === undefined) continue;
         const key = `${job} ${subject}`;
         const last = this.#observed.get(key);
         const isUnchanged = last !== undefined && last.position === position;
         observed.set(key, {
-          ...{ job, subject, failure, position },
+          ...{ job, subject, failure, position, needsOperator },
           failingSinceMs: last?.failure === undefined ? nowMs : last.failingSinceMs,
           unchangedSinceMs: isUnchanged ? last.unchangedSinceMs : nowMs,
         });
@@ -97,7 +97,7 @@ function troubleOf(observed: Observed, nowMs: number): JobTrouble | undefined {
   const { job, subject, failure, position } = observed;
   const common = { job, subject, otherCount: 0, reason: failure?.slice(0, reasonLengthMax) };
   const failingMs = Math.round(nowMs - observed.failingSinceMs);
-  if (failure !== undefined && failingMs >= jobFailureMs) {
+  if (failure !== undefined && (failingMs >= jobFailureMs || observed.needsOperator)) {
     return { ...common, state: "failing", durationMs: failingMs };
   }
   const unchangedMs = Math.round(nowMs - observed.unchangedSinceMs);

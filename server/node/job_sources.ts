@@ -7,7 +7,6 @@
  */
 import type { JobState } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
-import { isRehearsal } from "../../sharding/cluster/state/cluster_role.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import {
   cancelledByOperator,
@@ -130,10 +129,10 @@ function moveState({ machine: { state: { shards } }, identity, host }: NodeParts
 }
 
 function* archiveJobs(
-  { archives, holdsData, role, machine }: NodeParts,
+  { archives, holdsData, role }: NodeParts,
   targets: readonly ArchiveTarget[],
 ): Iterable<JobSample> {
-  if (!holdsData || !role().ownsTimeline || isRehearsal(machine.state)) return;
+  if (!holdsData || !role().ownsTimeline) return;
   for (const { target } of targets) {
     const status = archives.status(target);
     if (status === undefined) {

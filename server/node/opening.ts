@@ -22,6 +22,7 @@ import { ArchiveJobs } from "../backup/archiving/archive_jobs.ts";
 import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WritePause } from "../backup/archiving/write_pause.ts";
+import { PromotionReadiness } from "../backup/readiness.ts";
 import { Fencing } from "../backup/fencing/fencing.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
@@ -30,11 +31,7 @@ import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts"
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { PeerBudget } from "../../sharding/shard/rpc/peer_budget.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
-import {
-  type ClusterRole,
-  isRehearsal,
-  replayOf,
-} from "../../sharding/cluster/state/cluster_role.ts";
+import { type ClusterRole, replayOf } from "../../sharding/cluster/state/cluster_role.ts";
 import { lastSwitchoverId } from "../../sharding/cluster/state/role_transitions.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
@@ -72,6 +69,7 @@ export interface NodeParts extends StatisticsSources {
   readonly cleanStop: CleanStop;
   readonly writes: WritePause;
   readonly fencing: Fencing;
+  readonly readiness: PromotionReadiness;
   readonly calls: GroupCalls;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
@@ -148,7 +146,7 @@ export async function openParts(
     replica: router.replica,
     shards: () => shards.serving,
     placed,
-    ownsTimeline: () => role().ownsTimeline && !isRehearsal(machine.state),
+    ownsTimeline: () => role().ownsTimeline,
     segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
@@ -163,6 +161,8 @@ export async function openParts(
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));
+  const readiness = new PromotionReadiness({ ...archiving, archives, open: config.openArchive });
+  opened.defer(() => readiness.stop());
   const cleanStop = new CleanStop({
     ...{ node: archiving, channel, writes, archives, handOverMs: options.handOverMs },
     shardGroups: () =>
@@ -274,6 +274,7 @@ export async function openParts(
     calls,
     cleanStop,
     fencing,
+    readiness,
     writes,
     leases,
     stopping,

@@ -71,6 +71,7 @@ export class RoleTracker implements RoleSource {
 
   #derive({ role, ownsTimeline, replays, successor }: ClusterRole): ServingRole {
     if (ownsTimeline) return role === "primary" ? primaryRole : unconfirmedRole;
+    if (role === "rehearsal") return primaryRole;
     if (replays) return { name: "standby", successor };
     if (role === "fenced") {
       const lastVersion = this.#parts.fencing.view.failover?.version ?? 0;

@@ -88,6 +88,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   handoverNotes: betweenPeers,
   snapshotCalls: betweenPeers,
   writeSequences: betweenPeers,
+  readinessProbes: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },
   extendedMutations: { policy: "reachable", uses: [] },

@@ -10,6 +10,8 @@ import { errorText } from "./errors.ts";
 export interface JobState {
   /** Why the last attempt failed, until one succeeds or the work is no longer needed. */
   readonly failure?: string;
+  /** Set if retries cannot overcome the failure, as with a denied permission. It is then reported at once. */
+  readonly needsOperator?: boolean;
   /** Set while the job has work. It changes with progress, so a constant value means a stall. */
   readonly position?: string | number;
 }

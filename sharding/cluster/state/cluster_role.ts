@@ -9,6 +9,7 @@
  *              └───── promoting ◀─▶ standby ◀─┘
  *
  * primary ─ finds a promotion that it missed ─▶ fenced ─ override ─▶ primary
+ * promoting ─ for a rehearsal ─▶ rehearsal
  * ```
  *
  * The role is derived from the records that all releases store, so there is no second copy to keep in step.
@@ -50,11 +51,13 @@ export type Role =
   | "fenced"
   | "standby"
   | "promoting"
+  /** A promoted copy for a test. It accepts writes, but the cluster that it followed is still the primary. */
+  | "rehearsal"
   | "restoring";
 
 /** What a role permits. */
 export interface RoleTraits {
-  /** No other cluster can have newer data: it serves linearizable reads, and archives its timeline. */
+  /** It is the primary: no other cluster can have newer data, and it archives its timeline. */
   readonly ownsTimeline: boolean;
   /** It runs the jobs that write: links, partition drops and index upgrades. */
   readonly runsJobs: boolean;
@@ -82,6 +85,7 @@ const traits: Readonly<Record<Role, RoleTraits>> = {
   fenced: { ownsTimeline: false, runsJobs: false, isReadOnly: true, replays: false },
   standby: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
   promoting: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
+  rehearsal: { ownsTimeline: false, runsJobs: true, isReadOnly: false, replays: false },
   restoring: { ownsTimeline: false, runsJobs: false, isReadOnly: false, replays: true },
 };
 
@@ -112,11 +116,6 @@ export function replayOf(state: RoleState): StandbyState | undefined {
   return roleOf(state).replays ? state.standby : undefined;
 }
 
-/** Tells whether a cluster was promoted for a rehearsal, and so must leave the archives alone. */
-export function isRehearsal({ standby }: RoleState): boolean {
-  return standby?.isEnding === true && standby.promotion?.isRehearsal === true;
-}
-
 function derived({ standby, switchover, archives, fencing }: RoleState): ClusterRole {
   if (standby !== undefined && standby.end === undefined) {
     const { until, isEnding, past: timeline, demotion } = standby;
@@ -124,6 +123,7 @@ function derived({ standby, switchover, archives, fencing }: RoleState): Cluster
     const successor = demotion?.successorTimeline === timeline ? demotion.successor : undefined;
     return described(role, { timeline, successor });
   }
+  if (standby?.isEnding && standby.promotion?.isRehearsal) return described("rehearsal", {});
   if (fencing?.failover?.outcome === "fenced") return described("fenced", fencing.failover);
   const role = roleOfPhase[switchover?.phase ?? "aborted"];
   if (switchover !== undefined && role !== "primary") return described(role, switchover);

@@ -95,6 +95,8 @@ export interface PromotionRequest {
   readonly isForced: boolean;
   /** Set if the promotion leaves no trace in the archive. Known since version 17. */
   readonly isRehearsal?: true;
+  /** Set if a rehearsal serves etcd's clients. Releases before 0.5.0 ignore it, and always do. */
+  readonly servesEtcd?: true;
   readonly warnings: readonly string[];
 }
 
