@@ -1,5 +1,6 @@
 /**
  * Every kind of failure against every consumer of the classification. A new kind does not compile without its cases.
+ * The cases are in `failure_cases.json`, which the tests of the Python client read too.
  *
  * @module
  */
@@ -7,88 +8,59 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { type FailureKind, failureOf } from "../../client/failures.ts";
 import { AnkyloError, type Client, connect } from "../../client/mod.ts";
 import { sleep } from "../../client/time.ts";
+import cases from "./failure_cases.json" with { type: "json" };
 import { inVirtualWorld, until } from "./virtual_world.ts";
 
-interface Fault {
+/** A response, which is a proxy's page unless it has `json`, or the name of a network failure. */
+interface Reply {
+  readonly status?: number;
+  readonly json?: object;
+  readonly headers?: Record<string, string>;
+  readonly network?: string;
+}
+
+interface Fault extends Reply {
   readonly name: string;
-  readonly respond?: (signal: AbortSignal) => Response | Promise<Response>;
-  readonly token?: () => string | Promise<string>;
+  /** Instead of a reply, the way in which the `token` function fails. */
+  readonly token?: string;
+  /** The error codes of a read and of a write. */
+  readonly read?: string;
+  readonly write?: string;
 }
 
 /** The expected results, from the manual. */
 interface Row {
   readonly faults: readonly Fault[];
-  /** Which faults long-running work outlasts. */
-  readonly outlasts: "all" | "short" | "none";
-  readonly isRetried?: true;
-  /** What becomes of a job if only its handler's request fails. By default, it uses an attempt. */
-  readonly job?: "waits" | "pauses the worker";
+  /** Which faults long-running work outlasts: all, short or none. */
+  readonly outlasts: string;
+  readonly isRetried: boolean;
+  /** What becomes of a job if only its handler's request fails. */
+  readonly job: string;
 }
 
-const node = (status: number, code: string, retryable = false): Fault => ({
-  name: code,
-  respond: () => Response.json({ code, retryable }, { status }),
-});
-const page = (status: number): Fault => ({
-  name: `a page with ${status}`,
-  respond: () => new Response("<h1>Sorry</h1>", { status }),
-});
-const gateway = (status: number, code: unknown): Fault => ({
-  name: `a gateway's ${code}`,
-  respond: () => Response.json({ code, message: "No route" }, { status }),
-});
-const throwing = (thrown: () => unknown) => (): never => {
-  throw thrown();
-};
-const silence: Fault = {
-  name: "silence",
-  respond: (signal) => sleep(Infinity, signal) as Promise<never>,
-};
-const retried = { outlasts: "all", isRetried: true } as const;
-const outage = { ...retried, job: "pauses the worker" } as const;
+const rows: Record<FailureKind, Row> = cases.kinds;
+const replies: Record<string, Reply> = cases.responses;
 
-const rows: Record<FailureKind, Row> = {
-  rejected: { faults: [node(410, "version_abandoned")], outlasts: "none" },
-  invalid: { faults: [node(400, "key_too_large")], outlasts: "none" },
-  forbidden: { faults: [node(403, "forbidden")], outlasts: "short" },
-  unauthorized: { faults: [node(401, "unauthorized")], outlasts: "short" },
-  quota: { faults: [node(507, "quota_exceeded", true)], outlasts: "all", job: "waits" },
-  upgrading: { faults: [node(503, "upgrading", true)], ...retried, job: "waits" },
-  contended: { faults: [node(503, "contended", true)], ...retried, job: "waits" },
-  noLeader: { faults: [node(503, "no_leader", true)], ...retried, job: "waits" },
-  undecided: { faults: [node(504, "outcome_unknown")], ...retried },
-  notPrimary: { faults: [node(503, "standby", true)], ...outage },
-  wrongScope: { faults: [node(503, "retry_scope_changed", true)], ...outage },
-  overloaded: { faults: [node(429, "overloaded", true)], ...outage },
-  diskFull: { faults: [node(507, "disk_full", true)], ...outage },
-  unavailable: { faults: [node(503, "stopping", true)], ...outage },
-  serverError: { faults: [node(500, "internal_error")], ...retried },
-  unreachable: {
-    faults: [page(502), page(200), {
-      name: "a reset",
-      respond: throwing(() => new TypeError("reset")),
-    }],
-    ...outage,
+const tokenFaults: Record<string, () => string | Promise<string>> = {
+  throws() {
+    throw new Error("ENOENT");
   },
-  blocked: {
-    faults: [...[302, 403, 404, 409, 410].map(page), gateway(404, "not_found"), gateway(400, 7)],
-    outlasts: "short",
-  },
-  timeout: { faults: [silence, node(504, "deadline_exceeded", true), page(504)], ...retried },
-  noToken: {
-    faults: [
-      { name: "a throw", token: throwing(() => new Error("ENOENT")) },
-      { name: "a rejection", token: () => Promise.reject("expired") },
-      { name: "a hang", token: () => new Promise(() => {}) },
-      { name: "two lines", token: () => "a\nb" },
-    ],
-    outlasts: "short",
-  },
-  caller: {
-    faults: [{ name: "its fetch", respond: throwing(() => new AnkyloError("invalid", "No")) }],
-    outlasts: "none",
-  },
+  rejects: () => Promise.reject("expired"),
+  hangs: () => new Promise(() => {}),
+  malformed: () => "a\nb",
 };
+
+async function respond(
+  { status, json, headers, network }: Reply,
+  signal?: AbortSignal | null,
+): Promise<Response> {
+  if (network === "silence") await sleep(Infinity, signal ?? undefined);
+  if (network === "invalid") throw new AnkyloError("invalid", "No");
+  if (network) throw new TypeError(`connection ${network}`);
+  return json
+    ? Response.json(json, { status, headers })
+    : new Response("<h1>Sorry</h1>", { status });
+}
 
 const [shortMs, longMs] = [1_200, 9_000];
 
@@ -114,13 +86,13 @@ function withScene(fault: Fault, test: (scene: Scene) => Promise<void>): Promise
         if (!fault.token || scene.target === undefined) return Promise.resolve("secret");
         if (scene.target !== "") scene.target = undefined;
         scene.faultCount++;
-        return fault.token();
+        return tokenFaults[fault.token]();
       },
       async fetch(url, init) {
         equal(new Headers(init?.headers).get("authorization"), "Bearer secret");
-        if (fault.respond && scene.target !== undefined && `${init?.body}`.includes(scene.target)) {
+        if (!fault.token && scene.target !== undefined && `${init?.body}`.includes(scene.target)) {
           scene.faultCount++;
-          return await fault.respond(init?.signal as AbortSignal);
+          return await respond(fault, init?.signal);
         }
         const response = await store(url, init);
         if (!`${url}`.includes("/v1/watch")) return response;
@@ -214,8 +186,8 @@ const activities: Record<string, (scene: Scene, fail: () => Promise<void>) => Pr
 };
 
 /** These start again after a final failure, such as the loss of their position in a restore. */
-function startsAgain(activity: string, kind: FailureKind, { name }: Fault): boolean {
-  if (activity === "mirror") return rows[kind].outlasts === "none" || name === page(410).name;
+function startsAgain(activity: string, kind: FailureKind, { status }: Fault): boolean {
+  if (activity === "mirror") return rows[kind].outlasts === "none" || status === 410;
   return activity === "worker" && kind === "rejected";
 }
 
@@ -227,17 +199,18 @@ for (const [kind, row] of Object.entries(rows) as [FailureKind, Row][]) {
       withScene(fault, async (scene) => {
         const { db } = scene;
         for (
-          const call of [
-            () => db.get("k"),
-            () => db.set("k", 1),
-            () => db.atomic().delete("k").commit(),
-          ]
+          const [code, call] of [
+            [fault.read, () => db.get("k")],
+            [fault.write, () => db.set("k", 1)],
+            [fault.write, () => db.atomic().delete("k").commit()],
+          ] as const
         ) {
           Object.assign(scene, { target: "", faultCount: 0 });
           const error = await call().catch((error) => error) as AnkyloError;
           equal(failureOf(error).kind, kind);
+          if (code) equal(error.code, code);
           equal(!!failureOf(error).isInDoubt, error.code === "unknown");
-          equal(scene.faultCount > 1, !!row.isRetried);
+          equal(scene.faultCount > 1, row.isRetried);
         }
       }));
 
@@ -258,7 +231,7 @@ for (const [kind, row] of Object.entries(rows) as [FailureKind, Row][]) {
     });
 
     // Guarantee: QUE-6
-    Deno.test(`${title}: a job that meets it alone ${row.job ?? "uses an attempt"}`, () =>
+    Deno.test(`${title}: a job that meets it alone ${row.job}`, () =>
       withScene(fault, async (scene) => {
         const queue = scene.db.queue<string>("q");
         await Promise.all([
@@ -275,7 +248,11 @@ for (const [kind, row] of Object.entries(rows) as [FailureKind, Row][]) {
           await scene.db.set("result/1", 1).finally(() => failedAt = performance.now());
         }, { onError() {} });
         await until(() => runs.length === 3);
-        deepEqual(runs, ["once 1", "twice 1", row.job ? "twice 1" : "twice 2"]);
+        deepEqual(runs, [
+          "once 1",
+          "twice 1",
+          row.job === "uses an attempt" ? "twice 2" : "twice 1",
+        ]);
         equal((await queue.stats()).dead, 1);
         equal(pauseMs as number >= 250, row.job === "pauses the worker");
       }));
@@ -298,8 +275,29 @@ for (const [kind, row] of Object.entries(rows) as [FailureKind, Row][]) {
   }
 }
 
+for (const { name, responses, scopes, result } of cases.writes) {
+  Deno.test(`a write ${name}`, () =>
+    inVirtualWorld(async () => {
+      const sent: Headers[] = [];
+      await using db = connect(["http://one", "http://two"], {
+        routing: false,
+        onWarning() {},
+        fetch: (url, init) =>
+          `${url}`.endsWith("/v1/txn")
+            ? respond(replies[responses[sent.push(new Headers(init?.headers)) - 1]])
+            : respond(replies.reset),
+      });
+      equal(await db.atomic().add("k").commit().then(() => "ok", ({ code }) => code), result);
+      const scopeOf = (headers: Headers): string =>
+        headers.get("ankylo-retry-scope") ??
+          (headers.get("prefer")?.includes("retry-scope") ? "asks" : "none");
+      deepEqual(sent.map(scopeOf), scopes);
+      equal(new Set(sent.map((headers) => headers.get("idempotency-key"))).size, 1);
+    }));
+}
+
 Deno.test("a worker and a mirror that start during a proxy's fault wait for its end", () =>
-  withScene(page(404), async ({ db, healthy, fail }) => {
+  withScene({ name: "a page", status: 404 }, async ({ db, healthy, fail }) => {
     await healthy.queue("q").add(1);
     const failing = fail(shortMs);
     await using _worker = db.queue("q").work(() => db.set("k", 1), { onError() {} });
