@@ -10,12 +10,13 @@ import { billOfMaterials } from "../sbom.ts";
 import { packChart } from "./chart.ts";
 import type { Plan } from "./plan.ts";
 import { type Programs, ReleaseError } from "./programs.ts";
+import { packPython } from "./python.ts";
 
 /** The paths of a release's files. */
 export interface ReleaseFiles {
   /** The tarballs, by package name. */
   readonly packages: Readonly<Record<string, string>>;
-  /** The tarballs, the chart, the SBOM and their checksums. */
+  /** The tarballs, the chart, the Python packages, the SBOM and their checksums. */
   readonly assets: readonly string[];
   readonly notes: string;
 }
@@ -34,17 +35,18 @@ export async function buildFiles(programs: Programs, options: FileOptions): Prom
   const { full, client } = await packBoth(folder, { repository, gitHead: commit });
   await checkPackages(programs, { full, client, version });
   const chart = await packChart(programs, options);
+  const { wheel, source } = await packPython(programs, options);
 
   const sbom = `${folder}/ankylo-${version}.cdx.json`;
   Deno.writeTextFileSync(sbom, billOfMaterials());
   const checksums = `${folder}/SHA256SUMS`;
-  const lines = [full, client, chart, sbom]
+  const lines = [full, client, chart, wheel, source, sbom]
     .map((path) => `${hash("sha256", Deno.readFileSync(path))}  ${basename(path)}\n`);
   Deno.writeTextFileSync(checksums, lines.join(""));
   const notes = `${folder}/notes.md`;
   Deno.writeTextFileSync(notes, `${options.notes}\n`);
   const packages = { "ankylo": full, "ankylo-client": client };
-  return { packages, assets: [full, client, chart, sbom, checksums], notes };
+  return { packages, assets: [full, client, chart, wheel, source, sbom, checksums], notes };
 }
 
 /** Checks that an `ankylo` command reports the version, and can run a node. */

@@ -14,7 +14,7 @@ import { examplesFolder, startInterruptingProxy, startNginx } from "./proxies.ts
 
 const read = (name: string): string => Deno.readTextFileSync(new URL(name, examplesFolder));
 const manual = read("README.md");
-const [expected, shopOutput] = [...manual.matchAll(/```text\n(.*?)```/gs)].map(([, text]) => text);
+const [expected] = [...manual.matchAll(/```text\n(.*?)```/gs)].map(([, text]) => text);
 const token = "example-token-0123456789abcdefghijkl";
 const env = { ANKYLO_TOKEN: token, LC_ALL: "C.UTF-8", no_proxy: "127.0.0.1" };
 const shell = { cwd: examplesFolder, env };
@@ -59,7 +59,7 @@ async function checkFreshness(
 
 Deno.test("the manual's excerpts come from the tested examples", () => {
   const squeeze = (text: string) => text.replaceAll(/\s+/g, " ");
-  const files = ["curl.sh", "python.py", "Example.java", "fetch.mjs", "nginx.conf"];
+  const files = ["curl.sh", "Example.java", "fetch.mjs", "nginx.conf"];
   const sources = squeeze(files.map(read).join("\n"));
   const excerpts = [...manual.matchAll(/^```(?!text)\w[^\n]*\n(.*?)^```/gms)];
   ok(excerpts.length >= files.length);
@@ -78,18 +78,6 @@ for (
     await checkExample((url) => sh(`timeout 120 ${command} ${url}`, shell));
   });
 }
-
-Deno.test(
-  "example: python3 python.py",
-  needs("nginx", "python3"),
-  () =>
-    checkExample(async (url) => {
-      // -S hides all installed packages.
-      const output = await sh(`timeout 120 python3 -S python.py ${url}`, shell);
-      ok(output.endsWith(shopOutput), output);
-      return output.slice(0, -shopOutput.length);
-    }),
-);
 
 Deno.test("Chromium runs the example, and never reads a stale value", {
   ignore: needs("nginx").ignore || (!hasChromium && !areProgramsRequired),

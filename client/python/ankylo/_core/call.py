@@ -1,0 +1,285 @@
+"""Sends a request to node after node, until one has a result or the time is over.
+
+A write keeps its idempotency key, its token and its bytes over all attempts.
+"""
+
+import json
+import math
+import secrets
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from .clock import Instant, backoff, jitter, now
+from .connection import NO_SESSION, Connection
+from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
+from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
+from .runtime import HttpRequest, NetworkError, Response
+from .wire import Json
+
+# The cluster forgets an idempotency key after twice as long.
+_RETRY_WINDOW_SECONDS = 300
+# A retry that the deadline cuts short would turn a definite failure into an unknown outcome.
+_RETRY_SECONDS_MIN = 0.1
+# The node gives up before the client does, so that it can report that nothing was applied.
+_SERVER_SHARE = 0.8
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The time that a request may take."""
+
+    # The client's timeout from now, by default.
+    deadline: float | None = None
+    # The time for the first attempt. It doubles if that proves too short.
+    attempt_seconds: float = 1
+    # Further time for each attempt, for a request that the server may hold.
+    wait_seconds: float = 0
+    # Renewals and long polls neither wait for other calls nor make them wait.
+    is_background: bool = False
+    # Is told of each failed attempt, and ends the retries by returning True.
+    gives_up: Callable[[AnkyloError], bool] = lambda _: False
+
+
+DEFAULT_LIMITS = Limits()
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    # A field that a node's response has, and a gateway's page lacks. None for an event stream.
+    expects: str | None
+    body: Json | None = None
+    is_write: bool = False
+    # Whether a standby may respond.
+    is_stale: bool = False
+    idempotency_key: str | None = None
+    # Returns a part of each attempt's `Prefer` header.
+    prefer: Callable[[], str] | None = None
+
+
+def batch_write(**operation: object) -> Request:
+    """Return a write whose request can be sent again, to learn its outcome."""
+    body, key = {"operations": [operation]}, secrets.token_hex(16)
+    return Request("POST", "/v1/batch", "results", body, is_write=True, idempotency_key=key)
+
+
+async def send(connection: Connection, request: Request, limits: Limits = DEFAULT_LIMITS) -> Any:
+    """Return the response's JSON or, for an event stream, the node's URL and the open response."""
+    if connection.shared.is_closed:
+        raise InvalidError("The client is closed")
+    deadline = limits.deadline or connection.deadline()
+    call = _Call(connection, request, limits, deadline, await connection.token(deadline))
+    if limits.is_background:
+        return await call.run()
+    slots = connection.local.call_slots
+    if not await slots.acquire(deadline - now() - _RETRY_SECONDS_MIN):
+        raise timed_out("The request timed out behind the client's other calls")
+    try:
+        return await call.run()
+    finally:
+        slots.release()
+
+
+class _Call:
+    def __init__(
+        self,
+        connection: Connection,
+        request: Request,
+        limits: Limits,
+        deadline: float,
+        token: str | None,
+    ) -> None:
+        self._connection = connection
+        self._request = request
+        self._limits = limits
+        self._deadline = deadline
+        self._attempt_seconds = limits.attempt_seconds
+        self._write = connection.begin_write(token) if request.is_write else None
+        self._body = None
+        self._headers: dict[str, str] = {}
+        if request.body is not None:
+            self._body = json.dumps(
+                request.body, ensure_ascii=False, separators=(",", ":")
+            ).encode()
+            self._headers["content-type"] = "application/json"
+        if token:
+            self._headers["authorization"] = f"Bearer {token}"
+        if request.is_write:
+            self._headers["idempotency-key"] = request.idempotency_key or secrets.token_hex(16)
+        # The first attempt that may have been applied: its failure, and when it was sent.
+        self._doubt: AnkyloError | None = None
+        self._doubt_since: Instant | None = None
+        self._failure_count = 0
+        # The longest `Retry-After` in this round over the URLs.
+        self._retry_after: float | None = None
+
+    async def run(self) -> Any:
+        connection = self._connection
+        if self._seconds_left() <= 0:
+            raise timed_out("The timeout ended before the request was sent")
+        cost_by_kind: dict[str, float] = defaultdict(float)
+        while True:
+            url, sent = connection.url, Instant()
+            try:
+                return await self._attempt(url)
+            except NetworkError as cause:
+                is_in_doubt = self._write and not cause.is_unsent
+                create = UnknownOutcomeError if is_in_doubt else UnavailableError
+                error: AnkyloError = create(f"Cannot reach {url}: {cause}")
+                error.__cause__ = cause.__cause__
+                classified(error, "timeout" if cause.is_timeout else "unreachable", connection.urls)
+            except AnkyloError as refusal:
+                error = classified(refusal, kind_of(refusal), connection.urls)
+            if self._write and self._write.failed(error) and self._seconds_left() > 0:
+                continue
+            self._note_failure(error, url, sent)
+            took = sent.elapsed()
+            # Only contention predicts the next attempt. Otherwise another node may respond at once.
+            needed = _RETRY_SECONDS_MIN + (min(1, 2 * took) if kind_of(error) == "contended" else 0)
+            is_abandoned = self._limits.gives_up(error)
+            if not is_abandoned:
+                await connection.runtime.wait(min(self._pause_after(error), self._seconds_left()))
+            cost_by_kind[kind_of(error)] += sent.elapsed()
+            if is_abandoned or self._seconds_left() < needed:
+                # The last failure may be untypical, such as the one dead node of a slow cluster.
+                costliest = max(cost_by_kind, key=lambda kind: cost_by_kind[kind])
+                raise classified(self._doubt or error, costliest)
+
+    def _seconds_left(self) -> float:
+        in_doubt_for = self._doubt_since.elapsed() if self._doubt_since else 0
+        window = _RETRY_WINDOW_SECONDS - in_doubt_for if self._write else math.inf
+        return min(self._deadline - now(), window)
+
+    def _note_failure(self, error: AnkyloError, url: str, sent: Instant) -> None:
+        """Prepare the next attempt, or raise the call's error if there is to be none."""
+        remedy = traits_of(error).remedy
+        if remedy == "retry" or kind_of(error) == "blocked":
+            self._connection.leave(url)
+        if remedy != "retry":
+            # A check of the token or a quota, or a proxy, refuses without seeing earlier attempts.
+            raise self._doubt if self._doubt and remedy != "none" else error
+        if self._write:
+            own = error if isinstance(error, UnknownOutcomeError) else None
+            self._doubt = self._write.outcome or self._doubt or own
+            if self._doubt and not self._doubt_since:
+                self._doubt_since = sent
+        if sent.elapsed() > self._attempt_seconds / 2:
+            # Silence may be the fault of one node, so it doubles the time only once in a round.
+            self._attempt_seconds *= 2 ** (1 if error.problem else 1 / len(self._connection.urls))
+
+    def _pause_after(self, error: AnkyloError) -> float:
+        """Try all URLs in quick succession, and back off between such rounds."""
+        self._failure_count += 1
+        round_count, position = divmod(self._failure_count, len(self._connection.urls))
+        if kind_of(error) == "overloaded":
+            self._retry_after = max(self._retry_after or 0, error.problem.get("retryAfter", 0))
+        if position > 0:
+            return backoff(0)
+        retry_after, self._retry_after = self._retry_after, None
+        if retry_after is None:
+            return backoff(self._failure_count)
+        spare = max(0, self._seconds_left() - retry_after)
+        return retry_after + jitter(0, min(0.25 * 2 ** min(round_count, 5), spare / 2))
+
+    async def _attempt(self, url: str) -> Any:
+        connection, request = self._connection, self._request
+        allowed = self._attempt_seconds + self._limits.wait_seconds
+        timeout = max(0.001, min(allowed, self._seconds_left(), 600))
+        headers = self._headers_of_attempt(timeout)
+        connect_timeout = min(timeout, self._attempt_seconds)
+        response = await connection.runtime.send(
+            HttpRequest(
+                request.method, url + request.path, headers, self._body, connect_timeout, timeout
+            )
+        )
+        is_kept_open = False
+        try:
+            self._read_headers(url, response)
+            is_stream = "text/event-stream" in response.headers.get("content-type", "")
+            if request.expects is None and response.status == 200 and is_stream:
+                is_kept_open = True
+                return url, response
+            return self._result_of(response, await self._read_body(response, timeout))
+        finally:
+            if not is_kept_open:
+                await response.close()
+
+    def _headers_of_attempt(self, timeout: float) -> dict[str, str]:
+        headers = {
+            **self._headers,
+            "ankylo-session": self._connection.shared.session,
+            "ankylo-timeout": f"{math.ceil(timeout * _SERVER_SHARE * 1000)}ms",
+        }
+        preferences = [self._request.prefer()] if self._request.prefer else []
+        if self._write:
+            self._write.begin_attempt(headers, preferences)
+        if self._connection.primary_only and not self._request.is_stale:
+            preferences.append("role=primary")
+        if preferences:
+            headers["prefer"] = ", ".join(preferences)
+        return headers
+
+    def _read_headers(self, url: str, response: Response) -> None:
+        connection, headers = self._connection, response.headers
+        role = headers.get("ankylo-role") if connection.primary_only else None
+        if role and not self._accepts(role, response.status):
+            # The body of a server error tells whether a write is in doubt.
+            if self._write and response.status >= 500:
+                return
+            message = (
+                f"Cannot reach the primary: {url} has the role {role}. "
+                "To use that cluster, list only its nodes and pass primary_only=False"
+            )
+            raise classified(UnavailableError(message, {"role": role}), "notPrimary")
+        if role == "former-primary":
+            connection.leave(url)
+        if self._write:
+            self._write.received(headers)
+        connection.saw(headers.get("ankylo-session", ""))
+        if "ankylo-warning" in headers:
+            connection.warn(headers["ankylo-warning"])
+
+    def _accepts(self, role: str, status: int) -> bool:
+        """Return whether a response counts although its cluster is not the primary."""
+        # The data of any other role, such as a rehearsal, is not a state of the primary.
+        if role not in ("standby", "former-primary"):
+            return False
+        # A write may have been applied just before the role changed.
+        return status < 300 if self._write else self._request.is_stale
+
+    async def _read_body(self, response: Response, timeout: float) -> Json:
+        chunks: list[bytes] = []
+        while chunk := await response.read(timeout):
+            if chunks and now() > self._deadline:
+                raise NetworkError("the response is too slow", is_timeout=True)
+            chunks.append(chunk)
+        try:
+            body = json.loads(b"".join(chunks))
+        except (ValueError, RecursionError):
+            return {}
+        return body if isinstance(body, dict) else {}
+
+    def _result_of(self, response: Response, body: Json) -> Json:
+        request, status = self._request, response.status
+        if status >= 300:
+            # The cluster was restored to before this client's session. One call reports that.
+            if status == 410 and "header" in body and not (self._write and self._write.is_stranded):
+                self._connection.shared.session = NO_SESSION
+            problem = {**body, "status": status}
+            if status == 429:
+                delay = response.headers.get("retry-after", "")
+                problem["retryAfter"] = int(delay) if delay.isdecimal() else 0
+            is_from_cluster = is_cluster_problem(response.headers.get("content-type", ""), body)
+            raise error_of(problem, is_write=request.is_write, is_from_cluster=is_from_cluster)
+        if status == 204 and request.expects == "items":
+            return {"items": []}
+        if request.expects not in body:
+            raise NetworkError("the response is unreadable, or not from a node")
+        # A batch has either one write or only reads, so it can fail and be retried as a whole.
+        for result in body["results"] if request.expects == "results" else ():
+            if result["status"] != 200 and result.get("code") != "key_not_found":
+                raise error_of(result, is_write=request.is_write)
+        return body

@@ -1,0 +1,47 @@
+"""Durations, clocks and backoff."""
+
+import math
+import random
+import time
+from datetime import timedelta
+
+from .errors import InvalidError
+
+Duration = timedelta | float
+"""A `timedelta`, or a number of seconds."""
+
+# Independent of the program's seed, and different in each forked process.
+jitter = random.SystemRandom().uniform
+
+
+def now() -> float:
+    return time.monotonic()
+
+
+class Instant:
+    """A moment on both clocks: the monotonic one may stand still while the machine is suspended."""
+
+    def __init__(self) -> None:
+        self._monotonic = now()
+        self._wall = time.time()
+
+    def elapsed(self) -> float:
+        return max(now() - self._monotonic, time.time() - self._wall)
+
+
+def seconds(duration: Duration, minimum: float = 0) -> float:
+    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(value, int | float) and not isinstance(value, bool) and minimum <= value < 1e12:
+        return value
+    raise InvalidError(
+        f"Invalid duration {duration!r}: expected a timedelta or seconds, at least {minimum} s"
+    )
+
+
+def seconds_or_forever(duration: Duration | None) -> float:
+    return math.inf if duration is None else seconds(duration)
+
+
+def backoff(failure_count: int = 4) -> float:
+    """Return the pause before a retry. It stops growing after four failures."""
+    return jitter(0, min(0.25, 0.02 * 2 ** min(failure_count, 4)))

@@ -1,0 +1,150 @@
+"""Renews a lock, a lease or a job lease, and reports its loss before the server can end it.
+
+The server counts a TTL from when it receives a renewal, so the client counts from when it sent the
+last one that was acknowledged.
+"""
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+
+from .call import Limits
+from .clock import Instant, backoff, now
+from .connection import Connection
+from .errors import GoneError, UnavailableError
+from .failures import FaultTolerance, classified, timed_out
+from .runtime import Event
+
+# The share of a TTL that a holder relies on. The rest allows for clocks that differ in rate.
+_TRUSTED_SHARE = 0.9
+# Timers ignore a suspension of the machine, so the wall clock is checked this often.
+_CHECK_SECONDS = 1
+_LATE_COUNT_MAX = 20
+
+
+class Renewal:
+    """Renews after each third of a TTL.
+
+    With `outlasts_deadline`, it continues after it has reported a possible loss, because a cluster
+    that was down has ended nothing.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        renew: Callable[[Limits], Awaitable[object]],
+        ttl: float,
+        since: Instant,
+        *,
+        outlasts_deadline: bool = False,
+    ) -> None:
+        self.ended = Event()
+        self._connection = connection
+        self._renew = renew
+        self._ttl = ttl
+        self._since = since
+        self._latency = since.elapsed()
+        self._outlasts_deadline = outlasts_deadline
+        self._loss: Exception | None = None
+        # The failure of the last attempt, until a renewal succeeds.
+        self._failure: Exception | None = None
+        self._pid = os.getpid()
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a fork of the holder, and so must not release anything."""
+        return self._pid != os.getpid()
+
+    def remaining(self) -> float:
+        return max(0, self._ttl * _TRUSTED_SHARE - self._since.elapsed())
+
+    def loss(self) -> Exception | None:
+        """Return why the holder must stop. It reads the clock, so it is right after a pause too."""
+        if not self._loss and not self.ended.is_set and self.remaining() == 0:
+            error = UnavailableError("Cannot renew in time", {"code": "not_renewed"})
+            error.__cause__ = self._failure
+            # Without a failed attempt, the holder itself has kept the renewal from running.
+            kind = "unreachable" if self._failure else "timeout"
+            self._loss = classified(error, kind, self._connection.urls)
+            if not self._outlasts_deadline:
+                self.ended.set()
+        return self._loss
+
+    async def confirm(self) -> None:
+        """Renew at once if a slow response has left too little of the TTL certain."""
+        for _ in range(_LATE_COUNT_MAX):
+            if self._since.elapsed() <= self._ttl / 2:
+                return
+            await self._renew_within(self._connection.timeout)
+        raise timed_out("Responses are too slow for this TTL")
+
+    def start(self) -> None:
+        async def close() -> None:
+            self.stop(GoneError("The client is closed"))
+            task.cancel()
+
+        task = self._connection.runtime.spawn(self._run(close))
+
+    def stop(self, loss: Exception | None = None) -> None:
+        if not self.ended.is_set:
+            self._loss = self._loss or loss
+            self.ended.set()
+
+    async def wait_lost(self, timeout: float) -> bool:
+        deadline = now() + timeout
+        while not self.loss() and now() < deadline:
+            pause = min(_CHECK_SECONDS, self.remaining(), deadline - now())
+            await self._connection.runtime.wait(pause, self.ended)
+        return self.loss() is not None
+
+    async def _run(self, close: Callable[[], Awaitable[None]]) -> None:
+        connection = self._connection
+        tolerance = FaultTolerance(connection.timeout)
+        connection.local.closers[self] = close
+        try:
+            while not connection.shared.is_closed:
+                is_late = self.loss() is not None
+                if self.ended.is_set:
+                    return
+                pause = self._ttl / 3 - self._since.elapsed()
+                try:
+                    if pause <= 0:
+                        await self._renew_within(self._ttl if is_late else self.remaining())
+                        tolerance.reset()
+                except Exception as error:
+                    if not tolerance.tolerates(error):
+                        self.stop(error)
+                    pause = backoff()
+                await connection.runtime.wait(min(pause, _CHECK_SECONDS), self.ended)
+        finally:
+            self.stop(GoneError("The client or its event loop is closed"))
+            connection.local.closers.pop(self, None)
+
+    async def _renew_within(self, timeout: float) -> None:
+        def gives_up(error: Exception) -> bool:
+            self._failure = error
+            return self.ended.is_set
+
+        sent = Instant()
+        # Attempts are short, so that a frozen node leaves time for the others.
+        attempt = min(1, max(0.25, self._ttl / 10, 2 * self._latency))
+        await self._renew(Limits(now() + timeout, attempt, is_background=True, gives_up=gives_up))
+        self._since, self._latency, self._failure = sent, sent.elapsed(), None
+
+
+class Holding(ABC):
+    """What locks and leases have in common."""
+
+    @property
+    def lost(self) -> bool:
+        """True once it has ended or may be about to. Stop the work that it protects."""
+        return self._held().loss() is not None
+
+    @property
+    def remaining(self) -> timedelta:
+        """The time for which it cannot expire, even if no further renewal succeeds."""
+        return timedelta(seconds=0 if self.lost else self._held().remaining())
+
+    @abstractmethod
+    def _held(self) -> Renewal: ...

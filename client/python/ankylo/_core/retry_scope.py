@@ -1,0 +1,136 @@
+"""Keeps the retries of a write from being applied by a second cluster.
+
+Each attempt names a retry scope. A cluster in another scope returns the recorded result if it has
+one, and otherwise refuses. The write then moves to that scope only if no earlier attempt is in
+doubt. A write that knows no scope asks for one, and is not executed until it names it.
+"""
+
+import logging
+import math
+import re
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from .clock import now
+from .errors import AnkyloError, UnknownOutcomeError
+from .failures import classified, kind_of, traits_of
+
+_HEADER = "ankylo-retry-scope"
+# The scope of no cluster, in which a write can only get its recorded result.
+_NO_SCOPE = "0" * 24
+# A proxy may first have sent an attempt elsewhere, if a promotion overtakes it by more than this.
+_TRANSIT_SECONDS_MAX = 1
+# The age of a scope is the difference between the clocks of two nodes.
+_AGE_ERROR_SECONDS_MAX = 60
+_HIDDEN_SECONDS = 60
+_MOVE_COUNT_MAX = 4
+
+
+@dataclass
+class KnownScope:
+    """The scope in which the new writes of a token begin."""
+
+    token: str | None
+    id: str | None = None
+    # Until then, writes do not ask for a scope, because a proxy has removed it from a response.
+    hidden_until: float = -math.inf
+
+
+class _StatedScope(NamedTuple):
+    id: str
+    began_at: float
+    has_previous: bool
+
+
+class ScopedWrite:
+    """The attempts of one write."""
+
+    def __init__(self, known: KnownScope, url_count: int) -> None:
+        # The error with which the write ends, once a cluster has refused it while in doubt.
+        self.outcome: AnkyloError | None = None
+        self._known = known
+        self._scope = known.id
+        self._stated: _StatedScope | None = None
+        self._sent_at = 0.0
+        # When the first attempt that may have been applied was sent.
+        self._doubt_since = math.inf
+        self._move_count = 0
+        self._refusals_left = url_count
+
+    @property
+    def is_stranded(self) -> bool:
+        """Whether the last response came from a cluster that cannot know an attempt in doubt."""
+        return self._stated is not None and not self._may_move_to(self._stated)
+
+    def begin_attempt(self, headers: dict[str, str], preferences: list[str]) -> None:
+        self._sent_at = now()
+        self._stated = None
+        if self._scope:
+            headers[_HEADER] = self._scope
+        elif self._sent_at >= self._known.hidden_until:
+            preferences.append("retry-scope")
+
+    def received(self, headers: dict[str, str]) -> None:
+        if text := headers.get(_HEADER):
+            age = re.search(r"; age=(\d+)", text)
+            began_at = now() - int(age[1]) / 1000 if age else -math.inf
+            self._stated = _StatedScope(text.split(";")[0], began_at, "; previous=" in text)
+            self._known.id = self._stated.id
+
+    def failed(self, error: AnkyloError) -> bool:
+        """Return True if the write has changed its scope, and should be sent again at once."""
+        stated = self._stated
+        if isinstance(error, UnknownOutcomeError):
+            self._doubt_since = min(self._doubt_since, self._sent_at)
+            # The cluster may be gone. Writes that only ask for its scope can move to a successor.
+            if not error.problem.get("code"):
+                self._known.id = None
+        if stated is None:
+            if error.problem.get("status") != 428:
+                return False
+            self._known.hidden_until = now() + _HIDDEN_SECONDS
+            logging.getLogger("ankylo").warning(
+                "retry_scope_hidden: A proxy hides the response header Ankylo-Retry-Scope, "
+                "so a write that is retried on another cluster may be applied twice"
+            )
+        elif kind_of(error) != "wrongScope":
+            # Such a failure says nothing about an attempt on another cluster.
+            if traits_of(error).remedy != "retry" and self.is_stranded:
+                raise _unknown_outcome(error)
+            return False
+        elif not self._move_to(stated):
+            # Another URL may still lead to the original cluster.
+            self.outcome = _unknown_outcome(error)
+            self._refusals_left -= 1
+            if self._refusals_left < 0:
+                raise self.outcome
+            return False
+        self._move_count += 1
+        return self._move_count <= _MOVE_COUNT_MAX
+
+    def _move_to(self, stated: _StatedScope) -> bool:
+        if self._scope and stated.began_at > self._sent_at + _TRANSIT_SECONDS_MAX:
+            self._doubt_since = min(self._doubt_since, self._sent_at)
+        if self._may_move_to(stated):
+            self._scope = stated.id
+        elif self._scope is None:
+            self._scope = _NO_SCOPE
+        else:
+            return False
+        return True
+
+    def _may_move_to(self, stated: _StatedScope) -> bool:
+        if self._doubt_since == math.inf:
+            return True
+        # Only an older release executes a write without a scope. Its successor names no previous.
+        is_older = stated.began_at + _AGE_ERROR_SECONDS_MAX < self._doubt_since
+        return self._scope is None and (is_older or stated.has_previous)
+
+
+def _unknown_outcome(cause: AnkyloError) -> AnkyloError:
+    error = UnknownOutcomeError(
+        "The write may or may not have been applied: an attempt got no response, and the cluster "
+        "that responds now cannot know its outcome. Read the data before you repeat the write",
+        {"status": 504, "code": "outcome_unknown"},
+    )
+    return classified(error, "unreachable", cause._urls)

@@ -1,0 +1,39 @@
+"""Runs a coroutine on a clock that jumps to the next timer, with repeatable jitter."""
+
+import asyncio
+import random
+import selectors
+from unittest.mock import patch
+
+
+class _Selector(selectors.DefaultSelector):
+    now = 1000.0
+
+    def select(self, timeout=None):
+        assert timeout is not None and self.now < 3000, "The test waits forever"
+        self.now += timeout + 1e-6
+        return super().select(0)
+
+
+def run(coroutine):
+    selector = _Selector()
+    loop = asyncio.SelectorEventLoop(selector)
+    with (
+        patch("time.monotonic", lambda: selector.now),
+        patch("time.time", lambda: selector.now),
+        patch("random.SystemRandom.random", random.Random(1).random),
+    ):
+        try:
+            return loop.run_until_complete(coroutine)
+        finally:
+            while tasks := asyncio.all_tasks(loop):
+                for task in tasks:
+                    task.cancel()
+                loop.run_until_complete(asyncio.wait(tasks))
+            loop.run_until_complete(loop.shutdown_asyncgens())
+            loop.close()
+
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0.05)

@@ -1,0 +1,124 @@
+/**
+ * Checks and packages the Python client, and reports each test in `python/` as a test of its own.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import type { Outcome } from "../../deploy/release/programs.ts";
+import { packPython } from "../../deploy/release/python.ts";
+import { connect } from "../../client/mod.ts";
+import { withNode } from "../server/cli/harness.ts";
+import { codeOf } from "../support/manual_code.ts";
+import { isLongRun } from "../support/share.ts";
+import { withFolder } from "../support/temporary_folder.ts";
+import {
+  canUsePython,
+  installWheel,
+  programsIn,
+  python,
+  root,
+  version,
+} from "./python_environment.ts";
+
+const needsPython = { ignore: !isLongRun || !await canUsePython() };
+const testFolder = `${root}tests/client/python`;
+const checkout = programsIn(root, { PYTHONPATH: "client/python", PYTHONDONTWRITEBYTECODE: "1" });
+const token = "python-token-0123456789abcdefghijklm";
+
+Deno.test("Python: the packages have the version of deno.json, and are reproducible", () =>
+  withFolder(async (folder) => {
+    const build = async (): Promise<Uint8Array[]> =>
+      Object.values(await packPython(checkout, { folder, version })).map((path) =>
+        Deno.readFileSync(path)
+      );
+    deepEqual(await build(), await build());
+    await rejects(packPython(checkout, { folder, version: "0.0.1" }), /pyproject.toml has version/);
+  }));
+
+Deno.test(
+  "Python: setuptools builds the same wheel from the source archive",
+  needsPython,
+  () =>
+    withFolder(async (folder) => {
+      const programs = programsIn(folder);
+      const { wheel, source } = await packPython(programs, { folder, version });
+      await programs.run(["tar", "-xzf", source, "--strip-components=1"]);
+      const build = "from setuptools import build_meta; build_meta.build_wheel('dist')";
+      await programs.run([python, "-c", build]);
+      const rebuilt = wheel.replace(folder, "dist");
+      for (const [file, target] of [[wheel, "ours"], [rebuilt, "theirs"]]) {
+        await programs.run([python, "-m", "zipfile", "-e", file, target]);
+      }
+      const generated = ["-x", "RECORD", "-x", "WHEEL", "-x", "top_level.txt", "-I", "^Dynamic: "];
+      equal(await programs.run(["diff", "-r", ...generated, "ours", "theirs"]), "");
+    }),
+);
+
+Deno.test("Python: ruff accepts all code", needsPython, async () => {
+  await checkout.run([python, "-m", "ruff", "check"]);
+  await checkout.run([python, "-m", "ruff", "format", "--check"]);
+});
+
+Deno.test(
+  "Python: mypy --strict accepts the client and a program that uses it",
+  needsPython,
+  async () => {
+    const paths = ["client/python/ankylo", `${testFolder}/shop.py`];
+    await programsIn(root).run([
+      python,
+      "-m",
+      "mypy",
+      "--strict",
+      "--cache-dir=/dev/null",
+      ...paths,
+    ]);
+  },
+);
+
+Deno.test(
+  "Python: the guide's examples print what they show, and respect another client's lock",
+  needsPython,
+  () =>
+    withNode(async (_run, { url }) => {
+      const program = codeOf("python.md", "python").replaceAll("http://127.0.0.1:4512", url);
+      const shown = [...program.matchAll(/print\(.* {2}# (.*)/g)].map(([, line]) => line);
+      const run = (code: string): Promise<string> =>
+        checkout.run(["timeout", "120", python, "-c", code]);
+      equal(await run(program), shown.join("\n"));
+      await using db = connect(url);
+      const rival =
+        `import ankylo; print(ankylo.Client("${url}").lock("l").acquire(blocking=False))`;
+      equal(await db.lock("l", () => run(rival)), "False");
+    }),
+);
+
+let suite: Promise<Outcome> | undefined;
+
+/** Runs all Python tests from the installed wheel, in one process and on one node. */
+async function runSuite(): Promise<Outcome> {
+  let outcome: Outcome | undefined;
+  await withNode(async (_run, { url }, folder) => {
+    const command = ["timeout", "600", await installWheel(folder), "-B", "-m", "unittest"];
+    outcome = await programsIn(folder, { ANKYLO_TEST_URL: url, ANKYLO_TEST_TOKEN: token })
+      .attempt([...command, "discover", "--verbose", "--buffer", "-s", testFolder]);
+  }, { accessToken: token, shards: "2" });
+  ok(outcome);
+  return outcome;
+}
+
+Deno.test("Python: the installed wheel passes its tests", needsPython, async () => {
+  const { isSuccess, stderr } = await (suite ??= runSuite());
+  ok(isSuccess, stderr.replaceAll(/^.* ok\n/gm, ""));
+});
+
+for (const file of readdirSync(testFolder).filter((name) => /^test_.*\.py$/.test(name)).sort()) {
+  for (
+    const [, name] of Deno.readTextFileSync(`${testFolder}/${file}`).matchAll(/def (test_\w+)/g)
+  ) {
+    Deno.test(`Python: ${file} ${name}`, needsPython, async () => {
+      const { stderr } = await (suite ??= runSuite());
+      match(new RegExp(`${name} \\(.*`).exec(stderr)?.[0] ?? "not run", /^\w+ \S+ \.\.\. ok$/);
+    });
+  }
+}
