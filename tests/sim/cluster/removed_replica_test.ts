@@ -1,4 +1,5 @@
 import { equal, ok } from "node:assert/strict";
+import type { Node } from "../../../server/node/mod.ts";
 import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { identityOf, text } from "./cluster_clients.ts";
 import { Traffic } from "./dense/traffic.ts";
@@ -32,14 +33,17 @@ Deno.test("requests that wait for a replica's log continue elsewhere once it is 
       return isOwn && (scheduler.nowMs < isolatedUntilMs || name === "append") ? 10 * requestMs : 0;
     });
   const memberThat = (leads: boolean | undefined): SimMember =>
-    members.find((member) => leadsShardOf(member, key) === leads)!;
+    members.filter((member) => leadsShardOf(member, key) === leads)[0];
   const remove = async (member: SimMember, waiting: Promise<unknown>[]): Promise<void> => {
     let isAnswered = false;
     Promise.race(waiting).catch(() => {}).then(() => isAnswered = true);
     await scheduler.run(5_000);
     ok(!isAnswered);
     const move = { shard: shardOf(member), from: member.name, to: memberThat(undefined).name };
-    const moving = member.node!.cluster.run({ kind: "move", ...move }, member.deadline(requestMs));
+    const moving = nodeOf(member).cluster.run(
+      { kind: "move", ...move },
+      member.deadline(requestMs),
+    );
     ok((await scheduler.until(moving)).isDone);
     for (let count = 0; leadsShardOf(member, key) !== undefined; count++) {
       ok(count < 300, "The replica stays");
@@ -48,7 +52,7 @@ Deno.test("requests that wait for a replica's log continue elsewhere once it is 
     await scheduler.until(Promise.all(waiting), responseMsMax);
   };
   const put = (member: SimMember, count: number): Promise<{ readonly outcome: string }> =>
-    member.node!.database.run(
+    nodeOf(member).database.run(
       { kind: "put", key, value: text(String(count)) },
       { ...member.deadline(requestMs), request: identityOf({ id: 1, count }) },
     );
@@ -57,7 +61,7 @@ Deno.test("requests that wait for a replica's log continue elsewhere once it is 
     const follower = memberThat(false);
     using _ = stall(follower);
     await scheduler.until(put(memberThat(true), 1));
-    const { database } = follower.node!;
+    const { database } = nodeOf(follower);
     const one = database.get(key, follower.deadline(requestMs));
     const many = database.getMany([key, "a", "b", "c"], follower.deadline(requestMs));
     await remove(follower, [one, many]);
@@ -73,7 +77,12 @@ Deno.test("requests that wait for a replica's log continue elsewhere once it is 
   equal((await written).outcome, "committed");
 });
 
-function shardOf({ node }: SimMember): number {
-  const { shardMap } = node!.cluster;
+function nodeOf({ node }: SimMember): Node {
+  ok(node !== undefined);
+  return node;
+}
+
+function shardOf(member: SimMember): number {
+  const { shardMap } = nodeOf(member).cluster;
   return shardMap.idOf(shardMap.shardOf(key));
 }
