@@ -301,7 +301,8 @@ export class Connection {
           signal: late.signal,
         });
         const role = this.#primary && answer.headers.get("ankylo-role");
-        if (primary && role) {
+        // The data of a rehearsal is not merely stale, so it must not serve bounded or eventual reads either.
+        if (primary ? role : role === "rehearsal" && !request.url && /consistency=/.test(path)) {
           await this.#checkSecondary(answer, { url, request, signal: late.signal });
         } else if (primary && answer.ok) {
           this.#foundPrimary(url);
@@ -427,7 +428,7 @@ export class Connection {
     this.routing.moveTo(url);
   }
 
-  /** Discards the response of a standby or a former primary, if another URL may be the primary. @throws {AnkyloError} */
+  /** Discards the response of a cluster that states a role, if another URL may be the primary. @throws {AnkyloError} */
   async #checkSecondary(
     response: Response,
     { url, request, signal }: {
@@ -451,11 +452,11 @@ export class Connection {
     // So does that of an admin request, which would have been refused unless it had begun on a primary.
     if (ok && request.path.startsWith("/v1/admin/") && (request.method ?? "GET") !== "GET") return;
     response.body?.cancel().catch(() => {});
-    const isStandby = response.headers.get("ankylo-role") === "standby";
+    const role = response.headers.get("ankylo-role");
     throw errorOf({
       status: 503,
-      code: isStandby ? "standby" : "read_only",
-      detail: `Cannot reach the primary: ${url} is a ${isStandby ? "standby" : "former primary"}`,
+      code: role === "former-primary" ? "read_only" : "standby",
+      detail: `Cannot reach the primary: ${url} is a ${role?.replace("-", " ")}`,
       retryable: true,
     });
   }

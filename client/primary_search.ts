@@ -25,7 +25,7 @@ const possibleMs = 500;
 
 /** The routes whose data the primary owns. The others are about the node or cluster that is asked. */
 const primaryPaths =
-  /^\/v1\/(kv|batch|txn|history|watch|queues?|leases|conflicts|admin\/(indexes|partitions|retention|tokens|quotas|links|conflicts))\b/;
+  /^\/v1\/(kv|batch|txn|history|watch|queues?|leases|conflicts|admin\/(indexes|partitions|retention|tokens|quotas|links|conflicts|archive|backups|backup-policy|restore-points))\b/;
 
 /** Tells whether a request is for the primary. Bounded and eventual reads are not. */
 export function needsPrimary(path: string): boolean {
@@ -34,7 +34,7 @@ export function needsPrimary(path: string): boolean {
 
 /** What one client knows of the roles of its URLs. */
 export class PrimarySearch {
-  /** True if all URLs are known to lead to standbys or former primaries. */
+  /** True if all URLs are known to lead to standbys, former primaries or rehearsals. */
   isAbsent = false;
   /** Set once a primary has served a request. */
   hasSeenPrimary = false;

@@ -164,7 +164,6 @@ export class ScopedWrite {
     }
     if (this.#mayMoveTo(stated)) {
       // An attempt without a scope stays in doubt: an older node of this cluster may have executed it.
-      if (this.#scope !== undefined) this.#doubt = undefined;
       this.#scope = stated.id;
     } else if (this.#scope === undefined) {
       this.#scope = noScope;
@@ -179,12 +178,11 @@ export class ScopedWrite {
 
   #mayMoveTo({ beganAt, previous }: StatedScope): boolean {
     if (this.#doubt === undefined) return true;
-    const { firstSentAt, isRefused } = this.#doubt;
-    const isOlder = beganAt + (isRefused ? 0 : ageErrorMsMax) < firstSentAt;
+    // Even a refused connection proves nothing, since `fetch` may have sent the request twice.
+    if (this.#scope !== undefined) return false;
     // Only an older release executes a write without a scope, and its successor names no previous scope.
-    if (this.#scope === undefined) return isOlder || previous !== undefined;
-    // A refusal alone proves nothing, since `fetch` may have sent the request twice. But this cluster had taken over.
-    return isRefused && isOlder && previous === this.#scope;
+    const { firstSentAt, isRefused } = this.#doubt;
+    return previous !== undefined || beganAt + (isRefused ? 0 : ageErrorMsMax) < firstSentAt;
   }
 }
 

@@ -8,7 +8,7 @@ import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
-import { isSecondary, notPrimaryError } from "../wire/roles.ts";
+import { outcomeOf, roleRefusal } from "../node/mod.ts";
 import { type Method, unimplemented } from "./call.ts";
 import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
 import { currentRevision } from "./snapshot.ts";
@@ -125,8 +125,10 @@ export async function probe(
     const deadlineMs = startedAtMs + probeMs;
     const revision = await currentRevision({ database, deadlineMs });
     let { role } = database;
-    if (role.name === "unconfirmed") role = await database.confirmRole({ deadlineMs });
-    return { revision, failure: isSecondary(role) ? notPrimaryError(role).message : undefined };
+    if (outcomeOf(role, "etcdHealth") === "confirm") {
+      role = await database.confirmRole({ deadlineMs });
+    }
+    return { revision, failure: roleRefusal(role, "etcdHealth")?.message };
   } catch (error) {
     const { problem, isOurs } = problemOf(error);
     if (isOurs) throw error;

@@ -4,7 +4,7 @@
  * @module
  */
 import { traits } from "../middleware/route_traits.ts";
-import { isSecondary } from "../wire/roles.ts";
+import { roleRefusal } from "../node/mod.ts";
 import type { Call, Method } from "./call.ts";
 import { probe } from "./cluster.ts";
 import { Grpc, statusError } from "./errors.ts";
@@ -52,7 +52,7 @@ export function healthMethods(monitor: LeaderMonitor, limits: StreamLimits): rea
       };
       const update = (): void => {
         const isServing = !monitor.lacks("all") &&
-          !isSecondary(call.exchange.context.database.role);
+          roleRefusal(call.exchange.context.database.role, "etcdHealth") === undefined;
         report(isServing ? ServingStatus.serving : ServingStatus.notServing);
       };
       return stream.open<HealthCheckRequest>("HealthCheckRequest", ({ service }) => {

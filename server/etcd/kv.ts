@@ -17,7 +17,7 @@ import type {
   TxnRequest,
 } from "./requests.ts";
 import { RequestStore } from "./request_store.ts";
-import { checkPrimary } from "./roles.ts";
+import { checkRole } from "../wire/roles.ts";
 import { isSerializable } from "./serializable.ts";
 import { putOneKey, readOneKey } from "./single_key.ts";
 import {
@@ -147,7 +147,7 @@ async function run(
     return headers.of(revision);
   };
   if (!isSerializable(txn)) {
-    checkPrimary(exchange);
+    checkRole(exchange, "etcdCall");
     const response = await runTxn(txn, store, headerOf);
     exchange.hasOnlyRead = store.committedAt === undefined;
     return response;

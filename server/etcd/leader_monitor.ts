@@ -9,9 +9,8 @@
  */
 import { PeriodicTask } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
-import { ShardError } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
-import { isSecondary } from "../wire/roles.ts";
+import { roleRefusal, ShardError } from "../node/mod.ts";
 import { type Call, callMsDefault, type LeaderNeed } from "./call.ts";
 import { noLeaderError } from "./errors.ts";
 
@@ -106,8 +105,9 @@ export class LeaderMonitor {
     const isFailing = cluster.leaderless !== undefined && !await this.#canRead();
     this.#failingSinceMs = isFailing ? this.#failingSinceMs ?? startMs : undefined;
     this.#isLeaderless = clock.monotonicMs() - (this.#failingSinceMs ?? Infinity) >= electionMs;
-    const hasNewRole = this.#wasSecondary !== isSecondary(this.#context.database.role);
-    if (hasNewRole) this.#wasSecondary = !this.#wasSecondary;
+    const isSecondary = roleRefusal(this.#context.database.role, "etcdHealth") !== undefined;
+    const hasNewRole = this.#wasSecondary !== isSecondary;
+    this.#wasSecondary = isSecondary;
     if (hasNewRole || wasLeaderless || this.#isLeaderless) {
       this.#observers.forEach((observer) => observer());
     }

@@ -6,22 +6,18 @@
  */
 import type { Exchange } from "../middleware/exchange.ts";
 import type { ProblemBody } from "../wire/errors.ts";
-import { isSecondary, notPrimaryError } from "../wire/roles.ts";
+import { roleRefusal } from "../node/mod.ts";
 import { Grpc, type Status } from "./errors.ts";
 
 /** Go's client repeats a Put, a DeleteRange or a Txn, even one that only reads, after this exact text. */
 const notSent: Status = [Grpc.unavailable, "there is no connection available"];
 
-/** @throws {RequestError} on a standby or a former primary. */
-export function checkPrimary({ role }: Exchange): void {
-  if (isSecondary(role)) throw notPrimaryError(role);
-}
-
 /** Rewords a refusal for the cluster's role, so that Go's client sends the call to its next endpoint. */
 export function asRedirect(exchange: Exchange, problem: ProblemBody): ProblemBody {
   const isRefused = problem.code === "standby" || problem.code === "read_only";
   // A large range is deleted in several commits.
-  const hasNoEffect = isSecondary(exchange.role) || !exchange.path.endsWith("/DeleteRange");
+  const hasNoEffect = roleRefusal(exchange.role, "etcdCall") !== undefined ||
+    !exchange.path.endsWith("/DeleteRange");
   const isGoClient = exchange.header("client-api-version") !== null;
   return isRefused && hasNoEffect && isGoClient ? { ...problem, grpcStatus: notSent } : problem;
 }

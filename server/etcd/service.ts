@@ -31,7 +31,8 @@ import { kvMethods } from "./kv.ts";
 import { LeaderMonitor } from "./leader_monitor.ts";
 import { keepAliveMethod, leaseMethods } from "./leases.ts";
 import { electionMethods, lockMethods } from "./locks.ts";
-import { asRedirect, checkPrimary } from "./roles.ts";
+import { checkRole } from "../wire/roles.ts";
+import { asRedirect } from "./roles.ts";
 import { StreamLimits } from "./stream_limits.ts";
 import { watchMethod } from "./watch.ts";
 
@@ -133,7 +134,7 @@ function routeOf(
     hidesRole: true,
     handle(exchange) {
       const call = new Call(exchange, headers);
-      if (!isLocal && !mayBeSerializable) checkPrimary(exchange);
+      if (!isLocal) checkRole(exchange, mayBeSerializable ? "etcdStaleRead" : "etcdCall");
       monitor.admit(call, needs);
       const response = method.handle(call);
       return response instanceof Promise && lifetime === undefined && !isLocal

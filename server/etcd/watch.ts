@@ -14,7 +14,7 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import { PreviousValues } from "../http/previous_values.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { pause, ShardError, type WatchEvent } from "../node/mod.ts";
-import { problemOf, RequestError } from "../wire/errors.ts";
+import { problemOf } from "../wire/errors.ts";
 import { type Call, callMsDefault, type Method } from "./call.ts";
 import { noLeaderError, statusOf } from "./errors.ts";
 import { LargeWatchResponse } from "./large_watch_response.ts";
@@ -90,9 +90,6 @@ export function watchMethod(monitor: LeaderMonitor, limits: StreamLimits): Metho
     needs: "all",
     lifetime: "stream",
     handle(call) {
-      if (call.exchange.context.database.isStill === true) {
-        throw new RequestError("standby", "Cannot watch: the cluster is a standby");
-      }
       return new WatchStream(call, limits).open(monitor);
     },
   };

@@ -6,6 +6,7 @@
 import type { ArchiveState } from "../node/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
+import { checkRole } from "../wire/roles.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
 import { forwardedHeader } from "./passed_requests.ts";
 import type { Proxy } from "./proxy.ts";
@@ -33,6 +34,7 @@ export class Archivers {
     answer: (archive: ArchiveState) => Response | Promise<Response>,
   ): Promise<Response> {
     const { context } = exchange;
+    checkRole(exchange, "forPrimary");
     // Right after a start nobody has the place yet.
     await context.node.archives.claimed({ deadlineMs: exchange.deadlineMs - graceMs });
     const archive = chosen(context, target);

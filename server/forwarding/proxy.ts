@@ -31,7 +31,7 @@ import { operationCountOf, type RouteTraits } from "../middleware/route_traits.t
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
-import { roleHeader } from "../wire/roles.ts";
+import { isRoleRefusal, roleHeader } from "../wire/roles.ts";
 import { percentDecode } from "../wire/url.ts";
 import { DataNodes } from "./data_nodes.ts";
 import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
@@ -254,9 +254,11 @@ export class Proxy {
       const isTimed = traits.isLatencyProbe && (answer.ok || answer.status === 404);
       if (isTimed && waitMsIn(exchange.query) === 0) this.#nodes.answered(node, sentAtMs);
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
+      exchange.isRefusedElsewhere = !isInDoubt && answer.status === 503 &&
+        await isClusterRefusal(answer);
       const isFinal = isInDoubt
         ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
-        : answer.status !== 503 || isLate || await isClusterRefusal(answer);
+        : answer.status !== 503 || isLate || exchange.isRefusedElsewhere;
       if (isFinal) return answer;
       if (traits.isLongPoll) {
         passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
@@ -277,9 +279,8 @@ export class Proxy {
 /** Tells whether the other nodes would refuse too. The client then needs its time to find the primary. */
 async function isClusterRefusal(response: Response): Promise<boolean> {
   const code = (await response.clone().json().catch(() => undefined))?.code;
-  return code === undefined
-    ? response.headers.has(roleHeader)
-    : code === "standby" || code === "read_only" || code === "retry_scope_changed";
+  // The errors of the etcd port have no such code.
+  return typeof code === "string" ? isRoleRefusal(code) : response.headers.has(roleHeader);
 }
 
 /** Waits for an answer, but no longer than the secret of its caller counts on this node. */

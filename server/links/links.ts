@@ -53,8 +53,8 @@ export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
   mayHaveLinks(): boolean;
   /** On the leader of the first shard: resolves once it has applied all that was acknowledged. */
   catchUp(options: Deadline): Promise<unknown>;
-  /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
-  standbyReason(): string | undefined;
+  /** Returns an error while the cluster's role rules out links. */
+  refusal(): ShardError | undefined;
 }
 
 type Order =
@@ -148,7 +148,7 @@ export class Links implements LinkAdmin {
 
   /** Returns true if the state must be checked again. */
   #reconcile(): boolean {
-    const { first, hasLinks, standbyReason } = this.#config;
+    const { first, hasLinks, refusal } = this.#config;
     const group = this.#task.isStopped ? undefined : first();
     if (this.#observed?.group !== group) {
       this.#observed?.stop?.();
@@ -159,7 +159,7 @@ export class Links implements LinkAdmin {
       };
       this.#observed = { group, stop: group?.observe({ roleChanged }) };
     }
-    const isWanted = this.#isLeading && standbyReason() === undefined;
+    const isWanted = this.#isLeading && refusal() === undefined;
     if (!isWanted) {
       this.#working?.ending.abort();
       this.#working = undefined;
@@ -221,11 +221,11 @@ export class Links implements LinkAdmin {
   }
 
   async #obey(order: Order, options: Deadline): Promise<Outcome> {
-    const { hasLinks, catchUp, standbyReason } = this.#config;
-    if (order.kind === "list" && standbyReason() === undefined && !hasLinks()) {
+    const { hasLinks, catchUp, refusal } = this.#config;
+    if (order.kind === "list" && refusal() === undefined && !hasLinks()) {
       await catchUp(options);
     }
-    if (order.kind === "list" && (standbyReason() !== undefined || !hasLinks())) {
+    if (order.kind === "list" && (refusal() !== undefined || !hasLinks())) {
       return { value: noLinks };
     }
     try {
@@ -243,7 +243,7 @@ export class Links implements LinkAdmin {
   }
 
   async #answer(message: Uint8Array, signal = new AbortController().signal): Promise<Uint8Array> {
-    if (this.#config.standbyReason() !== undefined) {
+    if (this.#config.refusal() !== undefined) {
       const detail = "Cannot link: the peer is a standby";
       return encodeMessage({ refusal: { reason: "standby", detail } });
     }
@@ -256,8 +256,8 @@ export class Links implements LinkAdmin {
   }
 
   async #run<Value>(call: (orders: Orders) => Promise<Value>): Promise<Value> {
-    const reason = this.#config.standbyReason();
-    if (reason !== undefined) throw new ShardError("standby", `Cannot use links: ${reason}`);
+    const refusal = this.#config.refusal();
+    if (refusal !== undefined) throw refusal;
     if (!this.#isLeading) throw new ShardError("no_leader", "Cannot use links: there is no leader");
     try {
       return await this.#track(call(this.#begin()));

@@ -120,6 +120,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   role: ServingRole = primaryRole;
   /** Set if the response is that of another node. */
   isAnsweredElsewhere = false;
+  /** Set if that node has refused the request for the cluster's role. */
+  isRefusedElsewhere = false;
   /** Set once the request is let in. */
   caller: Caller = stranger;
   /** Form of the answer. */

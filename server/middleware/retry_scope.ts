@@ -8,6 +8,9 @@
  * A client that knows no scope sends `Prefer: retry-scope` instead. Older releases ignore that, and already allow it
  * in cross-origin requests.
  *
+ * A client checks the role of a 428 before it adopts the scope, but adopts that of a 5xx at once. A rehearsal therefore
+ * responds with 428 to every other scope, and states its own in no other response.
+ *
  * @module
  */
 import { crc32 } from "node:zlib";
@@ -47,12 +50,16 @@ export function checkRetryScope(exchange: Exchange): void {
   });
 }
 
-/** Tells whether a write only asks for the scope. A read-only cluster has none, and refuses the write as usual. */
+/** Tells whether a write gets the scope instead of a result. A read-only cluster has none, and refuses as usual. */
 export function isScopeDiscovery(route: RouteDescription, exchange: Exchange): boolean {
-  return route.method !== "GET" && asks(exchange) && exchange.header(header) === null &&
-    exchange.header("idempotency-key") !== null &&
-    route.headers?.includes("Idempotency-Key") === true &&
-    exchange.context.database.retryScope !== undefined;
+  if (route.method === "GET") return false;
+  const requested = requestedScope(exchange);
+  if (requested === undefined || exchange.header("idempotency-key") === null) return false;
+  const { database } = exchange.context;
+  const { retryScope } = database;
+  if (retryScope === undefined || retryScope.id === requested) return false;
+  return database.role.name === "rehearsal" ||
+    (exchange.header(header) === null && route.headers?.includes("Idempotency-Key") === true);
 }
 
 /** Responds to such a write without executing it. */
@@ -83,6 +90,7 @@ export function stateRetryScope(exchange: Exchange, response: Response): void {
   const { database } = exchange.context;
   const { retryScope } = database;
   if (retryScope === undefined || retryScope.id === requested) return;
+  if (database.role.name === "rehearsal" && response.status !== 428) return;
   // A restore into a directory begins a scope without a promotion.
   const { id, previous, since = database.abandoned?.before } = retryScope;
   const age = since

@@ -39,7 +39,7 @@ export const responseHeaders = {
   "Ankylo-Stored-Type": "The stored media type, if charset=utf-8 was added to Content-Type",
   "Ankylo-Cut": "true if the results were filtered by the token's permissions",
   "Ankylo-Retry-Scope": "The retry scope, if a write has asked for it or has named another",
-  "Ankylo-Role": "standby or former-primary; a primary omits it",
+  "Ankylo-Role": "standby, former-primary or rehearsal; a primary omits it",
   "Ankylo-Warning": "A likely mistake, as CODE: TEXT; may be repeated",
   "Preference-Applied": "return=representation if the body is the new document",
   "Location": "Path at which to poll the job",

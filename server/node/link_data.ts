@@ -9,6 +9,8 @@ import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { roleRefusal } from "../../sharding/shard/api/role_table.ts";
+import { servingRoleOf } from "./role_tracker.ts";
 import type { NodeParts } from "./opening.ts";
 import type { NodeConfig } from "./node_config.ts";
 
@@ -58,7 +60,7 @@ export function openLinks(
   opened: AsyncDisposableStack,
 ): Links {
   const { parts, database, reads, holds, clock, logger, options } = config;
-  const { router, calls, control, holdsData, standby, identity, stopping } = parts;
+  const { router, calls, control, holdsData, identity, stopping } = parts;
   const local = () => router.isPlaced ? router.placed.shards[0]?.local : parts.shards.at(0);
   const telling = new Set<Promise<unknown>>();
   const links = new Links({
@@ -93,12 +95,7 @@ export function openLinks(
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
-    standbyReason: () => {
-      const { role, replays, runsJobs, successor } = parts.role();
-      if (replays) return standby?.reason ?? "it is a standby";
-      const cause = role === "fenced" ? "failover" : "switchover";
-      return runsJobs ? undefined : `the cluster is read-only after a ${cause} to ${successor}`;
-    },
+    refusal: () => roleRefusal(servingRoleOf(parts), "link"),
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };
       const deadlineMs = clock.monotonicMs() + eventMsMax;

@@ -29,20 +29,27 @@ export class RoleTracker implements RoleSource {
     this.#parts = parts;
   }
 
-  get role(): ServingRole {
+  get recordedRole(): ServingRole {
     const parts = this.#parts;
     const recorded = parts.role();
     if (recorded !== this.#recorded) {
       const { switchover, demotionId = 0 } = parts.machine.state;
       this.#knownFenceId = Math.max(this.#knownFenceId, switchover?.id ?? 0, demotionId);
       this.#recorded = recorded;
-      this.#derived = this.#derive(recorded);
+      this.#derived = servingRoleOf(parts);
     }
-    if (recorded.ownsTimeline && parts.fencing.isChecking) return unconfirmedRole;
-    if (recorded.replays && this.#hasShardOutsideReplay) return changingRole;
-    if (!recorded.ownsTimeline || !parts.holdsData) return this.#derived;
+    return this.#derived;
+  }
+
+  get role(): ServingRole {
+    const parts = this.#parts;
+    const { recordedRole } = this;
+    const { ownsTimeline, replays } = parts.role();
+    if (ownsTimeline && parts.fencing.isChecking) return unconfirmedRole;
+    if (replays && this.#hasShardOutsideReplay) return changingRole;
+    if (!ownsTimeline || !parts.holdsData) return recordedRole;
     if (parts.router.replica.isFollowing) return changingRole;
-    return this.#fenceId > this.#knownFenceId ? unconfirmedRole : this.#derived;
+    return this.#fenceId > this.#knownFenceId ? unconfirmedRole : recordedRole;
   }
 
   async confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole> {
@@ -68,16 +75,34 @@ export class RoleTracker implements RoleSource {
     for (const { replica } of shards) id = Math.max(id, replica.tenure.writeFence?.id ?? 0);
     return id;
   }
+}
 
-  #derive({ role, ownsTimeline, replays, successor }: ClusterRole): ServingRole {
-    if (ownsTimeline) return role === "primary" ? primaryRole : unconfirmedRole;
-    if (role === "rehearsal") return primaryRole;
-    if (replays) return { name: "standby", successor };
-    if (role === "fenced") {
-      const lastVersion = this.#parts.fencing.view.failover?.version ?? 0;
+/** Translates the role in a node's meta state into the one that its clients see. */
+export function servingRoleOf(parts: NodeParts): ServingRole {
+  const { role, successor } = parts.role();
+  const { standby, switchover } = parts.machine.state;
+  switch (role) {
+    case "primary":
+      return primaryRole;
+    case "pausing":
+    case "resuming":
+      return { name: "unconfirmed", successor };
+    case "paused":
+      return { name: "paused", successor };
+    case "standby":
+      return { name: "standby", successor, reason: parts.standby?.reason };
+    case "promoting":
+    case "restoring":
+      return { name: "standby", reason: parts.standby?.reason };
+    case "demoted": {
+      const lastVersion = switchover?.lastVersion ?? 0;
+      return { name: "former-primary", successor, lastVersion, hasDiverged: false };
+    }
+    case "fenced": {
+      const lastVersion = parts.fencing.view.failover?.version ?? 0;
       return { name: "former-primary", successor, lastVersion, hasDiverged: true };
     }
-    const lastVersion = this.#parts.machine.state.switchover?.lastVersion ?? 0;
-    return { name: "former-primary", successor, lastVersion, hasDiverged: false };
+    case "rehearsal":
+      return { name: "rehearsal", servesEtcd: standby?.promotion?.servesEtcd === true };
   }
 }

@@ -1,12 +1,6 @@
 /**
- * Keeps a cluster that is not the primary from passing its data off as current.
- *
- * | Read                     | Standby               | Former primary                 |
- * | ------------------------ | --------------------- | ------------------------------ |
- * | linearizable             | served, with its role | refused                        |
- * | linearizable, etcd port  | refused               | refused                        |
- * | bounded                  | served                | served while within the bound  |
- * | with a newer session     | waits for the replay  | refused                        |
+ * Applies the role table (`sharding/shard/api/role_table.ts`) to requests, so that a cluster which is not the primary
+ * never passes its data off as current.
  *
  * The role is checked again after the read, because a lagging node may learn of a switchover only by reading.
  *
@@ -14,9 +8,16 @@
  */
 import type { Exchange } from "../middleware/exchange.ts";
 import type { RouteDescription } from "../middleware/route.ts";
-import { type ServingRole, ShardError } from "../node/mod.ts";
+import {
+  describeRole,
+  outcomeOf,
+  type RequestKind,
+  roleRefusal,
+  type ServingRole,
+  ShardError,
+} from "../node/mod.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
-import { isSecondary, notPrimaryError, roleHeader, type SecondaryRole } from "../wire/roles.ts";
+import { checkRole, isSecondary, roleHeader, type SecondaryRole } from "../wire/roles.ts";
 import { versionstampText } from "../wire/times.ts";
 
 type FormerPrimary = Extract<ServingRole, { name: "former-primary" }>;
@@ -33,14 +34,8 @@ export function admitOnSecondary(
   role: SecondaryRole,
 ): Promise<void> | undefined {
   if (route.access === "open") return undefined;
-  const isLocalChange = role.successor !== undefined && route.method !== "GET" &&
-    route.path.startsWith("/v1/admin/tokens");
-  if (role.name === "former-primary" || isLocalChange) {
-    const text = "This cluster is no longer the primary. Its data may be stale, and a " +
-      `token revoked here stays valid on its successor ${role.successor}`;
-    exchange.warn("former_primary", text);
-  }
-  if (prefersPrimary.test(exchange.header("prefer") ?? "")) throw notPrimaryError(role);
+  warnOfSuccessor(route, exchange, role);
+  if (prefersPrimary.test(exchange.header("prefer") ?? "")) checkRole(exchange, "forPrimary");
   if (role.name !== "standby" || exchange.givenSession === 0 || !servesData(route)) {
     return undefined;
   }
@@ -60,9 +55,9 @@ export async function roleRefusalOf(
   const showsData = dataDependentStatuses.includes(status) ||
     (status < 400 && (exchange.isRead || exchange.hasOnlyRead));
   if (!showsData || !servesData(route)) return undefined;
-  const isEventual = exchange.stalenessMsMax === Infinity;
+  const kind = readKindOf(route, exchange);
   let { role } = database;
-  if (role.name === "unconfirmed" && !(isEventual && exchange.givenSession === 0)) {
+  if (outcomeOf(role, kind) === "confirm") {
     try {
       role = await database.confirmRole({ deadlineMs });
     } catch (error) {
@@ -74,20 +69,21 @@ export async function roleRefusalOf(
   if (before.name === "former-primary" || !isSecondary(role)) role = before;
   if (!isSecondary(role)) return undefined;
   exchange.role = role;
+  const refusal = roleRefusal(role, kind);
+  if (refusal !== undefined || role.name === "rehearsal") return refusal;
   if (role.name === "former-primary") {
-    if (!isValidOn(role, exchange)) return notPrimaryError(role);
+    if (!isValidOn(role, exchange)) return new RequestError("read_only", describeRole(role));
     // Its later versions say nothing about the successor's data, and would have the next read here refused.
     if (exchange.response.sessionVersion > sessionMaxOn(role)) {
       response.headers.set("ankylo-session", versionstampText(sessionMaxOn(role)));
     }
     return undefined;
   }
+  // A read that names a version must have waited for its replay, which it does only if the role was settled.
   const hasSkippedReplay = (exchange.givenSession !== 0 || namesVersion.test(exchange.query)) &&
     status !== 410 &&
     (before.name !== "standby" || before.isChanging === true || role.isChanging === true);
-  return hasSkippedReplay || (route.hidesRole === true && !isEventual)
-    ? notPrimaryError(role)
-    : undefined;
+  return hasSkippedReplay ? new RequestError("standby", describeRole(role)) : undefined;
 }
 
 /**
@@ -101,10 +97,26 @@ export function withRolePreference(exchange: Exchange, problem: ProblemBody): Pr
     : problem;
 }
 
-/** Adds the role to a response of a standby or a former primary. */
+/** Adds the role to a response of a cluster that is not the primary. */
 export function stateRole(exchange: Exchange, response: Response): void {
   const role = isSecondary(exchange.role) ? exchange.role : exchange.context.database.role;
   if (isSecondary(role)) response.headers.set(roleHeader, role.name);
+}
+
+function readKindOf({ hidesRole }: RouteDescription, exchange: Exchange): RequestKind {
+  const isStale = exchange.stalenessMsMax === Infinity && exchange.givenSession === 0;
+  if (hidesRole === true) return isStale ? "etcdStaleRead" : "etcdCall";
+  return isStale ? "staleRead" : "read";
+}
+
+function warnOfSuccessor(route: RouteDescription, exchange: Exchange, role: SecondaryRole): void {
+  if (role.name === "rehearsal") return;
+  const changesTokens = role.successor !== undefined && route.method !== "GET" &&
+    route.path.startsWith("/v1/admin/tokens");
+  if (role.name !== "former-primary" && !changesTokens) return;
+  const text = "This cluster is no longer the primary. Its data may be stale, and a " +
+    `token revoked here stays valid on its successor ${role.successor}`;
+  exchange.warn("former_primary", text);
 }
 
 /** Admin routes describe the cluster that they are sent to, whatever its role. */
@@ -123,6 +135,7 @@ async function awaitSession({ context, givenSession, deadlineMs }: Exchange): Pr
   }
 }
 
+/** Decides the outcome `bounded`. */
 function isValidOn(role: FormerPrimary, exchange: Exchange): boolean {
   const { context, cursor, givenSession, stalenessMsMax, query, response } = exchange;
   if (givenSession > sessionMaxOn(role)) return false;

@@ -9,6 +9,7 @@ import { QueueCounts } from "./queue_counts.ts";
 /** Counters by group. In `/metrics`, the group is the first word of the name. */
 export class RequestCounts {
   readonly http = { rateRefusedCount: 0 };
+  readonly role = { refusalCount: 0 };
   readonly admission = {
     /** Waits in a queue that have ended, and their total time. */
     waitCount: 0,

@@ -45,6 +45,7 @@ import {
   type Watch,
   type WatchRequest,
 } from "../node/mod.ts";
+import { isSecondary } from "../wire/roles.ts";
 import { type Clock, invariant } from "../../storage/env/mod.ts";
 import type { WorkerDatabase } from "../http/context.ts";
 import { readData, writeData } from "../wire/data_codec.ts";
@@ -141,7 +142,7 @@ export class FrontDatabase implements WorkerDatabase {
   get role(): ServingRole {
     if (this.#roles.size === 0) return primaryRole;
     const roles = [...this.#roles.values()];
-    return roles.find(({ name }) => name !== "unconfirmed") ?? roles[0];
+    return roles.find(({ name }) => name === "rehearsal") ?? roles.find(isSecondary) ?? roles[0];
   }
 
   async confirmRole(options: Options<"confirmRole">): Promise<ServingRole> {

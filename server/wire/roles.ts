@@ -3,27 +3,29 @@
  *
  * @module
  */
-import type { ServingRole } from "../node/mod.ts";
-import { RequestError } from "./errors.ts";
+import { type RequestKind, roleRefusal, type ServingRole } from "../node/mod.ts";
 
-/** The role of a cluster whose data may be stale. */
-export type SecondaryRole = Extract<ServingRole, { name: "standby" | "former-primary" }>;
+/** The roles that responses state. In the others, no cluster has taken this one's place. */
+export const secondaryRoles = ["standby", "former-primary", "rehearsal"] as const;
+
+/** The role of a cluster whose data may differ from the primary's. */
+export type SecondaryRole = Extract<ServingRole, { name: typeof secondaryRoles[number] }>;
 
 /** Has the name of a {@linkcode SecondaryRole}. A primary omits it. */
 export const roleHeader = "ankylo-role";
 
-/** Tells whether another cluster may have newer data. */
+/** Tells whether responses state a role. The role table decides what that role serves. */
 export function isSecondary(role: ServingRole): role is SecondaryRole {
-  return role.name === "standby" || role.name === "former-primary";
+  return role.name !== "primary" && secondaryRoles.some((name) => name === role.name);
 }
 
-/** Returns the error for a request that only the primary can serve. */
-export function notPrimaryError({ name, successor }: SecondaryRole): RequestError {
-  const advice = successor ? `its successor is ${successor}` : "use the primary";
-  return name === "standby"
-    ? new RequestError("standby", `The cluster is a standby; ${advice}`)
-    : new RequestError(
-      "read_only",
-      `The cluster is read-only and no longer the primary; ${advice}`,
-    );
+/** @throws {ShardError} `standby` or `read_only` if the role in which a request began refuses its kind. */
+export function checkRole({ role }: { readonly role: ServingRole }, kind: RequestKind): void {
+  const refusal = roleRefusal(role, kind);
+  if (refusal !== undefined) throw refusal;
+}
+
+/** Tells whether an error code directs a client to another cluster, instead of reporting a failure of this one. */
+export function isRoleRefusal(code: unknown): boolean {
+  return code === "standby" || code === "read_only" || code === "retry_scope_changed";
 }

@@ -90,7 +90,8 @@ import {
 } from "./writes/array_path_commands.ts";
 import { sortedDocument } from "./query/step.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
-import { primaryRole, type RoleSource, type ServingRole } from "./api/serving_role.ts";
+import { roleRefusal } from "./api/role_table.ts";
+import { primaryRole, type ServingRole } from "./api/serving_role.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
 import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 
@@ -108,8 +109,6 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
-  /** Absent in the database of a single shard. */
-  readonly roles?: RoleSource;
   /** See `Database.isRestoreUnknown`. */
   isRestoreUnknown?(): boolean;
   /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
@@ -432,7 +431,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   watch(request: WatchRequest): Watch {
-    const refusal = this.#writer.standbyRefusal("watch") ?? this.#config.switchoverRefusal?.();
+    const refusal = roleRefusal(this.#config.roles?.recordedRole ?? primaryRole, "watch");
     if (refusal !== undefined) throw refusal;
     const { from } = request;
     if (from !== undefined) {

@@ -14,7 +14,7 @@ import { addArchiveFind } from "./archive_find_verb.ts";
 import { runTask } from "./backup_verb.ts";
 import type { CliIo } from "../cli_io.ts";
 import { momentText } from "../support/moment_text.ts";
-import { ageText, printJson, printPairs, sizeText } from "../support/output.ts";
+import { ageText, printJson, printPairs, sizeText, visible } from "../support/output.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -66,8 +66,11 @@ export function defineArchive(command: Command, io: CliIo): void {
 async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
   const answer = await clientOf(io, options).json<Archives>(route);
   if (options.output === "json") return await printJson(io, answer);
-  const archives = answer.archives;
-  if (archives.length === 0) {
+  const { archives, role, follows } = answer;
+  if (role !== undefined) {
+    const what = role.replace("-", " ") + (follows === undefined ? "" : ` of ${visible(follows)}`);
+    await io.write(`the cluster is a ${what}, and does not archive: ask the primary\n`);
+  } else if (archives.length === 0) {
     return await io.write("no archive is configured: start the data nodes with --archive URL\n");
   }
   for (const archive of archives) {

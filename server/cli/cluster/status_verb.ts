@@ -26,6 +26,7 @@ import {
   sizeText,
   visible,
 } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
 
@@ -111,9 +112,15 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   });
   const { problems, standby, cannotLose } = overview;
   const { leaders } = cluster;
+  const checkStrictly = async (): Promise<void> => {
+    checkHealthy(overview, cluster);
+    if (client.urls.length > 1 && (status.clusterRole ?? standby)) {
+      await checkPrimaryResponds(client);
+    }
+  };
   if (options.output === "json") {
     await printJson(io, { ...status, nodes, leaders, problems: problems ?? null, cannotLose });
-    if (options.strict === true) checkHealthy(overview, cluster);
+    if (options.strict === true) await checkStrictly();
     return;
   }
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
@@ -168,11 +175,16 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     await io.write(`${severity}: ${visible(detail)}\n`);
   }
   if (standby) await io.write(`the cluster is a read-only standby of ${standby.from}\n`);
+  if (status.clusterRole === "rehearsal") {
+    await io.write(
+      "the cluster is a failover rehearsal: it accepts writes, but is not the primary\n",
+    );
+  }
   if (typeof cluster.removed === "string") {
     await io.write(`${cluster.removed}: connect to another node\n`);
   }
   if (options.all === true) await printPairs(io, flatten(status));
-  if (options.strict === true) checkHealthy(overview, cluster);
+  if (options.strict === true) await checkStrictly();
 }
 
 /** @throws {CliError} `unhealthy` if there is a problem; `health_unknown` if one could have been missed. */
@@ -194,6 +206,18 @@ function checkHealthy(
     : undefined;
   if (reason === undefined) return;
   throw new CliError("health_unknown", `Cannot confirm that the cluster is healthy: ${reason}`);
+}
+
+/** Keeps a healthy standby from hiding that the primary among the URLs is down. @throws {CliError} `health_unknown`. */
+async function checkPrimaryResponds(client: ServerCalls): Promise<void> {
+  try {
+    // The client takes this route to the primary, unless all URLs are known to lead elsewhere.
+    await client.send("/v1/admin/archive", { accepted: [401, 403] });
+  } catch (cause) {
+    if (!(cause instanceof CliError)) throw cause;
+    const message = "Cannot confirm that the primary is healthy: it has not responded at any URL";
+    throw new CliError("health_unknown", message, { cause });
+  }
 }
 
 /** Returns the size of the data of all threads; null without data. */

@@ -10,7 +10,7 @@ import { backoffMs } from "./backoff.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { Progress } from "./progress.ts";
-import type { ServerCalls } from "./server_calls.ts";
+import type { ApiRequest, ServerCalls } from "./server_calls.ts";
 import { type PathFor, segment } from "./api_paths.ts";
 
 /** A job to start. */
@@ -59,12 +59,15 @@ export async function runJob<Result = Record<string, unknown>>(
     ? await client.json(path, { method, json: body })
     : await client.json(path, { method: "POST", json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job as Result;
+  // After a failed poll, the next URL may be that of a standby, which does not know the job.
+  const isOnPrimary = path.startsWith("/v1/admin/backups") && client.urls.length > 1;
+  const headers = isOnPrimary ? { prefer: "role=primary" } : undefined;
   client.retryOverload(io);
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     while (job.state === "running") {
       await clock.sleep(pollMs);
-      job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, clock);
+      job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, { clock, headers });
       const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
       if (totalBytes > 0) progress.update(doneBytes, totalBytes);
     }
@@ -79,12 +82,12 @@ export async function runJob<Result = Record<string, unknown>>(
 async function poll(
   client: ServerCalls,
   path: PathFor<"GET">,
-  clock: PollClock,
+  { clock, headers }: { readonly clock: PollClock } & Pick<ApiRequest, "headers">,
 ): Promise<Record<string, unknown>> {
   const deadlineMs = clock.monotonicMs() + unavailableMsMax;
   for (let failureCount = 1;; failureCount++) {
     try {
-      return await client.json(path);
+      return await client.json(path, { headers });
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
       const { code, message, cause } = error;

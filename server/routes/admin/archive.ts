@@ -11,6 +11,7 @@ import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { flag, required } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
+import { isSecondary, secondaryRoles } from "../../wire/roles.ts";
 import { timeText } from "../../wire/times.ts";
 import { archiveTarget } from "./backups.ts";
 import { shellWord } from "../keys/query_plans.ts";
@@ -53,7 +54,11 @@ const claimMsMax = 3_000;
 /** An archive in an answer. */
 type ArchiveObject = TypeOf<typeof archiveSchema>;
 
-export const archivesSchema = objectSchema("Archives", { archives: listSchema(archiveSchema) });
+export const archivesSchema = objectSchema("Archives", {
+  archives: listSchema(archiveSchema),
+  "role?": described({ type: "string", enum: secondaryRoles }, "Absent on the primary"),
+  "follows?": described("string", "On a standby, URL of the archive that it follows"),
+});
 
 /** Routes of archives. */
 export function archiveRoutes(archivers: Archivers) {
@@ -97,7 +102,9 @@ export function archiveRoutes(archivers: Archivers) {
             found.find(({ target }) => target === state.target) ??
               archiveObject(context, state, undefined)
           );
-        return exchange.answerObject({ archives: all });
+        const role = isSecondary(exchange.role) ? exchange.role.name : undefined;
+        const follows = role === "standby" ? context.node.standby?.here?.from : undefined;
+        return exchange.answerObject({ archives: all, role, follows });
       },
     }),
     route({

@@ -4,14 +4,19 @@
  *
  * @module
  */
-import { type ClusterAdmin, isFilesReport, ShardError } from "../../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { machineState, machineVotes } from "../../http/machine.ts";
 import { duration } from "../../wire/fields.ts";
-import { isSecondary, notPrimaryError } from "../../wire/roles.ts";
+import {
+  type ClusterAdmin,
+  isFilesReport,
+  outcomeOf,
+  roleRefusal,
+  ShardError,
+} from "../../node/mod.ts";
 import { objectSchema } from "../../wire/schemas.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 
@@ -104,10 +109,10 @@ export const healthRoutes = tagged("Monitoring", [
     },
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
-    problems: [...problems, "read_only"],
+    problems: [...problems, "standby", "read_only"],
     async handle(exchange, { max_lag: lagMsMax = Infinity }) {
       const { lagMs: replicaLagMs = Infinity, absence } = await machineState(exchange.context);
-      const { closing, cluster: { removal, successor }, node } = exchange.context;
+      const { closing, cluster: { removal }, database, node } = exchange.context;
       // A standby's replicas can be in step with each other and far behind the primary.
       const standby = node.standby?.here;
       const isFollowing = standby !== undefined && standby.end === undefined;
@@ -116,7 +121,8 @@ export const healthRoutes = tagged("Monitoring", [
         exchange.problem(code, `Replica unavailable: ${reason}`, { replica: false, ...details });
       if (closing.aborted) return refuse("stopping", "the server is stopping");
       if (removal !== undefined) return refuse("removed", removal);
-      if (successor !== undefined) return refuse("read_only", `its successor is ${successor}`);
+      const refusal = roleRefusal(database.role, "replicaCheck");
+      if (refusal !== undefined) return refuse(refusal.code as ProblemCode, refusal.message);
       if (lagMs === Infinity) {
         return refuse("no_leader", absence || "this node holds no data, or none yet");
       }
@@ -137,19 +143,18 @@ async function answerPrimary(
 ): Promise<Response> {
   const { cluster, database } = exchange.context;
   let { role } = exchange;
-  if (!isSecondary(role)) {
+  if (outcomeOf(role, "forPrimary") === "serve") {
     const ready = await checkReady(exchange);
     if (ready instanceof Response) return ready;
     const deadlineMs = exchange.startedAtMs + probeTimeoutMs;
-    role = database.role.name === "unconfirmed" || !cluster.holdsData
+    role = outcomeOf(database.role, "read") === "confirm" || !cluster.holdsData
       ? await database.confirmRole({ deadlineMs })
       : database.role;
   }
-  if (role.name === "primary") return exchange.answerObject({ primary: true });
-  const { code, message } = isSecondary(role)
-    ? notPrimaryError(role)
-    : { code: "read_only", message: "A switchover has paused writes" } as const;
-  return exchange.problem(code, message, { primary: false });
+  const refusal = roleRefusal(role, "primaryCheck");
+  return refusal === undefined
+    ? exchange.answerObject({ primary: true })
+    : exchange.problem(refusal.code as ProblemCode, refusal.message, { primary: false });
 }
 
 /** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */

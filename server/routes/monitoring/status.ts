@@ -22,6 +22,7 @@ import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";
 import { ProcessSampler } from "../../telemetry/process_sampler.ts";
 import { machineAdvice, machineLoad, machineState } from "../../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
+import { isSecondary, secondaryRoles } from "../../wire/roles.ts";
 import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
 import { fencingFigures, standbyFigures } from "./overview_figures.ts";
@@ -35,6 +36,7 @@ export const statusSchema = objectSchema("Status", {
   node: "string",
   version: "string",
   role: { type: "string", enum: memberRoles },
+  "clusterRole?": described({ type: "string", enum: secondaryRoles }, "Absent on the primary"),
   leader: described("boolean", "True if the node leads the meta group"),
   dataLeader: described("boolean", "True if the node leads all shards"),
   lagMs: described("number|null", "Replication lag; null on a node without data"),
@@ -137,6 +139,7 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges) {
           node: nodeName,
           version: productVersion,
           role: cluster.members().find(({ name }) => name === nodeName)?.role ?? "data",
+          clusterRole: isSecondary(exchange.role) ? exchange.role.name : undefined,
           leader: cluster.isMetaLeader,
           dataLeader: cluster.isDataLeader,
           lagMs: lagMs === undefined ? null : Math.round(lagMs),
@@ -228,6 +231,7 @@ async function readMetrics(
     replicaLagMs: lagMs,
     job: jobStatistics(jobs),
     encryptionBytes: encryption.bytesByKeyId,
+    role: server.counts.role,
     http: server.statistics(),
     admission: server.admissionStatus(),
     audit: server.audit.counts,

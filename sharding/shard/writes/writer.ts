@@ -18,6 +18,8 @@ import type {
   WriteOptions,
 } from "../api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
+import { roleRefusal } from "../api/role_table.ts";
+import { primaryRole, type RoleSource, type ServingRole } from "../api/serving_role.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import {
   encodeCommand,
@@ -37,7 +39,6 @@ import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
 import type { StoreValue } from "../model/replica_store.ts";
-import { readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
@@ -77,12 +78,8 @@ export interface CommandWriterConfig {
   readonly features?: ClusterFeatures;
   readonly repair?: Repair;
   hasSeveralShards?(): boolean;
-  /** Says why the cluster rejects writes while it follows an archive. Undefined if it follows none. */
-  standbyReason?(): string | undefined;
-  /** Returns the URL of the successor, while a former primary is its standby. */
-  followedSuccessor?(): string | undefined;
-  /** Returns the error for new writes and watches once a switchover has fenced all shards. */
-  switchoverRefusal?(): ShardError | undefined;
+  /** Absent in the database of a single shard. */
+  readonly roles?: RoleSource;
   /** Returns the version at which this standby ceased to be the primary, if it was one. */
   demotedAt?(): number | undefined;
   /** See `Database.retryScope`. */
@@ -145,8 +142,8 @@ export class CommandWriter {
   lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
     const { leases } = this.#config;
     invariant(leases !== undefined, "A database that serves clients has leases");
-    const standby = this.standbyRefusal("use leases");
-    if (standby !== undefined) return Promise.reject(standby);
+    const refusal = roleRefusal(this.#role, "lease");
+    if (refusal !== undefined) return Promise.reject(refusal);
     const { deadlineMs } = options;
     const call = (): Promise<LeaseResult> =>
       this.#attempt(options, () => leases.call(request, deadlineMs));
@@ -155,15 +152,13 @@ export class CommandWriter {
     return this.#checkRecorded(leaseKeyOf(request.lease), { id, deadlineMs }).then(call);
   }
 
-  /** Returns the error for an action that is not allowed while the cluster follows an archive. */
-  standbyRefusal(action: string): ShardError | undefined {
-    const successor = this.#config.followedSuccessor?.();
-    // Programs redirect their writes on this code.
-    if (successor !== undefined) return readOnlyError({ successor });
-    const reason = this.#config.standbyReason?.();
-    return reason === undefined
-      ? undefined
-      : new ShardError("standby", `Cannot ${action}: ${reason}`);
+  get #role(): ServingRole {
+    return this.#config.roles?.recordedRole ?? primaryRole;
+  }
+
+  /** A standby's log takes no commands, so its refusals have their own path: see `#refuseOnStandby`. */
+  get #isStandby(): boolean {
+    return this.#role.name === "standby";
   }
 
   #batch(
@@ -211,7 +206,8 @@ export class CommandWriter {
   }
 
   #refusalOf(command: Command, options: WriteOptions): Error | undefined {
-    return this.#config.switchoverRefusal?.() ?? options.refusalOf?.(command);
+    const refusal = this.#isStandby ? undefined : roleRefusal(this.#role, "write");
+    return refusal ?? options.refusalOf?.(command);
   }
 
   /** Rejects a command, except the retry of an applied request, which gets its result from the log. */
@@ -252,7 +248,7 @@ export class CommandWriter {
       ? withDerivedWrites(given)
       : given;
     const isPlain = featureOf(command) === undefined && !involvesLease(command);
-    return isPlain || this.standbyRefusal("write")
+    return isPlain || this.#isStandby
       ? this.#submit(command, options, order)
       : this.#submitWhenReady(command, options, order);
   }
@@ -284,7 +280,7 @@ export class CommandWriter {
     command: Extract<Command, { kind: "retention" }>,
     options: WriteOptions,
   ): Promise<CommandResult> {
-    if (!this.#config.hasSeveralShards?.() || this.standbyRefusal("write")) {
+    if (!this.#config.hasSeveralShards?.() || this.#isStandby) {
       return await this.#submit(command, options);
     }
     const { deadlineMs } = options;
@@ -309,7 +305,7 @@ export class CommandWriter {
     const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
       this.#features.isAvailable("exactJson");
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
-    const standby = this.standbyRefusal("write");
+    const standby = this.#isStandby ? roleRefusal(this.#role, "write") : undefined;
     if (standby !== undefined) return this.#refuseOnStandby(command, options, standby);
     if (options.request !== undefined && this.#isForeign(options.request)) {
       const { id, fingerprint } = options.request;
@@ -365,7 +361,7 @@ export class CommandWriter {
   /** A request from another retry scope may get its recorded result, but must not be executed. */
   async #checkRecorded(key: string, options: Parameters<Reader["remembers"]>[1]): Promise<void> {
     if (await this.#reader.remembers(key, options)) return;
-    throw this.#config.switchoverRefusal?.() ?? new ShardError(
+    throw roleRefusal(this.#role, "write") ?? new ShardError(
       "retry_scope_changed",
       "Cannot write: the request names another retry scope, and this cluster has no record of it; " +
         "another cluster may have applied an earlier attempt",
