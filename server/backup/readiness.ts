@@ -38,17 +38,15 @@ export interface ReadinessConfig {
   readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
   readonly identity: { readonly nodeId: number };
   readonly clock: Clock;
-  readonly archives: Pick<ArchiveAdmin, "states"> & {
-    targetsAfterPromotion?(url: string): Promise<readonly { target: string; store: ObjectStore }[]>;
-    policyWarnings?(followed: { url: string; timeline: string }): Promise<readonly string[]>;
-  };
+  readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "policyWarnings">;
   readonly open: ((url: string) => Promise<{ readonly store: ObjectStore }>) | undefined;
 }
 
 /** The result of probing a cluster. */
 export interface Readiness {
-  /** False if a probe of that duty has failed on some node. */
+  /** False if some node has failed to write where promotion records go. */
   readonly canFence: boolean;
+  /** False if every node is denied access to all of its archives. */
   readonly canArchive: boolean;
   /** One sentence for each failed probe. */
   readonly failures: readonly string[];
@@ -62,6 +60,8 @@ interface Finding {
   readonly text: string;
   /** The store has denied the request, so a retry would not help. */
   readonly isRefused?: boolean;
+  /** So have all other stores in which the node could perform the duty. */
+  readonly isRefusedByAll?: boolean;
 }
 
 interface Deadline {
@@ -147,9 +147,10 @@ export class PromotionReadiness {
       [...Map.groupBy(selected, ({ text }) => text)].map(([text, same]) =>
         same.length >= nodes.length ? text : `${same.map(({ node }) => node).join(", ")}: ${text}`
       );
+    const blocked = findings.filter((one) => one.duty === "archive" && one.isRefusedByAll);
     return {
       canFence: findings.every(({ duty }) => duty !== "fence"),
-      canArchive: findings.every(({ duty }) => duty !== "archive"),
+      canArchive: blocked.length === 0 || blocked.length < nodes.length,
       failures: sentences(findings.filter(({ duty }) => duty !== undefined)),
       warnings: sentences(findings),
     };
@@ -199,7 +200,7 @@ export class PromotionReadiness {
   /** Probes the duties of a promoted standby, and updates the job's state. */
   async #probePromotion(standby: StandbyState, limit: Deadline): Promise<readonly Finding[]> {
     const openTargets = async (): Promise<ObjectStore[]> => {
-      const targets = await this.#config.archives.targetsAfterPromotion?.(standby.from) ?? [];
+      const targets = await this.#config.archives.targetsAfterPromotion(standby.from);
       const isFollowed = targets.some(({ target }) => standby.from.startsWith(target));
       if (isFollowed) await this.#openFollowed(standby);
       return targets.map(({ store }) => store);
@@ -221,21 +222,21 @@ export class PromotionReadiness {
     open: () => Promise<readonly ObjectStore[]>,
     limit: Deadline,
   ): Promise<Finding[]> {
-    const probe = (store: ObjectStore): Promise<void> =>
-      probeAccess(abortableStore(store, this.#stopping.signal), duty);
-    try {
-      await this.#within(open().then((stores) => Promise.all(stores.map(probe))), limit);
-      return [];
-    } catch (error) {
-      const isRefused = error instanceof ArchiveError && error.code === "store_refused";
-      return [{ duty, text: `${consequences[duty]}. ${errorText(error)}`, isRefused }];
-    }
+    const probeAll = async (): Promise<unknown[]> =>
+      await Promise.all((await open()).map((store) =>
+        probeAccess(abortableStore(store, this.#stopping.signal), duty).catch((error) => error)
+      ));
+    // One element for each store: its error, or undefined.
+    const errors = await this.#within(probeAll(), limit).catch((error) => [error]);
+    const error = errors.find((one) => one !== undefined);
+    if (error === undefined) return [];
+    const text = `${consequences[duty]}. ${errorText(error)}`;
+    return [{ duty, text, isRefused: isRefusal(error), isRefusedByAll: errors.every(isRefusal) }];
   }
 
   async #policyWarnings({ from, past }: StandbyState, limit: Deadline): Promise<Finding[]> {
     try {
-      const warnings = this.#config.archives.policyWarnings?.({ url: from, timeline: past }) ??
-        Promise.resolve([]);
+      const warnings = this.#config.archives.policyWarnings({ url: from, timeline: past });
       return (await this.#within(warnings, limit)).map((text) => ({ text }));
     } catch (error) {
       const text = "the --backup-keep flags were not compared with the primary's recovery window";
@@ -264,4 +265,8 @@ export class PromotionReadiness {
       failure: () => new ArchiveError("store_unavailable", "The archive has not responded in time"),
     });
   }
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof ArchiveError && error.code === "store_refused";
 }

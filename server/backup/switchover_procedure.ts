@@ -2,11 +2,11 @@
  * The procedure of a planned switchover, and of its abort. `tests/models/switchover/` has the model.
  *
  * ```
- * primary   check                fence ─ writes pause ─▶ commit                          finish  rejoin
- * standby         wait  prepare                    wait          promote ─ writes resume
+ * primary   check        probe           fence ─ writes pause ─▶ commit                          finish  rejoin
+ * standby          wait  probe  prepare                    wait          promote ─ writes resume
  * ```
  *
- * The procedure keeps no state. A later run continues from what the two clusters have recorded.
+ * `ankylo switchover` runs it, and sends each step to a node of that cluster. It keeps no state. A later run continues from what the two clusters have recorded.
  *
  * @module
  */
@@ -14,6 +14,7 @@ import type { Clock } from "../../storage/env/mod.ts";
 import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import {
   type PrimaryStep,
+  type ProbeStep,
   type StandbyStep,
   SwitchoverError,
   type SwitchoverPeer,
@@ -51,6 +52,8 @@ export interface SwitchoverPlan {
   readonly archive?: string;
   /** The primary can become a standby of its successor. */
   readonly rejoins: boolean;
+  /** False if a cluster lacks a permission for its next role. The warnings say which. */
+  readonly isReady: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -65,6 +68,16 @@ export interface SwitchoverResult {
   readonly warnings: readonly string[];
   readonly notRestored: readonly string[];
 }
+
+type ProbeResult = NonNullable<SwitchoverStatus["readiness"]>;
+
+const unprobed: ProbeResult = {
+  failures: [],
+  warnings: [
+    "a node runs a release before 0.5.0, so its access to the archive was not checked. " +
+    "As a primary, it applies only its own --archive and --backup-keep",
+  ],
+};
 
 /** Failures that another attempt may overcome. */
 const transientCodes: ReadonlySet<string> = new Set([
@@ -105,47 +118,49 @@ export class SwitchoverProcedure {
     if (to.clusterId === from.clusterId) {
       throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
     }
+    if (from.isRehearsal || to.isRehearsal) {
+      const message = `${from.isRehearsal ? "The cluster" : successor} is a failover rehearsal`;
+      throw new SwitchoverError("rehearsal", `${message}, and cannot take part in a switchover`);
+    }
     const rejoins = whyNoRejoin(from, to) === undefined;
-    const known = withoutAborted(from.switchover);
-    if (known !== undefined) {
-      if (known.phase === "aborting") {
-        throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
-      }
-      const progress = known.phase === "done" ? "done" : "begun";
-      if (known.standbyId === to.clusterId) {
-        const later = withoutAborted(to.switchover);
-        if (later === undefined || later.id < known.id) {
-          return { ...known, primary, standby, progress, rejoins, warnings: [] };
-        }
-        const message = `${successor} has since begun a switchover to ${later.successor}`;
-        throw new SwitchoverError("other_switchover", message);
-      }
-      const what = progress === "done" ? "has switched over" : "is switching over";
-      throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
+    const earlier = withoutAborted(from.switchover);
+    if (earlier !== undefined) {
+      checkResumable(earlier, { to, successor });
+      const progress = earlier.phase === "done" ? "done" : "begun";
+      return { ...earlier, primary, standby, progress, rejoins, isReady: true, warnings: [] };
     }
-    if (to.standby?.state !== "following") {
-      const what = withoutAborted(to.switchover) !== undefined
-        ? "is a former primary that does not follow its successor: see standby_waits in its log"
-        : to.standby === null
-        ? "is not a standby"
-        : "has been promoted already";
-      throw new SwitchoverError("no_standby", `${successor} ${what}`);
-    }
+    const timeline = followedTimeline(to, successor);
     if (from.requiresToken && !to.requiresToken) {
       const message = "The primary requires tokens, and the standby would serve anyone: " +
         "restart its nodes with --access-token-file";
       throw new SwitchoverError("no_root_token", message);
     }
-    const { timeline } = to.standby;
+    const archive = from.archives && to.archives?.at(0);
     await this.#catchUp({ primary, standby, timeline });
+    const probes = await Promise.all([
+      to.readiness === undefined ? unprobed : this.#probe(standby),
+      ...from.readiness === undefined || !rejoins ? [] : [this.#probe(primary, archive)],
+    ]);
     return {
       // Each cluster ignores the IDs of its earlier switchovers, and their clocks may differ.
       id: Math.max(from.nextId, (to.lastId ?? 0) + 1),
-      ...{ primary, standby, successor, timeline, rejoins },
-      archive: from.archives && to.archives?.at(0),
+      ...{ primary, standby, successor, timeline, rejoins, archive },
       progress: "new",
-      warnings: warningsOf(from, to),
+      isReady: probes.every(({ failures }) => failures.length === 0),
+      warnings: [...warningsOf(from, to), ...probes.flatMap(({ warnings }) => warnings)],
     };
+  }
+
+  /** Has a cluster test the permissions for its next role. */
+  async #probe(party: Party, archive?: string): Promise<ProbeResult> {
+    try {
+      const { readiness } = await this.#run(party, { step: "probe", archive }, this.#config.signal);
+      return readiness ?? unprobed;
+    } catch (error) {
+      // During a rolling upgrade, the step may reach an older node than the request for the status did.
+      if (codeOf(error) === "invalid_request") return unprobed;
+      throw error;
+    }
   }
 
   /** Returns the status of the standby, once it has had time to follow a primary that was just promoted. */
@@ -288,6 +303,7 @@ export class SwitchoverProcedure {
     throw withOutcome(failure, outcome);
   }
 
+  /** Lifts the fences. If the promotion may have been requested, the standby must first record its cancellation. */
   async #abort(
     { id, primary, standby }: Pick<SwitchoverPlan, "id" | "primary" | "standby">,
     force: boolean,
@@ -333,12 +349,13 @@ export class SwitchoverProcedure {
 
   #run(
     { peer, clusterId }: Party,
-    step: PrimaryStep | StandbyStep,
+    step: PrimaryStep | StandbyStep | ProbeStep,
     signal?: AbortSignal,
   ): Promise<SwitchoverStatus> {
     return this.#retry((options) => peer.run({ ...step, clusterId }, options), signal);
   }
 
+  /** Repeats a request after transient failures, for the time of one step. */
   async #retry(
     attempt: SwitchoverPeer["status"],
     signal: AbortSignal | undefined,
@@ -359,6 +376,35 @@ export class SwitchoverProcedure {
   }
 }
 
+/** Checks that a switchover which the primary has recorded is the requested one. @throws {SwitchoverError} */
+function checkResumable(
+  earlier: SwitchoverState,
+  { to, successor }: { readonly to: SwitchoverStatus; readonly successor: string },
+): void {
+  if (earlier.phase === "aborting") {
+    throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
+  }
+  if (earlier.standbyId !== to.clusterId) {
+    const what = earlier.phase === "done" ? "has switched over" : "is switching over";
+    throw new SwitchoverError("other_switchover", `The primary ${what} to ${earlier.successor}`);
+  }
+  const later = withoutAborted(to.switchover);
+  if (later === undefined || later.id < earlier.id) return;
+  const message = `${successor} has since begun a switchover to ${later.successor}`;
+  throw new SwitchoverError("other_switchover", message);
+}
+
+/** Returns the timeline that a cluster follows. @throws {SwitchoverError} `no_standby`. */
+function followedTimeline({ standby, switchover }: SwitchoverStatus, url: string): string {
+  if (standby?.state === "following") return standby.timeline;
+  const what = withoutAborted(switchover) !== undefined
+    ? "is a former primary that does not follow its successor: see standby_waits in its log"
+    : standby === null
+    ? "is not a standby"
+    : "has been promoted already";
+  throw new SwitchoverError("no_standby", `${url} ${what}`);
+}
+
 /** Returns the reason why the primary will not become a standby of its successor. */
 function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): string | undefined {
   if (primary.followsTimelines !== true || standby.followsTimelines !== true) {
@@ -372,6 +418,7 @@ function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): stri
 
 function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): string[] {
   const warnings: string[] = [];
+  // Since release 0.5.0, such a standby archives where it followed.
   if (!standby.hasArchive) {
     warnings.push("the standby has no --archive, so it will have no backups, and no standby");
   }
@@ -383,7 +430,8 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
   const { archives = [] } = standby;
   if (archives.length > 0 && primary.archives?.some((url) => archives.includes(url)) === false) {
     warnings.push(
-      `the standby archives to ${archives[0]}: the old primary must be able to read that, and ` +
+      `the standby archives to ${archives[0]}: unless that is the followed archive under another URL, ` +
+        "the followed archive ends at the switchover. The old primary must be able to read the new one, and " +
         "other standbys need a restart with it as their --follow",
     );
   }

@@ -71,6 +71,8 @@ const table = {
   restore_drill: { title: "The restore drill", stallMs: 60 * minuteMs },
   standby_replay: { title: "Archive replay", stallMs: 10 * minuteMs, problem: "standby_stalled" },
   standby_registration: { title: "Registering the standby in its archive" },
+  fencing: { title: "Fencing" },
+  promotion_readiness: { title: "The check of the permissions for a promotion" },
   link_copy: { title: "The full copy of a link", stallMs: 10 * minuteMs },
   link_upkeep: { title: "Link maintenance", stallMs: 5 * minuteMs },
   link_cleanup: { title: "Conflict record cleanup", stallMs: 10 * minuteMs },

@@ -88,6 +88,8 @@ function* clusterJobs(parts: NodeParts): Iterable<JobSample> {
   yield ["snapshot_fetch", { failure: parts.metaGroup.snapshotFailure }, "the meta group"];
   yield ["announcement", control.jobs.announcement];
   yield ["removal_record", control.jobs.removal];
+  yield ["fencing", parts.fencing.job];
+  yield ["promotion_readiness", parts.readiness.job];
   yield ["replica_setup", parts.shardSet];
   yield ["resharding", reshardingState(parts)];
   yield ["replica_move", moveState(parts)];

@@ -254,6 +254,7 @@ export async function openParts(
   shards.observe(() => standby?.shardsChanged());
   opened.defer(recordProtocol({ ...config, machine, metaGroup, control, channel, identity }));
   fencing.start();
+  if (holdsData && machineIn(identity) === undefined) readiness.start();
   archives.start();
   if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));

@@ -1,5 +1,5 @@
 /**
- * Reads the writes that a former primary committed after its successor branched off.
+ * Reads the writes that a former primary committed after its successor branched off, for `ankylo fencing export`.
  *
  * The trees keep every write beyond the archive position. Earlier ones come from the archive once VACUUM has removed
  * them.
@@ -14,6 +14,8 @@ import {
   ifIntact,
   listSegments,
   type ObjectStore,
+  openScratch,
+  removeFolder,
   type Scratch,
   type Segment,
   SegmentMerge,
@@ -21,7 +23,9 @@ import {
   type Span,
 } from "../../../storage/mod.ts";
 import {
+  archiveOf,
   decodeValue,
+  type Failover,
   isPlainWriter,
   type LogPart,
   type LogReadOptions,
@@ -32,6 +36,8 @@ import {
   userKeyOf,
   valueWriter,
 } from "../../../sharding/backup/mod.ts";
+import type { ArchivingNode } from "../archiving/archiver.ts";
+import { runScratchJob } from "../scratch_job.ts";
 
 /** A write that the successor lacks. The key of a drop is its prefix. */
 export type DivergedWrite =
@@ -64,6 +70,32 @@ const pageSizeBytesMax = 8_388_608;
 const writeOverheadBytes = 128;
 const userKeys = treeRange({});
 
+/** Reads pages one at a time, which bounds the memory and lets them share a scratch directory. */
+export class DivergedExport {
+  /** Resolves when the pages requested so far are done. */
+  idle: Promise<unknown> = Promise.resolve();
+  readonly #node: ArchivingNode & { storeOf(url: string): ObjectStore };
+
+  constructor(node: ArchivingNode & { storeOf(url: string): ObjectStore }) {
+    this.#node = node;
+  }
+
+  /** See {@linkcode readDiverged}. */
+  page({ target, timeline }: Failover, span: LogSpan): Promise<DivergedPage> {
+    const { machine, disk, clock, dataDirectory, storeOf } = this.#node;
+    const directory = `${dataDirectory}/archives/export`;
+    const sources = {
+      ...{ ...this.#node, owner: "fencing export", store: storeOf(target), timeline },
+      position: archiveOf(machine.state.archives, target)?.position ?? 0,
+      scratch: () => openScratch({ disk, directory }),
+    };
+    const page = this.idle.then(() => runScratchJob(() => readDiverged(sources, span)))
+      .finally(() => removeFolder({ disk, clock, directory }));
+    this.idle = page.catch(() => {});
+    return page;
+  }
+}
+
 /** Reads the first page of a span. @throws {ShardError} @throws {ArchiveError} */
 export async function readDiverged(sources: DivergedSources, span: LogSpan): Promise<DivergedPage> {
   const { after, through } = span;
@@ -77,6 +109,7 @@ export async function readDiverged(sources: DivergedSources, span: LogSpan): Pro
     const part = await ifIntact(readSegment(sources, { segment, after }));
     if (part !== undefined) return pageOf(part, span);
   }
+  // The gap ends where the next log segment, or the log in the trees, begins.
   const to = [position, ...log.map(({ from }) => from)]
     .reduce((end, start) => start > after ? Math.min(end, start) : end, through);
   return { ...pageOf({ writes: [], through: to }, span), gap: { from: after, to } };
@@ -84,10 +117,10 @@ export async function readDiverged(sources: DivergedSources, span: LogSpan): Pro
 
 /** A segment is ordered by key, so the page is limited by lowering its last version whenever it grows too large. */
 async function readSegment(
-  { store, clock, scratch: openScratch }: DivergedSources,
+  { store, clock, scratch: newScratch }: DivergedSources,
   { segment, after }: { readonly segment: Segment; readonly after: number },
 ): Promise<LogPart> {
-  const scratch = openScratch();
+  const scratch = newScratch();
   const fetched = await fetchSegment(segment, { store, scratch, clock });
   try {
     let [through, sizeBytes, limitBytes] = [segment.to, 0, pageSizeBytesMax];
@@ -103,6 +136,7 @@ async function readSegment(
       writes.push(write);
       sizeBytes += sizeOf(write);
       if (sizeBytes <= limitBytes) continue;
+      // Keep the older half. A single commit cannot be divided, so the limit may have to grow.
       through = writes.sort(byVersion)[(writes.length - 1) >> 1].version;
       writes = writes.filter(({ version }) => version <= through);
       sizeBytes = writes.reduce((total, write) => total + sizeOf(write), 0);

@@ -10,12 +10,13 @@ import type { Clock } from "../../../storage/env/mod.ts";
 import {
   applyMeta,
   type ClusterFeatures,
+  type ClusterRole,
   type ClusterState,
+  commitWriteFence,
   type FencingChange,
   type MetaProposer,
   type MetaState,
-  offerOf,
-  resharding,
+  roleOf,
   type RoleState,
   type ShardLeader,
 } from "../../../sharding/backup/mod.ts";
@@ -41,6 +42,7 @@ export interface FencingRecordConfig {
 export class FencingRecord {
   readonly #config: FencingRecordConfig;
   #uncommitted: readonly FencingChange[] = [];
+  /** Caches the result of applying those changes to the replicated state `base`. */
   #view: { readonly base: MetaState; readonly state: MetaState } | undefined;
 
   constructor(config: FencingRecordConfig) {
@@ -57,6 +59,10 @@ export class FencingRecord {
       this.#view = { base, state: this.#uncommitted.reduce(apply, base) };
     }
     return this.#view.state;
+  }
+
+  get role(): ClusterRole {
+    return roleOf(this.state);
   }
 
   /** True if a change applies to this node only. */
@@ -84,11 +90,9 @@ export class FencingRecord {
     // The shards that a split creates would have no fence. Until it ends, the nodes refuse the writes.
     if (failover === undefined || failover.isSettled || shards?.job !== undefined) return;
     const { fenceId, outcome } = failover;
+    // A fence names its successor in ASCII, and an empty name lifts it.
     const successor = outcome === "fenced" ? failover.successor.replace(/[^ -~]/g, "?") : "";
-    const command = { kind: "write_fence", id: fenceId, successor } as const;
-    const offer = offerOf(command, {}, { isRemembered: true });
-    const results = await Promise.all(leaders().map((leader) => leader.runStep(offer, options)));
-    if (results.some(({ outcome }) => outcome !== "committed")) throw resharding();
+    await commitWriteFence(leaders(), { id: fenceId, successor }, options);
     await this.#commit({ step: "settle", fenceId, outcome }, options);
   }
 

@@ -1,43 +1,49 @@
 /**
- * One node's checks of one archive for promotion records, and its evidence that the cluster kept archiving.
+ * Polls one archive for promotion records, which tell a primary that a standby has taken its place.
+ *
+ * When it finds one, it determines whether the cluster kept archiving at the time of the promotion. `fencing.ts` bases
+ * its decision on that. The evidence is this process's record of checks and outages (`watch_history.ts`), or for an
+ * earlier promotion the segments in the archive.
  *
  * @module
  */
-import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Clock, errorText, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   getPromotion,
   listSegments,
   type ObjectStore,
 } from "../../../storage/mod.ts";
-import { type ArchiveState, type FoundPromotion, pause } from "../../../sharding/backup/mod.ts";
+import { archiveOf, type ArchiveState, type FoundPromotion, pause } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore, wrapStore } from "../abortable_store.ts";
+import type { FencingRecord } from "./fencing_record.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
-export interface PromotionWatchConfig {
-  readonly store: ObjectStore;
+export interface WatchingNode {
+  readonly record: FencingRecord;
+  readonly replica: { readonly versionNow: number };
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  ownsTimeline(): boolean;
+  /** Tells whether the process has just resumed after a suspension. */
   wasSuspended(): boolean;
-  archive(): ArchiveState | undefined;
-  decidedCount(timeline: string): number;
-  versionNow(): number;
+  /** Called when a promotion is ready for a decision. */
   onFinding(): void;
 }
 
-/** A record without a decision. */
+/** A promotion record on which the cluster has not decided yet. */
 export interface UndecidedPromotion {
   readonly promotion: FoundPromotion;
   /** Undefined while the archive is searched for evidence. */
   readonly keptArchiving: boolean | undefined;
+  /** When it was found, on the monotonic clock. */
   readonly atMs: number;
 }
 
 /** An archive that is silent for this long during a check has an outage, and writes wait no longer for it. */
 export const checkMsMax = 3_000;
+/** The most reads that one attempt starts while none responds. */
 const readCountMax = 20;
 const attemptCount = 3;
 const retryMs = 150;
@@ -46,31 +52,42 @@ const freshMs = 5_000;
 
 /** Watches the timelines of a cluster in one archive. */
 export class PromotionWatch {
-  readonly #config: PromotionWatchConfig;
+  readonly target: string;
+  readonly #store: ObjectStore;
+  readonly #node: WatchingNode;
   readonly #history = new WatchHistory();
+  /** The version at which this process began to watch. */
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #finding: UndecidedPromotion | undefined;
+  /** The start of the running check, or the last response of the archive since. */
   #silentSinceMs = 0;
   /** True if the last read took longer than a check should. */
   #isSlow = false;
   #checkedAtMs = -Infinity;
   #failure: ArchiveError | undefined;
 
-  constructor(config: PromotionWatchConfig) {
-    this.#config = config;
-    this.#startedAt = config.versionNow();
+  constructor({ target, store }: { target: string; store: ObjectStore }, node: WatchingNode) {
+    this.target = target;
+    this.#store = store;
+    this.#node = node;
+    this.#startedAt = node.replica.versionNow;
   }
 
+  /** The error of the last check, if it failed. */
+  get failure(): ArchiveError | undefined {
+    return this.#failure;
+  }
+
+  /** The promotion that has been found, until the cluster has decided on it. */
   get finding(): UndecidedPromotion | undefined {
     if (this.#finding === undefined) return undefined;
-    const { ownsTimeline, decidedCount } = this.#config;
     const { timeline, number } = this.#finding.promotion;
     // A node that lags may have found the record of a timeline that the cluster has left since.
-    const archive = this.#config.archive();
-    const isOwn = ownsTimeline() && archive !== undefined &&
+    const archive = this.#archive;
+    const isOwn = this.#ownsTimeline && archive !== undefined &&
       timelinesOf(archive).includes(timeline);
-    if (!isOwn || number <= decidedCount(timeline)) this.#finding = undefined;
+    if (!isOwn || number <= this.#decidedCount(timeline)) this.#finding = undefined;
     return this.#finding;
   }
 
@@ -82,7 +99,7 @@ export class PromotionWatch {
 
   /** The time since the last check; Infinity if it failed, or was followed by an outage. */
   get ageMs(): number {
-    return this.#config.clock.monotonicMs() - this.#checkedAtMs;
+    return this.#node.clock.monotonicMs() - this.#checkedAtMs;
   }
 
   /** Records that the cluster is not archiving, or that this node cannot tell. */
@@ -91,7 +108,7 @@ export class PromotionWatch {
     this.#checkedAtMs = -Infinity;
   }
 
-  /** Checks the archive, or joins the check in progress. A failure of the archive is not thrown. */
+  /** Checks the archive, or joins the check in progress. Never rejects: see {@linkcode failure}. */
   check(): Promise<void> {
     return this.#running ??= this.#check().finally(() => this.#running = undefined);
   }
@@ -100,11 +117,11 @@ export class PromotionWatch {
   guard(store: ObjectStore): ObjectStore {
     const guarded = wrapStore(store, (call) => call());
     guarded.put = async (name, bytes): Promise<void> => {
-      if (this.#config.wasSuspended()) this.noteOutage();
+      if (this.#node.wasSuspended()) this.noteOutage();
       if (this.ageMs > freshMs) await this.check();
-      // Credentials that cannot read the records must not stop the archive.
+      // Credentials that cannot read the records must not stop archiving. The job `fencing` reports them.
       if (this.#failure?.code === "store_unavailable") throw this.#failure;
-      if (this.isFencePending || !this.#config.ownsTimeline()) {
+      if (this.isFencePending || !this.#ownsTimeline) {
         throw new ArchiveError("store_unavailable", "The timeline may have a successor");
       }
       try {
@@ -118,35 +135,49 @@ export class PromotionWatch {
     return guarded;
   }
 
+  get #archive(): ArchiveState | undefined {
+    return archiveOf(this.#node.record.state.archives, this.target);
+  }
+
+  get #ownsTimeline(): boolean {
+    return this.#node.record.role.ownsTimeline;
+  }
+
+  #decidedCount(timeline: string): number {
+    return this.#node.record.state.fencing?.decidedCounts?.[timeline] ?? 0;
+  }
+
   async #check(): Promise<void> {
-    const { clock, signal } = this.#config;
-    if (this.#config.archive() === undefined) return;
+    const { clock, signal } = this.#node;
+    if (this.#archive === undefined) return;
     this.#silentSinceMs = clock.monotonicMs();
     for (let attempt = 1; attempt <= attemptCount; attempt++) {
       if (attempt > 1) await pause(retryMs, { clock, signal });
       try {
-        // An outage may have delayed the result. If the next one is slow too, so is the archive.
+        // A result that an outage has delayed may be outdated, so read again, unless the archive is always slow.
         const wasSlow = this.#isSlow;
-        this.#isSlow = await this.#firstRead() > checkMsMax;
-        if (this.#isSlow && !wasSlow) this.#isSlow = await this.#firstRead() > checkMsMax;
+        this.#isSlow = await this.#hedgedRead() > checkMsMax;
+        if (this.#isSlow && !wasSlow) this.#isSlow = await this.#hedgedRead() > checkMsMax;
         this.#failure = undefined;
         this.#checkedAtMs = clock.monotonicMs();
         return;
       } catch (error) {
         if (signal.aborted) return;
-        if (!(error instanceof ArchiveError)) throw error;
-        if (attempt === attemptCount) this.#failure = error;
+        if (attempt < attemptCount) continue;
+        this.#failure = error instanceof ArchiveError
+          ? error
+          : new ArchiveError("store_unavailable", errorText(error), { cause: error });
       }
     }
     this.noteOutage();
   }
 
   /** Starts further reads while none completes, because a request may be lost. Returns the duration of the winner. */
-  async #firstRead(): Promise<number> {
-    const { clock, signal } = this.#config;
+  async #hedgedRead(): Promise<number> {
+    const { clock, signal } = this.#node;
     const losers = new AbortController();
-    const ending = abortableStore(abortableStore(this.#config.store, losers.signal), signal);
-    const store = wrapStore(ending, async (call) => {
+    const abortable = abortableStore(abortableStore(this.#store, losers.signal), signal);
+    const store = wrapStore(abortable, async (call) => {
       const result = await call();
       this.#noteResponse();
       return result;
@@ -165,23 +196,25 @@ export class PromotionWatch {
     }
   }
 
+  /** Records an outage if a check has waited too long for any response of the archive. */
   #noteResponse(): void {
-    const nowMs = this.#config.clock.monotonicMs();
+    const nowMs = this.#node.clock.monotonicMs();
     const wasSilent = this.#running !== undefined && nowMs - this.#silentSinceMs >= checkMsMax;
     if (wasSilent) this.#history.noteOutage();
     this.#silentSinceMs = nowMs;
   }
 
+  /** Reads the next promotion record of each timeline. If there is none, the check counts as successful. */
   async #read(store: ObjectStore): Promise<void> {
-    const { clock, decidedCount } = this.#config;
-    const archive = this.#config.archive();
-    if (archive === undefined || !this.#config.ownsTimeline() || this.finding !== undefined) return;
+    const { clock } = this.#node;
+    const archive = this.#archive;
+    if (archive === undefined || !this.#ownsTimeline || this.finding !== undefined) return;
     const { target, knownPast } = archive;
     const startMs = clock.monotonicMs();
     for (const timeline of timelinesOf(archive)) {
-      const number = decidedCount(timeline) + 1;
+      const number = this.#decidedCount(timeline) + 1;
       const record = await getPromotion(store, { timeline, number });
-      if (record !== undefined) return await this.#judge({ ...record, target, number });
+      if (record !== undefined) return await this.#investigate({ ...record, target, number });
     }
     // An unmounted directory has no records either.
     await requireArchive(store, { target, knownPast: () => knownPast });
@@ -190,25 +223,28 @@ export class PromotionWatch {
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs());
   }
 
-  async #judge(promotion: FoundPromotion): Promise<void> {
-    const { clock, store, signal, versionNow, onFinding } = this.#config;
+  /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
+  async #investigate(promotion: FoundPromotion): Promise<void> {
+    const { clock, signal, replica, onFinding } = this.#node;
     const { timeline, promotedAt } = promotion;
     if (this.finding !== undefined) return;
     const finding = { promotion, keptArchiving: undefined, atMs: clock.monotonicMs() };
     this.#finding = finding;
-    onFinding();
-    if (this.#config.wasSuspended()) this.noteOutage();
-    const { isEmpty } = this.#history;
-    const now = { nowMs: finding.atMs, versionNow: versionNow() };
+    if (this.#node.wasSuspended()) this.noteOutage();
+    const isFirstCheck = this.#history.isEmpty;
+    const now = { nowMs: finding.atMs, versionNow: replica.versionNow };
     const time = this.#history.timeOf(promotion, now);
+    // The earliest time of the promotion, as a version of this cluster.
     const above = Math.round(now.versionNow - (now.nowMs - time.from) * 1_000);
     let keptArchiving = this.#history.covers(time);
     try {
-      if (keptArchiving || promotedAt === 0 || (!isEmpty && above >= this.#startedAt)) return;
+      const isUnreadable = promotedAt === 0;
+      const wasWatching = !isFirstCheck && above >= this.#startedAt;
+      if (keptArchiving || isUnreadable || wasWatching) return;
       // An earlier process may have gone on archiving. What this one has uploaded since its start proves nothing.
-      const listing = listSegments(abortableStore(store, signal), `${timeline}/`, { above });
+      const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
       const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
-      keptArchiving = segments.some(({ to }) => to > above && (isEmpty || to <= this.#startedAt));
+      keptArchiving = segments.some(({ to }) => to > above && (isFirstCheck || to <= this.#startedAt));
     } finally {
       this.#finding = { ...finding, keptArchiving };
       onFinding();

@@ -1,5 +1,6 @@
 /**
- * Finds other primaries that continue the same timeline as this cluster: their timelines keep growing.
+ * Finds other primaries after a promotion. The clusters share only the archive, so a cluster counts as a running primary
+ * while its timeline grows. The candidates are the timeline that has branched and all its descendants.
  *
  * @module
  */
@@ -10,6 +11,8 @@ import {
   type TimelineRecord,
 } from "../../../storage/mod.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
+import type { FencingRecord } from "./fencing_record.ts";
+import { timelinesOf } from "./promotion_watch.ts";
 
 /** Another cluster that accepts writes. */
 export interface OtherPrimary {
@@ -24,12 +27,17 @@ export interface BranchPoint {
   readonly promotedAt: number;
 }
 
+/** The cluster that writes a timeline. */
+export interface TimelineWriter extends OtherPrimary {
+  /** True if it has archived since the promotion, and recently. */
+  readonly isLive: boolean;
+}
+
 /** Dependencies of a {@linkcode SplitBrainWatch}. */
 export interface SplitBrainWatchConfig {
   readonly clock: Clock;
-  versionNow(): number;
-  /** Tells whether this cluster writes a timeline. */
-  isOwn(timeline: string): boolean;
+  readonly replica: { readonly versionNow: number };
+  readonly record: FencingRecord;
 }
 
 /** An idle primary archives once a minute, and a listing may be a minute old. */
@@ -44,38 +52,41 @@ export class SplitBrainWatch {
     this.#config = config;
   }
 
-  /** Returns the writers of a timeline and its descendants, and whether each still archives. @throws {ArchiveError} */
+  /** Returns the other clusters that write a timeline or its descendants. @throws {ArchiveError} */
   async survey(
     store: ObjectStore,
     { timeline, promotedAt }: BranchPoint,
-  ): Promise<readonly (OtherPrimary & { readonly isLive: boolean })[]> {
+  ): Promise<readonly TimelineWriter[]> {
+    // A record that cannot be read has only its name.
     const all: readonly (Partial<TimelineRecord> & Pick<TimelineRecord, "name">)[] =
       await listTimelineRecords(store, {
         since: timeline,
         isLenient: true,
       });
     const family = new Set([timeline]);
-    const writers: (OtherPrimary & { readonly isLive: boolean })[] = [];
+    const writers: TimelineWriter[] = [];
+    const own = this.#config.record.state.archives.flatMap(timelinesOf);
+    // Oldest first, so that a parent joins the family before its children are considered.
     for (const { name, clusterId = name, parent, origin } of all.toReversed()) {
       if (name !== timeline && !family.has(origin ?? parent?.timeline ?? "")) continue;
       family.add(name);
-      if (this.#config.isOwn(name)) continue;
+      if (own.includes(name)) continue;
       const isLive = await this.#isLive(store, { timeline: name, promotedAt });
       writers.push({ clusterId, name: `the cluster of timeline ${name}`, isLive });
     }
     return writers;
   }
 
-  async #isLive(store: ObjectStore, { timeline: past, promotedAt }: BranchPoint): Promise<boolean> {
-    const { clock, versionNow } = this.#config;
-    let known = this.#ends.get(past);
+  async #isLive(store: ObjectStore, { timeline, promotedAt }: BranchPoint): Promise<boolean> {
+    const { clock, replica } = this.#config;
+    let known = this.#ends.get(timeline);
     const position = Math.max(promotedAt, known?.end ?? 0);
-    const end = await laterEnd(store, { past, position });
+    const end = await laterEnd(store, { past: timeline, position });
     if (end !== undefined || known === undefined) {
-      // Only the first look relies on the clocks of both clusters.
-      const ageMs = known === undefined ? Math.max(0, versionNow() - (end ?? 0)) / 1_000 : 0;
+      // The first survey must estimate the age from the other cluster's clock. Later ones observe the growth.
+      const ageMs = known === undefined ? Math.max(0, replica.versionNow - (end ?? 0)) / 1_000 : 0;
       known = { end: end ?? position, grownAtMs: clock.monotonicMs() - ageMs };
-      this.#ends.set(past, known);
+      this.#ends.set(timeline, known);
     }
     return known.end > promotedAt && clock.monotonicMs() - known.grownAtMs < silenceMsMax;
   }

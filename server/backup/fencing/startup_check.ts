@@ -9,15 +9,15 @@ import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { ArchivingNode } from "../archiving/archiver.ts";
 import type { FencingRecordConfig } from "./fencing_record.ts";
-import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
+import type { ArchiveWatches } from "./archive_watches.ts";
+import { checkMsMax } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig
   extends
     Pick<ArchivingNode, "machine" | "metaGroup" | "calls" | "channel" | "clock" | "identity"> {
   readonly control: Pick<FencingRecordConfig["control"], "refreshAccess">;
-  /** By the archive's URL. */
-  readonly watches: ReadonlyMap<string, PromotionWatch>;
+  readonly watches: ArchiveWatches;
   readonly signal: AbortSignal;
 }
 
@@ -30,12 +30,13 @@ const fencePollMs = 200;
 /** Runs the first check of one node. */
 export class StartupCheck {
   readonly #config: StartupCheckConfig;
+  #isStarted = false;
   #isDone = false;
 
   constructor(config: StartupCheckConfig) {
     this.#config = config;
     config.calls.handle(checkKind, config.metaGroup, async (targets) => {
-      const watches = targets.flatMap((target) => config.watches.get(target) ?? []);
+      const watches = config.watches.current().filter(({ target }) => targets.includes(target));
       if (watches.length > 0) await this.#refresh();
       await Promise.all(watches.map((watch) => watch.check()));
       return watches.some(({ isFencePending }) => isFencePending);
@@ -46,22 +47,30 @@ export class StartupCheck {
     return this.#isDone;
   }
 
-  async run(): Promise<void> {
+  /** Starts the check, unless that has been done. */
+  start(): void {
+    // The caller may be inside the apply loop.
+    if (!this.#isStarted) void Promise.resolve().then(() => this.#run());
+    this.#isStarted = true;
+  }
+
+  async #run(): Promise<void> {
     const { clock, signal, watches, metaGroup } = this.#config;
-    // The local state may lack the current timeline, or the fence.
+    // The local state may lack the current timeline, or the fence. Only the loss of the leader repeats the refresh.
     while (!signal.aborted) {
       if (metaGroup.leaderId === undefined) await pause(pollMs, { clock, signal });
       else if (await this.#refresh() || metaGroup.leaderId !== undefined) break;
     }
-    const checks = Promise.all([...watches.values()].map((watch) => watch.check()));
+    const checks = Promise.all(watches.current().map((watch) => watch.check()));
     await Promise.all([withTimeLimit(checks, { clock, limitMs: checkMsMax }), this.#awaitPeers()]);
     this.#isDone = true;
   }
 
+  /** Has the data nodes check the archives that this node lacks, and waits while any of them expects a fence. */
   async #awaitPeers(): Promise<void> {
     const { machine, watches, identity, channel, calls, clock, signal } = this.#config;
     const question = machine.state.archives.map(({ target }) => target)
-      .filter((target) => !watches.has(target));
+      .filter((target) => !watches.current().some((watch) => watch.target === target));
     if (question.length === 0) return;
     const call = { kind: checkKind, group: this.#config.metaGroup, question };
     while (!signal.aborted) {
@@ -78,6 +87,7 @@ export class StartupCheck {
     await this.#refresh();
   }
 
+  /** Brings the local meta state up to date. Returns false if that fails. */
   async #refresh(): Promise<boolean> {
     const { control, clock, signal } = this.#config;
     if (signal.aborted) return false;

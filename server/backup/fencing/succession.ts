@@ -1,41 +1,37 @@
 /**
- * A data node's duties after a promotion: it records the promotion of its own cluster in the archive that the cluster
- * followed, and reports other primaries, whichever side this cluster was on.
+ * A data node's work after a promotion:
+ *
+ *  - On the promoted cluster, it writes the promotion record that fences the old primary, and retries until the
+ *    archive has it.
+ *  - On either cluster, it reports the other one for as long as both accept writes.
  *
  * @module
  */
-import { type Clock, errorText, type Logger, withTimeLimit } from "../../../storage/env/mod.ts";
+import { errorText, type JobState, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   type ObjectStore,
   type PromotionRecord,
+  promotionsOf,
   putPromotion,
   type TimelineParent,
 } from "../../../storage/mod.ts";
-import { type Failover, roleOf, type RoleState } from "../../../sharding/backup/mod.ts";
+import { type Failover, memberOfId } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
+import type { ArchivingNode } from "../archiving/archiver.ts";
+import type { FencingRecord } from "./fencing_record.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
-import { type BranchPoint, type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
+import { type BranchPoint, type OtherPrimary, SplitBrainWatch, type TimelineWriter } from "./split_brain_watch.ts";
 
 /** Dependencies of a {@linkcode Succession}. */
-export interface SuccessionConfig {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly clusterId: string;
-  state(): RoleState;
-  versionNow(): number;
-  /** Returns this node's URL. */
-  url(): string;
-  /** Tells whether this is the node that writes the record. */
-  isWorker(): boolean;
-  /** A failure to open the archive is reported by the store's calls. */
-  open(url: string): ObjectStore;
+export interface SuccessionConfig
+  extends Pick<ArchivingNode, "clock" | "logger" | "identity" | "machine" | "replica" | "shards"> {
+  readonly record: FencingRecord;
+  storeOf(url: string): ObjectStore;
 }
 
-type Writers = Awaited<ReturnType<SplitBrainWatch["survey"]>>;
-
-/** An old primary is most likely to show itself soon after the promotion. */
+/** An old primary is most likely to show itself soon after the promotion, so polls are more frequent then. */
 const recentMicros = 300_000_000;
 const recentPeriodMs = 2_000;
 const periodMs = 30_000;
@@ -46,23 +42,26 @@ export class Succession {
   readonly #watch: SplitBrainWatch;
   /** The promotion that this node carried out. A cluster with an older member has no replicated record of it. */
   #announced: TimelineParent | undefined;
-  /** The timeline in which this node has found the record. */
-  #recordedIn: string | undefined;
-  #lookedAtMs = -Infinity;
+  /** This node's last attempt to record the promotion from a timeline. */
+  #recording: { readonly timeline: string; readonly failure?: string } | undefined;
+  #polling: Promise<void> | undefined;
+  #polledAtMs = -Infinity;
   /** By the timeline that has branched. */
-  readonly #writers = new Map<string, Writers>();
+  readonly #writers = new Map<string, readonly TimelineWriter[]>();
+  /** The names in the last `split_brain` log line. */
   #reported = "";
 
   constructor(config: SuccessionConfig) {
     this.#config = config;
-    const isOwn = (timeline: string): boolean =>
-      config.state().archives.flatMap(timelinesOf).includes(timeline);
-    this.#watch = new SplitBrainWatch({ ...config, isOwn });
+    this.#watch = new SplitBrainWatch(config);
   }
 
-  /** False if the cluster has taken no part in a promotion. */
-  get isNeeded(): boolean {
-    return this.#parent !== undefined || this.#failover !== undefined;
+  /** A failure while the archive lacks the record of this cluster's failover. */
+  get job(): JobState | undefined {
+    if (!this.#isRecorder || this.#unrecordedTimeline === undefined) return undefined;
+    const failure = "the old primary cannot be fenced. If it is gone for good, run " +
+      `\`ankylo fencing dismiss\`. ${this.#recording?.failure}`;
+    return { failure };
   }
 
   /** The other primaries that no operator has dismissed. */
@@ -77,12 +76,12 @@ export class Succession {
       const { successorId, successor, outcome, promotedAt } = failover;
       // A successor that archives elsewhere, or not yet, gives no sign of life.
       const isUnobserved = !writers.some(({ clusterId }) => clusterId === successorId) ||
-        this.#config.versionNow() - promotedAt < recentMicros;
+        this.#config.replica.versionNow - promotedAt < recentMicros;
       const isLive = names.has(successorId) || (outcome === "concurrent" && isUnobserved);
       if (isLive) names.set(successorId, successor);
     }
-    for (const id of this.#config.state().fencing?.dismissedIds ?? []) names.delete(id);
-    names.delete(this.#config.clusterId);
+    for (const id of this.#dismissedIds) names.delete(id);
+    names.delete(this.#config.identity.clusterId);
     return [...names].map(([clusterId, name]) => ({ clusterId, name }));
   }
 
@@ -108,18 +107,60 @@ export class Succession {
     }
   }
 
-  /** Looks at the archives if that is due. While one cannot be read, its last result stands. */
-  async look({ isForced = false }: { readonly isForced?: boolean } = {}): Promise<void> {
-    const { clock, logger, state, versionNow, isWorker } = this.#config;
+  /** Starts a poll of the archives if one is due. */
+  tick(): void {
+    const { clock, replica } = this.#config;
     const [parent, failover] = [this.#parent, this.#failover];
-    const ageMicros = versionNow() - Math.max(parent?.promotedAt ?? 0, failover?.promotedAt ?? 0);
-    const dueMs = this.#lookedAtMs + (ageMicros < recentMicros ? recentPeriodMs : periodMs);
-    if (!isForced && clock.monotonicMs() < dueMs) return;
-    this.#lookedAtMs = clock.monotonicMs();
-    if (parent !== undefined && this.#recordedIn !== parent.timeline && isWorker()) {
-      await this.#record(parent).then(() => this.#recordedIn = parent.timeline, ignoreArchiveError);
+    if (parent === undefined && failover === undefined) return;
+    const promotedAt = Math.max(parent?.promotedAt ?? 0, failover?.promotedAt ?? 0);
+    const isRecent = replica.versionNow - promotedAt < recentMicros;
+    if (clock.monotonicMs() < this.#polledAtMs + (isRecent ? recentPeriodMs : periodMs)) return;
+    this.#polling ??= this.#poll({ mayRecord: this.#isRecorder })
+      .finally(() => this.#polling = undefined);
+  }
+
+  /** Returns what an operator can dismiss: the IDs of other primaries, and a timeline whose primary is not fenced. */
+  async reportedIds(): Promise<readonly string[]> {
+    if (this.rivals.length === 0) await this.#poll({ mayRecord: true });
+    return this.rivals.map(({ clusterId }) => clusterId).concat(this.#unrecordedTimeline ?? []);
+  }
+
+  /** The leader of the first shard writes the record. */
+  get #isRecorder(): boolean {
+    return this.#config.shards().at(0)?.group.isLeader === true;
+  }
+
+  get #dismissedIds(): readonly string[] {
+    return this.#config.record.state.fencing?.dismissedIds ?? [];
+  }
+
+  get #followedUrl(): string {
+    return this.#config.record.state.standby?.from ?? "";
+  }
+
+  /** The timeline that this cluster has left by a failover, if recording that has failed and was not dismissed. */
+  get #unrecordedTimeline(): string | undefined {
+    const { timeline, failure } = this.#recording ?? {};
+    const parent = this.#parent;
+    const isUnrecorded = parent?.cause === "failover" && parent.timeline === timeline &&
+      failure !== undefined && !this.#dismissedIds.includes(timeline);
+    return isUnrecorded ? timeline : undefined;
+  }
+
+  /** Writes a missing record, and looks for other primaries. Never rejects. */
+  async #poll({ mayRecord }: { readonly mayRecord: boolean }): Promise<void> {
+    const { clock, logger } = this.#config;
+    const [parent, failover] = [this.#parent, this.#failover];
+    this.#polledAtMs = clock.monotonicMs();
+    if (parent !== undefined) {
+      const { timeline } = parent;
+      const isRecorded = this.#recording?.timeline === timeline && !this.#recording.failure;
+      if (mayRecord && !isRecorded) {
+        const failure = await this.#record(parent).then(() => undefined, errorText);
+        this.#recording = { timeline, failure };
+      }
+      await this.#survey(this.#followedUrl, parent);
     }
-    if (parent !== undefined) await this.#survey(state().standby?.from ?? "", parent);
     if (failover !== undefined) await this.#survey(failover.target, failover);
     const others = this.rivals.map(({ name }) => name).join(", ");
     if (others !== this.#reported && others !== "") logger.log("warn", "split_brain", { others });
@@ -128,41 +169,46 @@ export class Succession {
 
   /** The promotion that has made this cluster the primary. */
   get #parent(): TimelineParent | undefined {
-    const state = this.#config.state();
+    const { state, role } = this.#config.record;
     const parent = state.standby?.parent ?? this.#announced;
-    const isCurrent = roleOf(state).ownsTimeline && parent?.timeline === state.standby?.past;
+    const isCurrent = role.ownsTimeline && parent?.timeline === state.standby?.past;
     return isCurrent ? parent : undefined;
   }
 
   /** The promotion despite which this cluster accepts writes. */
   get #failover(): Failover | undefined {
-    const state = this.#config.state();
+    const { state, role } = this.#config.record;
     const failover = state.fencing?.failover;
-    const isCurrent = failover !== undefined && roleOf(state).ownsTimeline &&
+    const isCurrent = failover !== undefined && role.ownsTimeline &&
       state.archives.flatMap(timelinesOf).includes(failover.timeline);
     return isCurrent ? failover : undefined;
   }
 
+  /** Writes the promotion record unless it exists. Returns the records of other standbys of the same timeline. */
   async #record(parent: TimelineParent): Promise<readonly PromotionRecord[]> {
-    const { open, state, clock, clusterId: successorId, url, versionNow } = this.#config;
+    const { storeOf, clock, identity, machine, replica } = this.#config;
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
-    const target = state().standby?.from ?? "";
-    const store = withCallTimeout(open(target), clock);
-    await requireArchive(store, { target, knownPast: () => timeline });
+    const target = this.#followedUrl;
+    const store = withCallTimeout(storeOf(target), clock);
+    await requireArchive(store, { target, knownPast: () => timeline }).catch(async (error) => {
+      // Records outlive their timeline, and prove just as well that the archive is mounted.
+      if ((await promotionsOf(store, timeline)).length === 0) throw error;
+    });
     return await putPromotion(store, {
-      ...{ timeline, version, promotedAt, successorId, successor: url() },
-      recordedAt: versionNow(),
+      ...{ timeline, version, promotedAt, successorId: identity.clusterId },
+      successor: memberOfId(machine.state, identity.nodeId)?.apiUrl || identity.nodeName,
+      recordedAt: replica.versionNow,
       ...cause === "switchover" && { switchoverId },
     });
   }
 
-  async #survey(url: string, branching: BranchPoint): Promise<void> {
-    const { open, clock } = this.#config;
-    await this.#watch.survey(withCallTimeout(open(url), clock), branching)
-      .then((writers) => this.#writers.set(branching.timeline, writers), ignoreArchiveError);
+  async #survey(url: string, branch: BranchPoint): Promise<void> {
+    const { storeOf, clock } = this.#config;
+    try {
+      const store = withCallTimeout(storeOf(url), clock);
+      this.#writers.set(branch.timeline, await this.#watch.survey(store, branch));
+    } catch {
+      // While the archive cannot be read, the last result stands.
+    }
   }
-}
-
-function ignoreArchiveError(error: unknown): void {
-  if (!(error instanceof ArchiveError)) throw error;
 }

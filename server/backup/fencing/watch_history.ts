@@ -1,6 +1,8 @@
 /**
- * The periods in which a node saw its cluster archive without an outage. All times are milliseconds on its
- * monotonic clock, because versions may jump or stand still.
+ * Tells whether a cluster was archiving when its standby was promoted, which decides whether it is fenced.
+ *
+ * A node remembers the periods in which its checks of the archive succeeded without an outage. All times are
+ * milliseconds on its monotonic clock, because versions may jump or stand still.
  *
  * @module
  */
@@ -14,6 +16,7 @@ const uploadMsMax = 3_000;
 export class WatchHistory {
   /** From the first check after an outage to the last one before the next. Oldest first. */
   readonly #periods: { readonly from: number; to: number }[] = [];
+  /** True if the next check begins a new period. */
   #isInterrupted = true;
 
   get isEmpty(): boolean {
@@ -34,8 +37,11 @@ export class WatchHistory {
   }
 
   /**
-   * Returns the span in which a promotion took place. Its record has appeared since the last check, and states how late
-   * it is. The successor's clock counts only if it agrees with that.
+   * Returns the span of local time in which the promotion of a newly found record took place.
+   *
+   * The record was written between the last check and now, and says how long after the promotion that was. This gives
+   * a span without comparing the clocks of the two clusters. The time that the record states replaces the start of the
+   * span only if it is consistent with it.
    */
   timeOf(
     { promotedAt, recordedAt = promotedAt }: PromotionRecord,
@@ -44,8 +50,8 @@ export class WatchHistory {
     const statedMs = nowMs - (versionNow - promotedAt) / 1_000;
     const last = this.#periods.at(-1);
     if (last === undefined) return { from: statedMs, to: nowMs };
-    const lateMs = Math.max(0, recordedAt - promotedAt) / 1_000;
-    const [from, to] = [last.to - lateMs, nowMs - lateMs];
+    const recordDelayMs = Math.max(0, recordedAt - promotedAt) / 1_000;
+    const [from, to] = [last.to - recordDelayMs, nowMs - recordDelayMs];
     const isPlausible = statedMs >= from - uploadMsMax && statedMs <= to;
     return { from: isPlausible ? statedMs : from, to };
   }

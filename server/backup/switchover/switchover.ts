@@ -1,7 +1,8 @@
 /**
  * A data node's part in a planned switchover: it runs the steps of `switchover_procedure.ts` for its cluster.
  *
- * It keeps no state of its own, so any data node can take any step.
+ * The same class serves the primary and the standby; `switchover_steps.ts` describes each step. All progress is stored
+ * in the meta group, so any data node can take any step, and repeat it.
  *
  * @module
  */
@@ -10,6 +11,7 @@ import { type Catalog, hasLinks } from "../../../storage/mod.ts";
 import {
   answerMsMax,
   type ArchiveState,
+  commitWriteFence,
   endWarningsOf,
   featureRefusal,
   type GroupView,
@@ -19,10 +21,8 @@ import {
   type MetaCommand,
   type MetaProposer,
   type MetaState,
-  offerOf,
   type PeerCalls,
   replayOf,
-  resharding,
   roleOf,
   ShardError,
   type ShardLeader,
@@ -33,6 +33,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
+import type { PromotionReadiness } from "../readiness.ts";
 import { Rejoin, type RejoinConfig } from "./rejoin.ts";
 import type { Standby } from "../standby/standby.ts";
 import {
@@ -53,7 +54,8 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   };
   readonly calls: PeerCalls;
   readonly clock: Clock;
-  readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
+  readonly archives: Pick<ArchiveAdmin, "archived" | "status" | "targets" | "targetsAfterPromotion">;
+  readonly readiness: PromotionReadiness;
   readonly hasRootToken: boolean;
   readonly standby: Pick<Standby, "here" | "reach" | "isIndexing" | "isRejoining">;
   /** Returns the leaders of all shards, wherever they are. */
@@ -72,7 +74,7 @@ interface Deadline {
 /** Asks the archiver to archive all writes so far. The response is their version. */
 const archiveKind = jsonKind<string, number>("archive_now", { isForMembers: true });
 
-/** A lost leader does not respond, and the next one does. */
+/** Time after which a proposal is repeated: it may have gone to a leader that has been replaced. */
 const attemptMsMax = 5_000;
 /** The time for which a response waits for a change of role, and the interval of its local checks. */
 const settleMsMax = 1_000;
@@ -103,7 +105,7 @@ export class Switchover implements SwitchoverPeer {
   /** @throws {ShardError} */
   async status(options: Deadline): Promise<Required<SwitchoverStatus>> {
     await this.#config.control.refreshAccess(options);
-    return this.#status;
+    return await this.#status();
   }
 
   /** @throws {SwitchoverError} @throws {ShardError} */
@@ -113,37 +115,36 @@ export class Switchover implements SwitchoverPeer {
       const message = "Another cluster has responded: each list of URLs must name one cluster";
       throw new SwitchoverError("other_cluster", message);
     }
-    const isRepeated = (step.step === "fence" || step.step === "commit") &&
+    const result = await this.#runStep(step, options);
+    return { ...await this.#status(), ...result };
+  }
+
+  /** Returns the fields of the status that only this step provides. */
+  async #runStep(step: SwitchoverStep, options: Deadline): Promise<Partial<SwitchoverStatus> | void> {
+    const isCompleted = (step.step === "fence" || step.step === "commit") &&
       step.id === this.#completed?.id;
-    if (isRepeated) return this.#status;
+    if (isCompleted) return;
     switch (step.step) {
-      case "check": {
+      case "probe":
+        return { readiness: await this.#probe(step.archive, options) };
+      case "check":
         this.#checkPrimary();
-        const archivedVersion = await this.#archive(step.timeline, options);
-        return { ...this.#status, archivedVersion };
-      }
+        return { archivedVersion: await this.#archive(step.timeline, options) };
       case "fence":
-        await this.#fence(step, options);
-        break;
-      case "commit": {
+        return await this.#fence(step, options);
+      case "commit":
         await this.#change({ id: step.id, phase: "promoting" }, options);
-        const versionCeiling = await this.#config.versionCeiling(options);
-        return { ...this.#status, versionCeiling };
-      }
+        return { versionCeiling: await this.#config.versionCeiling(options) };
       case "finish":
-        await this.#change({ id: step.id, phase: "done" }, options);
-        break;
+        return await this.#change({ id: step.id, phase: "done" }, options);
       case "rejoin":
         await this.#rejoin.attempt();
-        await this.#settle(() => !this.#config.standby.isRejoining, options);
-        break;
+        return await this.#waitBriefly(() => !this.#config.standby.isRejoining, options);
       case "abort":
-        await this.#abort(step, options);
-        break;
+        return await this.#abort(step, options);
       default:
-        await this.#onStandby(step, options);
+        return await this.#runOnStandby(step, options);
     }
-    return this.#status;
   }
 
   get #state(): MetaState {
@@ -158,22 +159,36 @@ export class Switchover implements SwitchoverPeer {
     return switchover;
   }
 
-  get #status(): Required<SwitchoverStatus> {
-    const { control, archiveUrls, hasRootToken, catalog, isFollowing } = this.#config;
-    const { clusterId, switchover = this.#completed ?? null, standby, access } = this.#state;
-    const isPromoted = standby?.end !== undefined && !isFollowing();
-    const isPromoting = standby?.isEnding === true || standby?.end !== undefined;
+  /** How far this cluster's promotion has come; null if it has never been a standby, or is being restored. */
+  get #standbyStatus(): SwitchoverStatus["standby"] {
+    const { standby } = this.#state;
+    if (standby === undefined) return null;
+    const isPromoted = standby.end !== undefined && !this.#config.isFollowing();
+    const isPromoting = standby.isEnding || standby.end !== undefined;
+    if (standby.until !== undefined && !isPromoting) return null;
+    return {
+      timeline: standby.past,
+      state: isPromoted ? "promoted" : isPromoting ? "promoting" : "following",
+      warnings: endWarningsOf(standby.end),
+      notRestored: standby.notRestored ?? [],
+    };
+  }
+
+  async #status(): Promise<Required<SwitchoverStatus>> {
+    const { control, archives, hasRootToken, catalog } = this.#config;
+    const followed = replayOf(this.#state)?.from;
+    // If the followed archive cannot be opened, `probe` says why.
+    const targets = followed === undefined
+      ? archives.targets()
+      : await archives.targetsAfterPromotion(followed).catch(() => []);
+    const archiveUrls = targets.map(({ url, target }) => url ?? target);
+    const { clusterId, switchover = this.#completed ?? null, access } = this.#state;
     return {
       clusterId,
       // A time, so that IDs rise although a forced recovery may lose the last one.
       nextId: Math.max(Math.floor(control.nowMicros()), lastSwitchoverId(this.#state) + 1),
       switchover,
-      standby: standby === undefined || standby.until !== undefined && !isPromoting ? null : {
-        timeline: standby.past,
-        state: isPromoted ? "promoted" : isPromoting ? "promoting" : "following",
-        warnings: endWarningsOf(standby.end),
-        notRestored: standby.notRestored ?? [],
-      },
+      standby: this.#standbyStatus,
       requiresToken: hasRootToken || access?.isClosed === true,
       hasArchive: archiveUrls.length > 0,
       indexCount: catalog()?.indexes.length ?? 0,
@@ -184,7 +199,17 @@ export class Switchover implements SwitchoverPeer {
       lastId: lastSwitchoverId(this.#state),
       followsTimelines: featureRefusal(this.#config, "timelines") === undefined,
       versionCeiling: null,
+      readiness: null,
+      isRehearsal: roleOf(this.#state).role === "rehearsal",
     };
+  }
+
+  /** Only a standby that is denied all of its own `--archive`s refuses the switchover. Other failures are warnings. */
+  async #probe(follow: string | undefined, options: Deadline): Promise<SwitchoverStatus["readiness"]> {
+    const { readiness, archiveUrls } = this.#config;
+    const { canArchive, failures, warnings } = await readiness.check({ ...options, follow });
+    if (canArchive || archiveUrls.length === 0) return { failures, warnings };
+    throw new SwitchoverError("cannot_archive", `Permissions are missing: ${failures.join(". ")}`);
   }
 
   #checkPrimary(): void {
@@ -205,11 +230,12 @@ export class Switchover implements SwitchoverPeer {
     await this.#commit({ kind: "feature", feature: "switchover" }, options);
   }
 
+  /** Records the switchover, fences all shards, and archives the last commit. */
   async #fence(
     { id, successor, standbyId, timeline, archive }: Extract<PrimaryStep, { step: "fence" }>,
     options: Deadline,
   ): Promise<void> {
-    if (this.#state.switchover?.id !== id) this.#archiveOf(timeline);
+    if (this.#state.switchover?.id !== id) this.#requireTimeline(timeline);
     await this.#enable(options);
     const target = { successor, standbyId, timeline, ...archive && { archive } };
     await this.#change({ id, phase: "fencing", target }, options);
@@ -233,23 +259,20 @@ export class Switchover implements SwitchoverPeer {
   /** Resolves once every shard has applied a fence, or a later one. */
   async #setFences(fence: WriteFence, { deadlineMs }: Deadline): Promise<void> {
     const { calls, clock, leaders } = this.#config;
-    const offer = offerOf({ kind: "write_fence", ...fence }, {}, { isRemembered: true });
     await calls.retry(async () => {
-      // Shards that were created after an abort have not heard of it.
+      // Stop once the phase has changed: a shard that a split has created since an abort would accept the old fence.
       const { id, phase } = this.#state.switchover ?? {};
       if (id !== fence.id || phase !== (fence.successor === "" ? "aborting" : "fencing")) return;
       const attempt = { deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + attemptMsMax) };
-      const results = await Promise.all(leaders().map((leader) => leader.runStep(offer, attempt)));
-      // A split has just ended, and this node does not route to its shards yet.
-      if (results.some(({ outcome }) => outcome !== "committed")) throw resharding();
+      await commitWriteFence(leaders(), fence, attempt);
     }, { deadlineMs, effect: "idempotent" });
   }
 
   /** Archives all writes so far. Returns a version up to which a timeline has them. */
   async #archive(timeline: string, options: Deadline): Promise<number> {
     const { clock } = this.#config;
-    const followed = this.#archiveOf(timeline);
-    // The cluster stops archiving after the switchover. An archive that is down must not prevent it.
+    const followed = this.#requireTimeline(timeline);
+    // This is the last chance to complete the other archives, but one that is down must not prevent the switchover.
     const brief = { deadlineMs: clock.monotonicMs() + otherArchivesMsMax };
     const others = Promise.allSettled(
       this.#state.archives.filter((archive) => archive !== followed)
@@ -257,8 +280,9 @@ export class Switchover implements SwitchoverPeer {
     );
     const version = await this.#archiveNow(followed, options);
     await withTimeLimit(others, { clock, limitMs: otherArchivesMsMax });
+    // The archiver may have begun another timeline meanwhile, which the standby would not replay.
     await this.#config.control.refreshAccess(options);
-    this.#archiveOf(timeline);
+    this.#requireTimeline(timeline);
     return version;
   }
 
@@ -288,7 +312,8 @@ export class Switchover implements SwitchoverPeer {
     return await archives.archived(target, { deadlineMs: deadlineMs - answerMsMax });
   }
 
-  #archiveOf(timeline: string): ArchiveState {
+  /** Returns the archive in which this cluster writes a timeline. @throws {SwitchoverError} if it does not. */
+  #requireTimeline(timeline: string): ArchiveState {
     const { archives } = this.#state;
     const archive = archives.find(({ past }) => past === timeline);
     if (archive !== undefined) return archive;
@@ -299,11 +324,11 @@ export class Switchover implements SwitchoverPeer {
     throw new SwitchoverError("other_timeline", message);
   }
 
-  async #onStandby(step: StandbyStep, options: Deadline): Promise<void> {
-    const { standby } = this.#status;
+  async #runOnStandby(step: StandbyStep, options: Deadline): Promise<void> {
+    const standby = this.#standbyStatus;
     if (standby === null) throw new SwitchoverError("no_standby", "The cluster is not a standby");
     this.#checkMembers();
-    if (step.step === "wait") return await this.#reach(step.version, options);
+    if (step.step === "wait") return await this.#awaitReplay(step.version, options);
     if (step.step === "prepare" && standby.state !== "following") {
       throw new SwitchoverError("promoted", "The standby has been promoted");
     }
@@ -311,20 +336,21 @@ export class Switchover implements SwitchoverPeer {
     if (step.step === "cancel") {
       return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
     }
-    const older = await enableTimelines(this.#config, (command) => this.#commit(command, options));
+    const olderMember = await enableTimelines(this.#config, (command) => this.#commit(command, options));
     if (step.step === "prepare") return await this.#checkIndexes(options);
-    await this.#reach(step.version, options);
+    // The remaining step is `promote`. Members before peer protocol 17 cannot apply its `primary` field.
+    await this.#awaitReplay(step.version, options);
     const { id, timeline = standby.timeline, versionCeiling = 0 } = step;
-    const primary = older === undefined ? { timeline, versionCeiling } : undefined;
+    const primary = olderMember === undefined ? { timeline, versionCeiling } : undefined;
     await this.#commit({ kind: "takeover", step: "promote", id, primary }, options);
-    await this.#settle(() => this.#status.standby?.state !== "promoting", options);
+    await this.#waitBriefly(() => this.#standbyStatus?.state !== "promoting", options);
   }
 
   /** Waits briefly for a condition on this node, which saves the caller from polling. */
-  async #settle(isSo: () => boolean, { deadlineMs }: Deadline): Promise<void> {
+  async #waitBriefly(isDone: () => boolean, { deadlineMs }: Deadline): Promise<void> {
     const { clock } = this.#config;
     const endMs = Math.min(deadlineMs - answerMsMax, clock.monotonicMs() + settleMsMax);
-    while (!isSo() && clock.monotonicMs() < endMs) await clock.sleep(settleCheckMs);
+    while (!isDone() && clock.monotonicMs() < endMs) await clock.sleep(settleCheckMs);
   }
 
   /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */
@@ -335,7 +361,8 @@ export class Switchover implements SwitchoverPeer {
     throw new SwitchoverError("behind", message);
   }
 
-  async #reach(version: number, options: Deadline): Promise<void> {
+  /** Waits until the standby has replayed a version. @throws {SwitchoverError} with the reason why it has not. */
+  async #awaitReplay(version: number, options: Deadline): Promise<void> {
     const { standby } = this.#config;
     const { position = 0, delayMs = 0, isPaused = false, end } = standby.here ?? {};
     if (position >= version) return;

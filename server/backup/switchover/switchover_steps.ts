@@ -31,15 +31,22 @@ export type StandbyStep =
     readonly step: "promote";
     readonly version: number;
     readonly id: number;
-    /** Those of the primary. Known since release 0.4.0. */
+    /** The primary's timeline, and its response to `commit`. Known since release 0.4.0. */
     readonly timeline?: string;
     readonly versionCeiling?: number;
   }
   /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
   | { readonly step: "cancel"; readonly id: number };
 
-/** A step on either cluster. A list of URLs may lead to another cluster, which then refuses it. */
-export type SwitchoverStep = (PrimaryStep | StandbyStep) & { readonly clusterId: string };
+/** Tests the permissions for the next role. Sent only to a cluster whose status has `readiness`. */
+export interface ProbeStep {
+  readonly step: "probe";
+  /** Set for the primary: the URL of the archive that it will follow. */
+  readonly archive?: string;
+}
+
+/** A step on either cluster. It names the cluster, because a list of URLs may lead to another, which then refuses it. */
+export type SwitchoverStep = (PrimaryStep | StandbyStep | ProbeStep) & { readonly clusterId: string };
 
 /** A cluster, as a switchover sees it. Plain data, sent as JSON. */
 export interface SwitchoverStatus {
@@ -58,7 +65,7 @@ export interface SwitchoverStatus {
   } | null;
   /** Requests need a token. */
   readonly requiresToken: boolean;
-  /** The node has an archive of its own configured. */
+  /** As a primary, the node would archive. */
   readonly hasArchive: boolean;
   readonly indexCount: number;
   /** As a standby, it keeps history and indexes. Absent before release 0.4.0. */
@@ -66,7 +73,7 @@ export interface SwitchoverStatus {
   readonly hasLinks: boolean;
   /** The response to `check`: the archive has all writes up to this version. */
   readonly archivedVersion: number | null;
-  /** URLs of the node's archives. Absent before release 0.4.0, as are the following. */
+  /** URLs of the archives that it would write. Absent before release 0.4.0, as are the following. */
   readonly archives?: readonly string[];
   /** The highest ID of a switchover in which it has taken part. */
   readonly lastId?: number;
@@ -74,6 +81,9 @@ export interface SwitchoverStatus {
   readonly followsTimelines?: boolean;
   /** The response to `commit`: the primary has issued no higher version. */
   readonly versionCeiling?: number | null;
+  /** The response to `probe`, and otherwise null. Absent before release 0.5.0, as is the following. */
+  readonly readiness?: Readonly<Record<"failures" | "warnings", readonly string[]>> | null;
+  readonly isRehearsal?: boolean;
 }
 
 /** One of the two clusters. Failures have a `code`; a refusal is a {@linkcode SwitchoverError}. */

@@ -1,5 +1,5 @@
 /**
- * `ankylo archive`: how far the log is archived, and whether the way into the archive works.
+ * `ankylo archive`: shows how far the log is archived, and tests the access to the archive.
  *
  * @module
  */
@@ -13,6 +13,8 @@ import {
 import { addArchiveFind } from "./archive_find_verb.ts";
 import { runTask } from "./backup_verb.ts";
 import type { CliIo } from "../cli_io.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import { momentText } from "../support/moment_text.ts";
 import { ageText, printJson, printPairs, sizeText, visible } from "../support/output.ts";
 import {
@@ -21,7 +23,7 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-import type { Archive, Archives } from "../support/responses.ts";
+import type { Archive, Archives, SwitchoverStatus } from "../support/responses.ts";
 
 const route = "/v1/admin/archive";
 
@@ -42,7 +44,7 @@ export function defineArchive(command: Command, io: CliIo): void {
     .command("check")
     .description(
       "test access to the archive. Writes, lists, reads and deletes a test object " +
-        "and, without --from, waits for the log to be archived",
+        "and, without --from, waits for the log to be archived. On a standby, tests the permissions for a promotion",
     );
   withExamples(withArchive(check), ["archive check", "archive check --from s3://shop/backup"]);
   check.action((options: ArchiveOptions) => runCheck(io, options));
@@ -131,7 +133,16 @@ function leftText(job: NonNullable<Archive["job"]>, nowMs: number): string {
 }
 
 async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
-  const found = await runTask(io, "check", {}, options);
+  let found: Record<string, unknown>;
+  try {
+    found = await runTask(io, "check", {}, options);
+  } catch (error) {
+    if (!(error instanceof CliError) || error.code !== "standby") throw error;
+    // This request fails too if one of the URLs may be an unreachable primary.
+    const client = clientOf(io, options);
+    if ((await client.json<Archives>(route)).role !== "standby") throw error;
+    return await checkStandby(io, client, options);
+  }
   if (options.output === "json") return await printJson(io, found);
   const { tookMs, archivedMs, remarks } = found;
   await io.write(`an object was written, listed, read and deleted in ${ageText(Number(tookMs))}\n`);
@@ -139,4 +150,20 @@ async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
     await io.write(`the log was archived after ${ageText(archivedMs)}\n`);
   }
   for (const remark of remarks as readonly string[]) await io.write(`note: ${remark}\n`);
+}
+
+/** Has all data nodes of a standby probe the archives, as a switchover would. */
+async function checkStandby(io: CliIo, client: ServerCalls, { output }: ArchiveOptions): Promise<void> {
+  const path = "/v1/admin/switchover";
+  const { clusterId, standby } = await client.json<SwitchoverStatus>(path);
+  if (standby?.state !== "following") {
+    throw new CliError("standby", "Cannot check: the cluster is starting, or being restored or promoted");
+  }
+  const json = { step: "probe", clusterId };
+  const { readiness } = await client.json<SwitchoverStatus>(path, { method: "POST", json });
+  const { failures = [], warnings = [] } = readiness ?? {};
+  if (failures.length > 0) throw new CliError("check_failed", `The check failed: ${failures.join(". ")}`);
+  if (output === "json") return await printJson(io, { role: "standby", remarks: warnings });
+  await io.write("the standby can register, fence the primary, and archive after a promotion\n");
+  for (const warning of warnings) await io.write(`note: ${visible(warning)}\n`);
 }

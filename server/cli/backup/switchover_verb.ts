@@ -83,22 +83,23 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   if (to === undefined) throw usageError("Specify the standby with --to URL, or use --abort");
   const [url] = standbyClient(io, options).urls;
   const plan = await procedure.plan(standbyAt(to), new URL(url).href.replace(/\/$/, ""));
-  const { successor, warnings, progress } = plan;
+  const { successor, warnings, progress, isReady } = plan;
   for (const warning of warnings) io.writeError(`warning: ${warning}\n`);
   if (options.dryRun === true) {
     const text = {
-      new: "both clusters are ready",
+      new: isReady ? "both clusters are ready" : "a switchover is possible, but permissions are missing",
       begun: `a switchover to ${successor} is unfinished`,
       done: `the switchover to ${successor} is complete`,
     }[progress];
     return await report(`${text}; nothing was changed`, {
       dryRun: true,
       progress,
+      ready: isReady,
       successor,
       warnings,
     });
   }
-  if (options.yes !== true && progress !== "done") confirm(io, successor);
+  if (options.yes !== true && progress !== "done") confirm(io, plan);
   const listeners = onSignals(signals, () => interruption.abort());
   const result = await procedure.switchOver(plan).finally(() => listeners[Symbol.dispose]());
   for (const warning of result.warnings) io.writeError(`warning: ${warning}\n`);
@@ -133,9 +134,10 @@ function standbyClient(io: CliIo, options: SwitchoverOptions): ServerCalls {
   }
 }
 
-function confirm(io: CliIo, successor: string): void {
+function confirm(io: CliIo, { successor, isReady }: { successor: string; isReady: boolean }): void {
   if (!io.isInputTerminal) {
-    throw usageError("Both clusters are ready, and nothing was changed: add --yes to switch over");
+    const state = isReady ? "Both clusters are ready" : "Permissions are missing";
+    throw usageError(`${state}, and nothing was changed: add --yes to switch over`);
   }
   if (io.confirm(`Make this cluster read-only, and promote ${successor}?`)) return;
   throw new CliError("cancelled", "Nothing was changed");

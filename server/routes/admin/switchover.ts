@@ -45,6 +45,7 @@ const fieldsOfStep: Record<SwitchoverStep["step"], Fields> = {
   finish: { id: required(id) },
   abort: { id: required(id), force: required(boolean) },
   rejoin: {},
+  probe: { archive: text },
   prepare: {},
   wait: { version: required(version) },
   promote: {
@@ -96,7 +97,7 @@ const statusFields = {
     "Set if the cluster is or was a standby",
   ),
   requiresToken: "boolean",
-  hasArchive: described("boolean", "The node has an archive configured"),
+  hasArchive: described("boolean", "As a primary, the node would archive"),
   indexCount: "integer",
   keepsHistory: described("boolean", "As a standby, the cluster keeps history and indexes"),
   hasLinks: "boolean",
@@ -105,6 +106,14 @@ const statusFields = {
   lastId: described("integer", "Highest ID of a switchover in which it has taken part"),
   followsTimelines: described("boolean", "All members support peer protocol 17"),
   versionCeiling: described("integer|null", "After `commit`, a bound on all versions issued"),
+  readiness: described(
+    nullable(objectSchema("SwitchoverReadiness", {
+      failures: listSchema({ type: "string" }),
+      warnings: listSchema({ type: "string" }),
+    })),
+    "After `probe`, the missing permissions for the next role, and all warnings",
+  ),
+  isRehearsal: "boolean",
 } as const;
 
 export const statusSchema = objectSchema("SwitchoverStatus", statusFields);
