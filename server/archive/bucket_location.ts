@@ -1,5 +1,5 @@
 /**
- * The endpoint, region and addressing style of a bucket, from URL parameters and the environment.
+ * The endpoint, region, addressing style and server-side encryption of a bucket, from URL parameters and the environment.
  *
  * @module
  */
@@ -14,11 +14,12 @@ export interface BucketLocation {
   readonly isInPath: boolean;
   /** `HOST:PORT` of the requests. */
   readonly address: string;
+  readonly encryption: { readonly algorithm: string; readonly kmsKeyId?: string } | undefined;
   /** URL parameters that give the same location without the environment. */
   readonly query: string;
 }
 
-const parameterNames = ["endpoint", "region", "addressing"];
+const parameterNames = ["endpoint", "region", "addressing", "sse", "sse_kms_key_id"];
 
 /** Locates the bucket of an `s3:` URL. @returns The reason as a string if the URL is invalid. */
 export function locateBucket(
@@ -56,15 +57,19 @@ export function locateBucket(
   const path = url.pathname.replace(/\/+$/, "");
   // Existing archives have the bucket's own URL as their endpoint. Their objects must not move.
   const endpoint = url.origin + (addressing === null && path === `/${bucket}` ? "" : path);
+  const encryption = encryptionOf(searchParams);
+  if (typeof encryption === "string") return encryption;
   const query = [
     ...custom === undefined
       ? []
       : [`endpoint=${endpoint.replaceAll(/[%&+,]/g, encodeURIComponent)}`],
     `region=${region}`,
     ...addressing === null ? [] : [`addressing=${addressing}`],
+    ...encryption ? [`sse=${encryption.algorithm}`] : [],
+    ...encryption?.kmsKeyId ? [`sse_kms_key_id=${encryption.kmsKeyId}`] : [],
   ].join("&");
   const address = `${isInPath ? "" : `${bucket}.`}${addressOf(url)}`;
-  return { endpoint, region, isInPath, address, query };
+  return { endpoint, region, isInPath, address, encryption, query };
 }
 
 /** Returns the regional endpoint of an AWS service. */
@@ -75,4 +80,18 @@ export function awsEndpoint(service: string, region: string): string {
 /** Returns the `HOST:PORT` of an HTTP URL. */
 export function addressOf({ hostname, port, protocol }: URL): string {
   return `${hostname}:${port || (protocol === "http:" ? 80 : 443)}`;
+}
+
+/** Reads the parameters for server-side encryption. @returns The reason as a string if they are invalid. */
+function encryptionOf(parameters: URLSearchParams): BucketLocation["encryption"] | string {
+  const [algorithm, kmsKeyId] = [parameters.get("sse"), parameters.get("sse_kms_key_id")];
+  if (![null, "AES256", "aws:kms", "aws:kms:dsse"].includes(algorithm)) {
+    return "sse must be AES256, aws:kms or aws:kms:dsse";
+  }
+  if (kmsKeyId === null) return algorithm === null ? undefined : { algorithm };
+  if (!algorithm?.startsWith("aws:kms")) return "sse_kms_key_id needs sse=aws:kms";
+  // It becomes the value of a header.
+  return /^[\w:/.-]+$/.test(kmsKeyId)
+    ? { algorithm, kmsKeyId }
+    : "sse_kms_key_id must be the ID, alias or ARN of a key";
 }

@@ -63,7 +63,7 @@ export interface OpenedStore {
   readonly target: string;
   /** The URL that opens it from anywhere: with endpoint, region and addressing style. */
   readonly url: string;
-  /** The past that the URL ends with, without "/". */
+  /** The timeline that the URL ends with, without "/". */
   readonly past: string | undefined;
   /** The `HOST:PORT` at which a bucket is asked. */
   readonly address?: string;
@@ -81,7 +81,7 @@ export const bucketVariables: readonly string[] = [
   "AWS_ENDPOINT_URL",
 ];
 
-/** No more than the names that pasts have: `shop-20261223` is the folder of an archive. */
+/** Matches only the names of timelines, and not an archive such as `shop-20261223`. */
 const pastPattern = /^\d{8}T\d{6}-[0-9a-f]{8}$/;
 const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
 
@@ -146,13 +146,14 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   }
   const location = locateBucket(parsed, environment);
   if (typeof location === "string") throw refused(url, location);
-  const { endpoint, region, isInPath, address, query } = location;
+  const { endpoint, region, isInPath, address, encryption, query } = location;
   const store = new S3Store({
     endpoint,
     region,
     bucket,
     prefix: root === "" ? "" : `${root.slice(1)}/`,
     isInPath,
+    encryption,
     credentials: credentialsOf(environment, region),
     fetch: proxyAwareFetch,
     routeNote: proxyNote(`${new URL(endpoint).protocol}//${address}`),
@@ -163,7 +164,7 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   return { store, target, url: `${target}?${query}`, past, address, region };
 }
 
-/** Takes the folder of a past off the end of a path. */
+/** Splits a timeline off the end of a path. */
 function splitPast(path: string): { readonly root: string; readonly past: string | undefined } {
   const slash = path.lastIndexOf("/");
   const last = path.slice(slash + 1);

@@ -223,9 +223,11 @@ export class PromotionReadiness {
     limit: Deadline,
   ): Promise<Finding[]> {
     const probeAll = async (): Promise<unknown[]> =>
-      await Promise.all((await open()).map((store) =>
-        probeAccess(abortableStore(store, this.#stopping.signal), duty).catch((error) => error)
-      ));
+      await Promise.all(
+        (await open()).map((store) =>
+          probeAccess(abortableStore(store, this.#stopping.signal), duty).catch((error) => error)
+        ),
+      );
     // One element for each store: its error, or undefined.
     const errors = await this.#within(probeAll(), limit).catch((error) => [error]);
     const error = errors.find((one) => one !== undefined);

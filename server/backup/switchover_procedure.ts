@@ -430,7 +430,9 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
   const { archives = [] } = standby;
   if (archives.length > 0 && primary.archives?.some((url) => archives.includes(url)) === false) {
     warnings.push(
-      `the standby archives to ${archives[0]}: unless that is the followed archive under another URL, ` +
+      `the standby archives to ${
+        archives[0]
+      }: unless that is the followed archive under another URL, ` +
         "the followed archive ends at the switchover. The old primary must be able to read the new one, and " +
         "other standbys need a restart with it as their --follow",
     );

@@ -8,10 +8,12 @@
  */
 import type { ObjectStore, StoredObject } from "./object_store.ts";
 
+// Regular expressions for the variable parts of names.
 const timeline = String.raw`\d{8}T\d{6}-[0-9a-f]{8}`;
 const version = String.raw`(?:0|\d{8}T\d{6}\.\d{6})`;
 const label = String.raw`[A-Za-z0-9][\w.-]*`;
 
+/** The objects in a timeline's directory, and in each long-term backup below it. */
 const inTimeline: readonly string[] = [
   `log/${version}-${version}[.]sst`,
   `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
@@ -21,7 +23,7 @@ const inTimeline: readonly string[] = [
   `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,
 ];
 
-/** For each kind of object, the patterns of the segments of its name. */
+/** For each kind of object, one pattern for each part of its path. */
 const layouts: readonly (readonly RegExp[])[] = [
   ...inTimeline.flatMap((path) => [`${timeline}/${path}`, `${timeline}/kept/${label}/${path}`]),
   `past/${timeline}[.]json`,
@@ -29,7 +31,7 @@ const layouts: readonly (readonly RegExp[])[] = [
   `standby/[0-9a-z]+-${version}-${timeline}-${version}-(?:held|current)`,
   "revoked/[0-9a-f]{16}",
   `check/${version}`,
-].map((path) => path.split("/").map((segment) => new RegExp(`^${segment}$`)));
+].map((path) => path.split("/").map((part) => new RegExp(`^${part}$`)));
 
 /** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */
 const dottedPointPattern = /\/point\/[^/]*\.[^/]*$/;
@@ -40,14 +42,14 @@ const pointSizeBytesMax = 1_024;
 /** Tells whether a name is that of an object of an archive or, with a "/" at its end, of one of its folders. */
 export function isArchiveName(name: string): boolean {
   const isFolder = name.endsWith("/");
-  const segments = (isFolder ? name.slice(0, -1) : name).split("/");
+  const parts = (isFolder ? name.slice(0, -1) : name).split("/");
   return layouts.some((layout) =>
-    (isFolder ? segments.length < layout.length : segments.length === layout.length) &&
-    segments.every((segment, index) => layout[index].test(segment))
+    (isFolder ? parts.length < layout.length : parts.length === layout.length) &&
+    parts.every((part, index) => layout[index].test(part))
   );
 }
 
-/** Returns a view of a store that lists only the objects of the archive. It goes below encryption. */
+/** Returns a view of a store that lists only the objects of the archive. Encryption must wrap this view. */
 export function withoutForeignObjects(store: ObjectStore): ObjectStore {
   return {
     get remarks() {

@@ -1,17 +1,16 @@
 /**
- * An {@linkcode ObjectStore} that encrypts whole objects on their way into another one.
+ * An {@linkcode ObjectStore} that encrypts whole objects before it passes them to another store.
  *
  * ```
  * object := magic 8 bytes | key id 4 bytes | salt 16 bytes | CRC-32 of all before it | chunk*
  * chunk  := ciphertext of up to 65,536 bytes | tag 16 bytes
  * ```
  *
- * Each object has a key of its own, made of the key, the salt and the object's name. So an object under
- * another name cannot be read. The nonce of a chunk is its number, and whether it is the last one: chunks
- * cannot be left out, added or swapped. On disk since format 1.
+ * Each object has its own key, derived from the archive's key, the salt and the object's name, so a renamed object
+ * cannot be decrypted. The nonce of a chunk contains its number and whether it is the last, so chunks cannot be
+ * removed, added or reordered. On disk since format 1.
  *
- * An archive is encrypted from its beginning or not at all: else whoever can write to the store could put
- * objects of their own there.
+ * A store with keys rejects unencrypted objects. Otherwise, anyone with write access could insert data.
  *
  * Source: the STREAM construction (Hoang, Reyhanitabar, Rogaway and Vizár 2015), as in the files of `age`.
  *
@@ -34,17 +33,17 @@ const keySizeBytes = 32;
 const algorithm = "chacha20-poly1305";
 const magic = new TextEncoder().encode("ankyseal");
 const saltSizeBytes = 16;
-const headSizeBytes = magic.length + idSizeBytes + saltSizeBytes + 4;
+const headerSizeBytes = magic.length + idSizeBytes + saltSizeBytes + 4;
 const chunkSizeBytes = 65_536;
 const tagSizeBytes = 16;
-/** Chunks between two pauses for requests: half a megabyte takes about a millisecond. */
-const chunksPerTurn = 8;
+/** Chunks to process before yielding to the event loop. Half a megabyte takes about a millisecond. */
+const chunksPerSlice = 8;
 
-/** Options of a {@linkcode EncryptedStore}. */
+/** Options of an {@linkcode EncryptedStore}. */
 export interface EncryptedStoreOptions {
   /** The first encrypts, all decrypt. Without keys objects are neither encrypted nor decrypted. */
   readonly keys: readonly NamedKey[];
-  /** Makes the salts. */
+  /** Generates the salts. */
   readonly random: Pick<Random, "bytes">;
   readonly clock: Clock;
 }
@@ -75,29 +74,29 @@ export class EncryptedStore implements ObjectStore {
     const [key] = this.#options.keys;
     await this.#inner.put(
       name,
-      key === undefined ? bytes : await this.#seal(name, bytes, key.bytes),
+      key === undefined ? bytes : await this.#encrypt(name, bytes, key.bytes),
     );
   }
 
   async get(name: string): Promise<Uint8Array | undefined> {
     const bytes = await this.#inner.get(name);
     if (bytes === undefined) return undefined;
-    const isSealed = magic.every((byte, at) => bytes[at] === byte);
-    if (isSealed) return await this.#unseal(name, bytes);
+    const isEncrypted = magic.every((byte, at) => bytes[at] === byte);
+    if (isEncrypted) return await this.#decrypt(name, bytes);
     if (this.#keys.size === 0) return bytes;
     const advice = "an unencrypted archive cannot be given a key: start a new archive, or set " +
       "--archive-key-file none (--key-file none on the command line)";
-    throw damaged(name, `it is not encrypted, or corrupt; ${advice}`);
+    throw corrupt(name, `it is not encrypted, or corrupt; ${advice}`);
   }
 
-  /** Encrypts notes anew that are under an older key. Unlike backups they never expire, and would keep it in use. */
+  /** Re-encrypts the metadata objects that use an older key. They never expire, so that key could never be retired. */
   async reencryptMetadata(): Promise<void> {
     const olderIds = [...this.#keys.keys()].slice(1);
     for (const { name } of olderIds.length === 0 ? [] : await this.#inner.list("")) {
-      const sealed = isMetadataObject(name) ? await this.#inner.get(name) : undefined;
-      if (sealed === undefined || !olderIds.includes(keyIdIn(sealed))) continue;
-      // Whoever reads a damaged one tells of it.
-      const bytes = await this.#unseal(name, sealed).catch(() => undefined);
+      const encrypted = isMetadataObject(name) ? await this.#inner.get(name) : undefined;
+      if (encrypted === undefined || !olderIds.includes(keyIdIn(encrypted))) continue;
+      // A corrupt object is skipped here, and reported by verification.
+      const bytes = await this.#decrypt(name, encrypted).catch(() => undefined);
       if (bytes !== undefined) await this.put(name, bytes);
     }
   }
@@ -112,42 +111,42 @@ export class EncryptedStore implements ObjectStore {
     return this.#inner.delete(name);
   }
 
-  /** Not for encrypted objects: their names are a part of their keys. */
+  /** Undefined with encryption, because an object's key depends on its name. */
   get copy(): ObjectStore["copy"] {
     return this.#keys.size === 0 ? this.#inner.copy?.bind(this.#inner) : undefined;
   }
 
-  async #seal(name: string, bytes: Uint8Array, key: Uint8Array): Promise<Uint8Array> {
+  async #encrypt(name: string, bytes: Uint8Array, key: Uint8Array): Promise<Uint8Array> {
     const salt = this.#options.random.bytes(saltSizeBytes);
     const objectKey = deriveKey(key, { salt, name });
     const chunkCount = Math.max(1, Math.ceil(bytes.length / chunkSizeBytes));
-    const sealed = new Uint8Array(headSizeBytes + bytes.length + chunkCount * tagSizeBytes);
-    sealed.set(magic);
-    sealed.set(Uint8Array.fromHex(keyIdOf(key)), magic.length);
-    sealed.set(salt, magic.length + idSizeBytes);
-    viewOf(sealed).setUint32(headSizeBytes - 4, checksumOfHead(sealed), true);
+    const encrypted = new Uint8Array(headerSizeBytes + bytes.length + chunkCount * tagSizeBytes);
+    encrypted.set(magic);
+    encrypted.set(Uint8Array.fromHex(keyIdOf(key)), magic.length);
+    encrypted.set(salt, magic.length + idSizeBytes);
+    viewOf(encrypted).setUint32(headerSizeBytes - 4, headerChecksum(encrypted), true);
     const pacer = new CopyPacer(this.#options.clock);
-    let at = headSizeBytes;
+    let at = headerSizeBytes;
     for (let number = 0; number < chunkCount; number++) {
-      if (number % chunksPerTurn === 0 && number > 0) await pacer.pause(0);
+      if (number % chunksPerSlice === 0 && number > 0) await pacer.pause(0);
       const start = number * chunkSizeBytes;
       const nonce = nonceOf(number, { isLast: number === chunkCount - 1 });
       const cipher = createCipheriv(algorithm, objectKey, nonce, { authTagLength: tagSizeBytes });
       const chunk = cipher.update(bytes.subarray(start, start + chunkSizeBytes));
       cipher.final();
-      sealed.set(chunk, at);
-      sealed.set(cipher.getAuthTag(), at + chunk.length);
+      encrypted.set(chunk, at);
+      encrypted.set(cipher.getAuthTag(), at + chunk.length);
       at += chunk.length + tagSizeBytes;
     }
-    return sealed;
+    return encrypted;
   }
 
-  async #unseal(name: string, sealed: Uint8Array): Promise<Uint8Array> {
-    if (sealed.length < headSizeBytes + tagSizeBytes) throw damaged(name, "it is truncated");
-    const wanted = viewOf(sealed).getUint32(headSizeBytes - 4, true);
-    if (checksumOfHead(sealed) !== wanted) throw damaged(name, "its header checksum is wrong");
+  async #decrypt(name: string, encrypted: Uint8Array): Promise<Uint8Array> {
+    if (encrypted.length < headerSizeBytes + tagSizeBytes) throw corrupt(name, "it is truncated");
+    const expected = viewOf(encrypted).getUint32(headerSizeBytes - 4, true);
+    if (headerChecksum(encrypted) !== expected) throw corrupt(name, "its header checksum is wrong");
     const saltStart = magic.length + idSizeBytes;
-    const keyId = keyIdIn(sealed);
+    const keyId = keyIdIn(encrypted);
     const key = this.#keys.get(keyId);
     if (key === undefined) {
       const given = [...this.#keys].map(([known, { id }]) =>
@@ -157,25 +156,25 @@ export class EncryptedStore implements ObjectStore {
       const message = `Cannot read ${name}: it is encrypted with the key ${keyId}, and ${have}`;
       throw new ArchiveError("key_missing", message);
     }
-    const salt = sealed.subarray(saltStart, saltStart + saltSizeBytes);
+    const salt = encrypted.subarray(saltStart, saltStart + saltSizeBytes);
     const objectKey = deriveKey(key.bytes, { salt, name });
-    const bytes = new Uint8Array(plainSizeBytes(sealed.length));
+    const bytes = new Uint8Array(plainSizeBytes(encrypted.length));
     const pacer = new CopyPacer(this.#options.clock);
     let filled = 0;
-    for (let number = 0, at = headSizeBytes; at < sealed.length; number++) {
-      if (number % chunksPerTurn === 0 && number > 0) await pacer.pause(0);
-      const end = Math.min(at + chunkSizeBytes + tagSizeBytes, sealed.length);
+    for (let number = 0, at = headerSizeBytes; at < encrypted.length; number++) {
+      if (number % chunksPerSlice === 0 && number > 0) await pacer.pause(0);
+      const end = Math.min(at + chunkSizeBytes + tagSizeBytes, encrypted.length);
       const tagStart = Math.max(at, end - tagSizeBytes);
-      const nonce = nonceOf(number, { isLast: end === sealed.length });
+      const nonce = nonceOf(number, { isLast: end === encrypted.length });
       const cipher = createDecipheriv(algorithm, objectKey, nonce, { authTagLength: tagSizeBytes });
       try {
-        cipher.setAuthTag(sealed.subarray(tagStart, end));
-        const chunk = cipher.update(sealed.subarray(at, tagStart));
+        cipher.setAuthTag(encrypted.subarray(tagStart, end));
+        const chunk = cipher.update(encrypted.subarray(at, tagStart));
         cipher.final();
         bytes.set(chunk, filled);
         filled += chunk.length;
       } catch (error) {
-        throw damaged(name, `authentication of the data at offset ${at} failed`, error);
+        throw corrupt(name, `authentication of the data at offset ${at} failed`, error);
       }
       at = end;
     }
@@ -184,8 +183,8 @@ export class EncryptedStore implements ObjectStore {
   }
 }
 
-function keyIdIn(sealed: Uint8Array): string {
-  return sealed.subarray(magic.length, magic.length + idSizeBytes).toHex();
+function keyIdIn(encrypted: Uint8Array): string {
+  return encrypted.subarray(magic.length, magic.length + idSizeBytes).toHex();
 }
 
 function deriveKey(key: Uint8Array, of: { salt: Uint8Array; name: string }): Uint8Array {
@@ -201,20 +200,20 @@ function nonceOf(number: number, { isLast }: { isLast: boolean }): Uint8Array {
 }
 
 /** Returns the size of an object before it was encrypted. */
-function plainSizeBytes(sealedSizeBytes: number): number {
-  const restBytes = sealedSizeBytes - headSizeBytes;
+function plainSizeBytes(encryptedSizeBytes: number): number {
+  const restBytes = encryptedSizeBytes - headerSizeBytes;
   const chunkCount = Math.ceil(restBytes / (chunkSizeBytes + tagSizeBytes));
   return Math.max(0, restBytes - chunkCount * tagSizeBytes);
 }
 
-function checksumOfHead(sealed: Uint8Array): number {
-  return crc32(sealed.subarray(0, headSizeBytes - 4));
+function headerChecksum(encrypted: Uint8Array): number {
+  return crc32(encrypted.subarray(0, headerSizeBytes - 4));
 }
 
 function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-function damaged(name: string, why: string, cause?: unknown): ArchiveError {
+function corrupt(name: string, why: string, cause?: unknown): ArchiveError {
   return new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`, { cause });
 }

@@ -1,9 +1,9 @@
 /**
- * An {@linkcode ObjectStore} in a folder: an object is a file of its name.
+ * An {@linkcode ObjectStore} in a directory, with one file per object. Several processes may share it, as over NFS.
  *
- * A file is written under another name, synced, renamed, and then its folder is synced. So an object is there
- * whole, or not at all. Whoever uses a folder for the first time removes the parts that other writers have left in it.
- * If one of them is still at work, its rename fails, and it puts the object again.
+ * A put writes a temporary `.part` file, syncs it, renames it and syncs the directory, so it is atomic and durable.
+ * The first put of a process into a directory removes the temporary files of other writers, which may have crashed. A
+ * writer that is still running then repeats its put.
  *
  * @module
  */
@@ -15,16 +15,23 @@ import {
   type StoredObject,
 } from "./object_store.ts";
 
-/** The end of a file's name until it is whole. */
+/** The suffix of a temporary file. */
 const partSuffix = ".part";
-/** Such a name: that of the object, then the writer and its counter. */
+/** The name of a temporary file: the object's name, the writer's ID and a counter. */
 const partPattern = /^(.+)-\w+-\d+\.part$/;
 
-/** Work between two chances for requests to run: bytes that are read, and files that are listed. */
-const readBytesPerTurn = 1 << 20;
-const listedCountPerTurn = 64;
+/** The bytes to read, and the files to list, before yielding to the event loop. */
+const readBytesPerSlice = 1 << 20;
+const listedCountPerSlice = 64;
 
-/** A larger object is removed off the thread. */
+const putAttemptCountMax = 3;
+/**
+ * These directories stay when they are empty. Other clusters write to them, and the removal of a directory would take
+ * along a file that has just appeared. They may also have permissions of their own.
+ */
+const sharedFolderPattern = /^(?:promoted|standby)\//;
+
+/** A larger file is removed asynchronously. */
 const removedAtOnceBytesMax = 1 << 20;
 
 /** Options of a {@linkcode FolderStore}. */
@@ -33,7 +40,7 @@ export interface FolderStoreOptions {
   readonly writer?: string;
   /** Tells whether a file, or a folder with a "/" at its end, belongs to the store. Others are never opened. */
   readonly isOwn?: (name: string) => boolean;
-  /** Lets requests in between long reads and many deletes, and has large objects synced in pieces. */
+  /** If set, long operations yield to the event loop, and large files are synced incrementally. */
   readonly clock?: Pick<Clock, "yield" | "monotonicMs">;
 }
 
@@ -42,11 +49,11 @@ export class FolderStore implements ObjectStore {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #options: FolderStoreOptions;
-  /** Folders whose names are durable, or will be. */
+  /** By path, the directories that this process has prepared for writing, or is preparing. */
   readonly #made = new Map<string, Promise<void>>();
-  /** Deletes until a folder may be empty, by its path. */
+  /** By path, the number of deletes after which a directory may be empty. */
   readonly #leftCounts = new Map<string, number>();
-  /** Paths of files on their way. */
+  /** The temporary files that this process is writing. */
   readonly #parts = new Set<string>();
   #partCount = 0;
 
@@ -58,41 +65,33 @@ export class FolderStore implements ObjectStore {
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
-    return this.#attempt(`write ${name}`, async () => {
-      const disk = this.#disk;
-      const path = this.#pathOf(name);
-      const folder = parentOf(path);
-      await this.#folder(folder);
-      const { writer = "0" } = this.#options;
-      const part = `${path}-${writer}-${this.#partCount++}${partSuffix}`;
-      this.#parts.add(part);
-      try {
-        await writeFile(disk, { path: part, bytes, clock: this.#options.clock });
-        disk.rename(part, path);
-      } catch (error) {
-        // Another process may have removed the folder, as it was empty.
-        this.#made.clear();
-        unlessGone(() => disk.remove(part));
-        throw error;
-      } finally {
-        this.#parts.delete(part);
+    return this.#translateErrors(`write ${name}`, async () => {
+      for (let attempt = 1;; attempt++) {
+        try {
+          return await this.#writeAtomically(this.#pathOf(name), bytes);
+        } catch (error) {
+          // Another writer may have removed the temporary file. A missing directory is never recreated by a retry,
+          // because its file system may have been unmounted.
+          const isRemoved = error instanceof DiskError && error.code === "not_found" &&
+            this.#disk.exists(parentOf(this.#pathOf(name)));
+          if (!isRemoved || attempt === putAttemptCountMax) throw error;
+        }
       }
-      await disk.syncDirectory(folder);
     });
   }
 
   get(name: string): Promise<Uint8Array | undefined> {
-    return this.#attempt(`read ${name}`, async () => {
-      const file = unlessGone(() => this.#disk.open(this.#pathOf(name), "read"));
+    return this.#translateErrors(`read ${name}`, async () => {
+      const file = ignoreMissing(() => this.#disk.open(this.#pathOf(name), "read"));
       if (file === undefined) return undefined;
       try {
         const bytes = new Uint8Array(file.sizeBytes());
-        for (let at = 0; at < bytes.length; at += readBytesPerTurn) {
-          const count = file.readSync(bytes.subarray(at, at + readBytesPerTurn), at);
-          if (count < Math.min(readBytesPerTurn, bytes.length - at)) {
+        for (let at = 0; at < bytes.length; at += readBytesPerSlice) {
+          const count = file.readSync(bytes.subarray(at, at + readBytesPerSlice), at);
+          if (count < Math.min(readBytesPerSlice, bytes.length - at)) {
             return bytes.subarray(0, at + count);
           }
-          if (bytes.length > readBytesPerTurn) await this.#options.clock?.yield();
+          if (bytes.length > readBytesPerSlice) await this.#options.clock?.yield();
         }
         return bytes;
       } finally {
@@ -102,7 +101,7 @@ export class FolderStore implements ObjectStore {
   }
 
   list(prefix: string, { after = "" }: ListOptions = {}): Promise<readonly StoredObject[]> {
-    return this.#attempt(`list ${prefix}`, async () => {
+    return this.#translateErrors(`list ${prefix}`, async () => {
       const found: StoredObject[] = [];
       const folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
       await this.#listInto(
@@ -115,25 +114,24 @@ export class FolderStore implements ObjectStore {
   }
 
   delete(name: string): Promise<void> {
-    return this.#attempt(`delete ${name}`, async () => {
+    return this.#translateErrors(`delete ${name}`, async () => {
       const path = this.#pathOf(name);
-      const isLarge = (unlessGone(() =>
-        this.#disk.stat?.(path)
-      )?.sizeBytes ?? 0) > removedAtOnceBytesMax;
+      const sizeBytes = ignoreMissing(() => this.#disk.stat?.(path))?.sizeBytes ?? 0;
+      const isLarge = sizeBytes > removedAtOnceBytesMax;
       if (isLarge && this.#disk.removeAsync !== undefined) {
         await this.#disk.removeAsync(path)
-          .catch(throwUnlessGone);
-      } else unlessGone(() => this.#disk.remove(path));
-      this.#dropFolders(name);
+          .catch(throwUnlessMissing);
+      } else ignoreMissing(() => this.#disk.remove(path));
+      if (!sharedFolderPattern.test(name)) this.#removeEmptyFolders(name);
       await this.#options.clock?.yield();
     });
   }
 
-  /** Gives the file a second name, where the file system has that. */
+  /** Creates a hard link, or copies the content if the file system has none. */
   copy(name: string, target: string): Promise<void> {
-    return this.#attempt(`copy ${name}`, async () => {
+    return this.#translateErrors(`copy ${name}`, async () => {
       const path = this.#pathOf(target);
-      await this.#folder(parentOf(path));
+      await this.#ensureFolder(parentOf(path));
       try {
         this.#disk.link(this.#pathOf(name), path);
       } catch (error) {
@@ -145,6 +143,27 @@ export class FolderStore implements ObjectStore {
     });
   }
 
+  async #writeAtomically(path: string, bytes: Uint8Array): Promise<void> {
+    const disk = this.#disk;
+    const { writer = "0", clock } = this.#options;
+    const folder = parentOf(path);
+    await this.#ensureFolder(folder);
+    const part = `${path}-${writer}-${this.#partCount++}${partSuffix}`;
+    this.#parts.add(part);
+    try {
+      await writeFile(disk, { path: part, bytes, clock });
+      disk.rename(part, path);
+    } catch (error) {
+      // Another process may have removed the directory while it was empty.
+      if (!disk.exists(folder)) this.#made.clear();
+      ignoreMissing(() => disk.remove(part));
+      throw error;
+    } finally {
+      this.#parts.delete(part);
+    }
+    await disk.syncDirectory(folder);
+  }
+
   /** Adds the wanted files below a folder, whose name ends with "/" or is empty. */
   async #listInto(
     found: StoredObject[],
@@ -153,13 +172,13 @@ export class FolderStore implements ObjectStore {
   ): Promise<void> {
     const directory = this.#pathOf(folder).replace(/\/$/, "");
     if (folder !== "" && !this.#isOwn(folder)) return;
-    for (const { name, isDirectory } of unlessGone(() => this.#disk.list(directory)) ?? []) {
+    for (const { name, isDirectory } of ignoreMissing(() => this.#disk.list(directory)) ?? []) {
       if (isDirectory) await this.#listInto(found, `${folder}${name}/`, isWanted);
       else if (isWanted(folder + name) && !name.endsWith(partSuffix)) {
-        const sizeBytes = unlessGone(() => this.#sizeOf(`${directory}/${name}`));
+        const sizeBytes = ignoreMissing(() => this.#sizeOf(`${directory}/${name}`));
         if (sizeBytes === undefined) continue;
         const count = found.push({ name: folder + name, sizeBytes });
-        if (count % listedCountPerTurn === 0) await this.#options.clock?.yield();
+        if (count % listedCountPerSlice === 0) await this.#options.clock?.yield();
       }
     }
   }
@@ -168,7 +187,7 @@ export class FolderStore implements ObjectStore {
     return this.#options.isOwn?.(name) ?? true;
   }
 
-  /** Names come from requests and manifests too. @throws {ArchiveError} `invalid_archive`. */
+  /** Names may come from requests and manifests, so they must not leave the directory. @throws {ArchiveError} `invalid_archive`. */
   #pathOf(name: string): string {
     if (!name.split("/").includes("..")) return `${this.#directory}/${name}`;
     throw new ArchiveError(
@@ -181,8 +200,8 @@ export class FolderStore implements ObjectStore {
     return withFile(this.#disk, path, (file) => file.sizeBytes());
   }
 
-  /** Creates a folder if it is not there, with durable names up to the root of the store. */
-  #folder(folder: string): Promise<void> {
+  /** Creates a directory and its parents durably, once per process. */
+  #ensureFolder(folder: string): Promise<void> {
     const known = this.#made.get(folder);
     if (known !== undefined) return known;
     const making = this.#makeFolder(folder);
@@ -197,29 +216,34 @@ export class FolderStore implements ObjectStore {
     const parent = parentOf(folder);
     const isInside = folder.length > this.#directory.length;
     const isNew = !disk.exists(folder);
-    if (parent !== "" && (isInside || isNew)) await this.#folder(parent);
+    if (parent !== "" && (isInside || isNew)) await this.#ensureFolder(parent);
     // A standby may have the permission to write only some of the subdirectories.
     if (isNew || isInside) disk.createDirectory(folder);
-    // Also if it was there: whoever created it may have ended before this.
+    // An existing directory is synced too, because its creator may have crashed before the sync.
     if (parent !== "" && (isInside || isNew)) await disk.syncDirectory(parent);
-    if (folder.length < this.#directory.length) return;
+    if (folder.length >= this.#directory.length) this.#removeLeftParts(folder);
+  }
+
+  /** Removes the temporary files of other writers. */
+  #removeLeftParts(folder: string): void {
+    const disk = this.#disk;
     for (const { name } of disk.list(folder)) {
       const path = `${folder}/${name}`;
       const object = partPattern.exec(path.slice(this.#directory.length + 1))?.[1];
       if (object === undefined || !this.#isOwn(object) || this.#parts.has(path)) continue;
-      unlessGone(() => disk.remove(path));
+      ignoreMissing(() => disk.remove(path));
     }
   }
 
   /**
-   * Removes the folders of a deleted object that are empty. Looks into a folder only once as many objects were
-   * deleted as it had: it may have ten thousand.
+   * Removes the parent directories of a deleted object if they are empty. A directory may have ten thousand files, so
+   * it is listed again only after as many deletes as it had entries.
    */
-  #dropFolders(name: string): void {
+  #removeEmptyFolders(name: string): void {
     for (let slash = name.lastIndexOf("/"); slash > 0; slash = name.lastIndexOf("/", slash - 1)) {
       const folder = `${this.#directory}/${name.slice(0, slash)}`;
       let leftCount = (this.#leftCounts.get(folder) ?? 1) - 1;
-      if (leftCount === 0) leftCount = unlessGone(() => this.#disk.list(folder))?.length ?? 0;
+      if (leftCount === 0) leftCount = ignoreMissing(() => this.#disk.list(folder))?.length ?? 0;
       if (leftCount > 0) return void this.#leftCounts.set(folder, leftCount);
       this.#leftCounts.delete(folder);
       if (!this.#disk.exists(folder)) continue;
@@ -228,8 +252,11 @@ export class FolderStore implements ObjectStore {
     }
   }
 
-  /** Runs a call of the disk. @throws {ArchiveError} `store_unavailable`, `store_refused`. */
-  async #attempt<Result>(what: string, run: () => Result | Promise<Result>): Promise<Result> {
+  /** Runs an operation, and translates its disk errors. @throws {ArchiveError} `store_unavailable`, `store_refused`. */
+  async #translateErrors<Result>(
+    what: string,
+    run: () => Result | Promise<Result>,
+  ): Promise<Result> {
     try {
       return await run();
     } catch (error) {
@@ -250,7 +277,7 @@ function parentOf(path: string): string {
 /** The most that is written at once. */
 const writeSizeBytes = 262_144;
 
-/** Writes and syncs a file. With a clock it syncs in pieces, because the folder may share its disk with a log. */
+/** Writes and syncs a file. With a clock it syncs incrementally, so as not to stall a Raft log on the same disk. */
 async function writeFile(
   disk: Disk,
   { path, bytes, clock }: { path: string; bytes: Uint8Array; clock?: Pick<Clock, "monotonicMs"> },
@@ -272,15 +299,15 @@ async function writeFile(
 }
 
 /** Runs a call; undefined if another process has removed the file or folder. */
-function unlessGone<Result>(run: () => Result): Result | undefined {
+function ignoreMissing<Result>(run: () => Result): Result | undefined {
   try {
     return run();
   } catch (error) {
-    return throwUnlessGone(error);
+    return throwUnlessMissing(error);
   }
 }
 
-function throwUnlessGone(error: unknown): undefined {
+function throwUnlessMissing(error: unknown): undefined {
   if (error instanceof DiskError && error.code === "not_found") return undefined;
   throw error;
 }

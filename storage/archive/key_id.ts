@@ -5,9 +5,10 @@
  */
 import { hkdfSync } from "node:crypto";
 
+/** On disk, in the header of every encrypted object. */
 export const idSizeBytes = 4;
 
-/** Returns the name of a key, in 8 hex digits. It tells nothing about the key. */
+/** Returns the ID of a key as 8 hex digits. The key cannot be derived from it. */
 export function keyIdOf(key: Uint8Array): string {
   return new Uint8Array(hkdfSync("sha256", key, "", "archive key id", idSizeBytes)).toHex();
 }

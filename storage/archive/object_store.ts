@@ -1,10 +1,12 @@
 /**
- * The ObjectStore seam: named objects, as folders and S3 have them. An archive is made of nothing else.
+ * The interface to the storage that holds an archive: a directory, or a bucket of S3.
  *
- *  1. A name never gets two contents. So a put whose answer was lost is simply made again.
- *  2. `get` returns the newest content. A listing may be old: it may lack new objects and show deleted ones.
- *  3. A name has parts between "/", of letters, digits and `. _ -`.
- *  4. What was put is durable. What was deleted may come back if the store loses its power.
+ * Callers and implementations rely on these rules:
+ *
+ *  1. A name is never reused for different data, so a put whose response was lost can be repeated.
+ *  2. `get` is strongly consistent. `list` may be stale: it can omit new objects and include deleted ones.
+ *  3. A name is a path whose parts consist of letters, digits and `. _ -`.
+ *  4. A completed put is durable. A deleted object may reappear after the store loses power.
  *
  * @module
  */
@@ -12,12 +14,12 @@
 /**
  * The stable codes:
  *
- *  - `store_unavailable`: the store cannot be reached or has no room. The call may be made again.
- *  - `store_refused`: the store does not let us: credentials, rights, or no such bucket or folder.
+ *  - `store_unavailable`: the store cannot be reached or is full. The call may be retried.
+ *  - `store_refused`: the credentials or permissions are wrong, or the bucket does not exist.
  *  - `object_damaged`: the bytes are not those that were written, or an object that must be there is missing.
  *  - `key_missing`: the object is encrypted with a key that was not given.
- *  - `not_covered`: the archive has no way to the moment that was asked for.
- *  - `invalid_archive`: what was asked for does not fit the archive or the folder.
+ *  - `not_covered`: the archive has no route to the recovery target.
+ *  - `invalid_archive`: the request does not apply to this archive or data directory.
  */
 export type ArchiveErrorCode =
   | "store_unavailable"
@@ -53,31 +55,31 @@ export interface StoredObject {
 
 /** Options of {@linkcode ObjectStore.list}. */
 export interface ListOptions {
-  /** Only names behind this one. */
+  /** Lists only the names that sort after this one. */
   readonly after?: string;
 }
 
 /** Named objects. Failed calls reject with {@linkcode ArchiveError}. */
 export interface ObjectStore {
-  /** Habits of the store that its owner must know of, in words, as far as its answers have told. */
+  /** Warnings about the store's configuration, such as a lifecycle rule, that its responses have revealed. */
   readonly remarks?: ReadonlySet<string>;
-  /** The time of the store's own clock at its last answer, in milliseconds since the Unix epoch. */
+  /** The time of the store's own clock at its last response, in milliseconds since the Unix epoch. */
   readonly respondedAtMs?: number;
   /** The folders of the pending logs that this view reads (`pending_log.ts`). */
   readonly pendingFolders?: readonly string[];
   /** Stores an object, durably. `bytes` must not change until it resolves. */
   put(name: string, bytes: Uint8Array): Promise<void>;
-  /** Returns the content of an object, which is the caller's; undefined if there is none. */
+  /** Returns the content of an object, in a buffer that the caller owns; undefined if there is none. */
   get(name: string): Promise<Uint8Array | undefined>;
   /** Lists the objects whose names begin with `prefix`, in order of their names. */
   list(prefix: string, options?: ListOptions): Promise<readonly StoredObject[]>;
   /** Deletes an object. Harmless if there is none. */
   delete(name: string): Promise<void>;
-  /** Copies an object inside the store, if that can. Does nothing if there is none. */
+  /** Copies an object without downloading it. Does nothing if the source is missing. Not every store has it. */
   copy?(name: string, target: string): Promise<void>;
 }
 
-/** Waits for a read; undefined if its object is damaged. @throws {ArchiveError} Any other failure. */
+/** Waits for a read; undefined if its object is corrupt. @throws {ArchiveError} Any other failure. */
 export function ifIntact<Result>(read: Promise<Result>): Promise<Result | undefined> {
   return read.catch((error) => {
     if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;

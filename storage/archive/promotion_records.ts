@@ -65,8 +65,8 @@ export async function promotionsOf(
 }
 
 /**
- * Adds a record, unless its successor has one. Two standbys may choose the same number at once, so call it again
- * later.
+ * Adds a record, unless the same successor has one already. Two standbys may choose the same number at once, and one
+ * then overwrites the other. The caller therefore repeats the call later.
  *
  * @returns The records of other successors. @throws {ArchiveError}
  */

@@ -1,12 +1,11 @@
 /**
- * The {@linkcode ObjectStore} in a bucket of S3, or of a store that speaks its language.
+ * An {@linkcode ObjectStore} in a bucket of S3 or of a compatible service.
  *
- * A call is made up to five times, with growing pauses. Each has a time limit, so that a store that
- * stalls holds nobody up for ever. Puts carry the MD5 of their bytes: the store refuses what was changed on
- * the way, and buckets with an object lock demand it.
+ * A request is attempted up to five times, with exponential backoff and a timeout. Puts carry `Content-MD5`, so the
+ * service rejects corrupted uploads; buckets with Object Lock require that header.
  *
- * A status alone proves nothing: a proxy whose store is gone answers 404, or 200 with a page of its own. Taken
- * for a success, that would let the log go, and it would be nowhere.
+ * A response counts only if it looks like one of S3. A proxy without its backend may return 404, or 200 with a page of
+ * its own. If that passed for a successful put, the cluster would release log that was never archived.
  *
  * @module
  */
@@ -35,17 +34,19 @@ export interface S3Options {
   readonly endpoint: string;
   readonly region: string;
   readonly bucket: string;
-  /** Stands before each name: empty, or with a "/" at its end. */
+  /** The prefix of all object keys: empty, or ending with "/". */
   readonly prefix: string;
   /** True if the bucket is the first part of the path; else it is the first part of the host. */
   readonly isInPath: boolean;
   /** Fixed keys, or a source that is asked for each request and told which keys the store has rejected. */
   readonly credentials: S3Credentials | ((rejected?: S3Credentials) => Promise<S3Credentials>);
+  /** The server-side encryption to request for new objects. */
+  readonly encryption?: { readonly algorithm: string; readonly kmsKeyId?: string };
   readonly clock: Clock;
   readonly random: Random;
-  /** Number of names in one answer to a listing. */
+  /** The page size of listings. */
   readonly listedCountMax?: number;
-  /** Time for an answer, besides that for its bytes (default 15 s). */
+  /** The timeout of a response, not counting the transfer of its body (default 15 s). */
   readonly answerMsMax?: number;
   /** Sends a request (default: the runtime's `fetch`). */
   readonly fetch?: (request: Request) => Promise<Response>;
@@ -62,8 +63,8 @@ interface S3Request {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-interface S3Answer {
-  /** 0 if there was no answer. */
+interface S3Response {
+  /** 0 if there was no response. */
   readonly status: number;
   readonly headers: Headers;
   readonly bytes: Uint8Array;
@@ -72,24 +73,30 @@ interface S3Answer {
 }
 
 const attemptCountMax = 5;
-const firstPauseMs = 100;
-const answerMsDefault = 15_000;
-/** A quarter of a megabyte a second is the least. */
+const firstBackoffMs = 100;
+const responseMsDefault = 15_000;
+/** The slowest transfer that timeouts allow for: 256 kB/s. */
 const bytesPerMsMin = 256;
-/** The size of an answer that does not say it. */
+/** The size assumed for a response without `Content-Length`. */
 const unknownSizeBytes = 2 ** 26;
-/** Bytes that are hashed between two pauses for requests. */
-const hashedBytesPerTurn = 1 << 20;
+/** The bytes to hash before yielding to the event loop. */
+const hashedBytesPerSlice = 1 << 20;
 
-/** Codes of answers that may be better the next time, though their status does not say so. */
-const passingCodes = new Set(["BadDigest", "IncompleteBody", "OperationAborted", "RequestTimeout"]);
+/** Error codes that are worth a retry, although their status is 4xx. */
+const transientCodes = new Set([
+  "BadDigest",
+  "IncompleteBody",
+  "OperationAborted",
+  "RequestTimeout",
+]);
 
 /** Codes that reject the credentials with a status other than 401 or 403. */
 const staleTokenCodes = new Set(["ExpiredToken", "InvalidToken", "TokenRefreshRequired"]);
 
-/** Advice by the code of an answer. */
+/** Advice for the operator, by error code. */
 const adviceOf: Readonly<Record<string, string | undefined>> = {
-  AccessDenied: "the credentials must allow getting, putting, deleting and listing objects",
+  AccessDenied: "the credentials must allow getting, putting, deleting and listing objects, " +
+    "and a bucket that requires server-side encryption needs the URL parameter sse",
   ExpiredToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) has expired",
   InvalidAccessKeyId:
     "the store does not know the access key (AWS_ACCESS_KEY_ID, or that of the profile or role)",
@@ -151,10 +158,13 @@ export class S3Store implements ObjectStore {
       const { xml } = await this.#call(`list ${prefix}`, { method: "GET", query });
       for (const entry of childrenOf(xml, "Contents")) {
         const name = fieldOf(entry, "Key").slice(start.length);
-        if (isName(name)) found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
+        // rclone ignores `start-after` if no object has that name.
+        if (isSafeName(name) && name > (after ?? "")) {
+          found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
+        }
       }
       if (fieldOf(xml, "IsTruncated").trim() !== "true") {
-        // Some stores go by folders.
+        // Some services list directory by directory, which is not the order of the names.
         return found.sort((left, right) => left.name < right.name ? -1 : 1);
       }
       const token = fieldOf(xml, "NextContinuationToken");
@@ -175,58 +185,59 @@ export class S3Store implements ObjectStore {
   async copy(name: string, target: string): Promise<void> {
     const { bucket } = this.#options;
     const headers = { "x-amz-copy-source": `/${bucket}/${this.#keyOf(name)}` };
-    const answer = await this.#call(`copy ${name}`, { method: "PUT", name: target, headers })
+    const response = await this.#call(`copy ${name}`, { method: "PUT", name: target, headers })
       .catch(async (error) => {
-        // SeaweedFS calls a missing object a wrong argument.
+        // SeaweedFS reports a missing source as an invalid argument.
         const isRefused = error instanceof ArchiveError && error.code === "store_refused";
         if (!isRefused || await this.get(name) !== undefined) throw error;
       });
-    const code = fieldOf(answer?.xml, "Code");
+    const code = fieldOf(response?.xml, "Code");
     if (code === "" || code === "NoSuchKey") return;
-    // The store begins its answer before it has copied.
+    // S3 sends the status 200 before it copies, so an error may follow in the body.
     throw new ArchiveError("store_unavailable", `Cannot copy ${name} in ${bucket}: ${code}`);
   }
 
   /**
-   * Makes a call until it has an answer that counts. Its status is below 300, or 404 if an object is missing.
+   * Sends a request with retries. The result has a 2xx status, or 404 if the object is missing.
    *
    * @throws {ArchiveError} `store_unavailable`, `store_refused`.
    */
-  async #call(what: string, request: S3Request): Promise<S3Answer> {
+  async #call(what: string, request: S3Request): Promise<S3Response> {
     const { clock, random, bucket, endpoint, routeNote = "" } = this.#options;
     const digest = request.body === undefined ? undefined : await this.#digestOf(request.body);
     for (let attempt = 1;; attempt++) {
       const credentials = await this.#credentials();
-      const answer = await this.#attempt(request, { digest, credentials });
-      const { status, bytes, xml } = answer;
+      const response = await this.#attempt(request, { digest, credentials });
+      const { status, bytes, xml } = response;
       const isSuccess = status >= 200 && status < 300;
-      if (isSuccess && isConfirmed(request, answer)) return answer;
+      if (isSuccess && isConfirmed(request, response)) return response;
       const code = fieldOf(xml, "Code");
       if (
         status === 404 && code === "NoSuchKey" && request.name !== undefined &&
         request.body === undefined
-      ) return answer;
+      ) return response;
+      // Temporary credentials may have expired. Retry at once if their source has new ones.
       const isRejected = status === 401 || status === 403 || staleTokenCodes.has(code);
       if (isRejected && attempt < attemptCountMax) {
         if (await this.#credentials(credentials) !== credentials) continue;
       }
-      const isStrange = isSuccess || (status === 404 && code === "");
-      const mayPass = isStrange || status === 0 || status === 408 || status === 429 ||
+      const isNotS3 = isSuccess || (status === 404 && code === "");
+      const isTransient = isNotS3 || status === 0 || status === 408 || status === 429 ||
         status >= 500 ||
-        passingCodes.has(code);
-      if (mayPass && attempt < attemptCountMax) {
-        await clock.sleep(firstPauseMs * 2 ** (attempt - 1) * (0.5 + random.fraction()));
+        transientCodes.has(code);
+      if (isTransient && attempt < attemptCountMax) {
+        await clock.sleep(firstBackoffMs * 2 ** (attempt - 1) * (0.5 + random.fraction()));
         continue;
       }
-      const advice = locationAdvice(answer, this.#options) ??
-        (isStrange
+      const advice = locationAdvice(response, this.#options) ??
+        (isNotS3
           ? "this is not an S3 response: check the endpoint and any proxies in front of it"
           : adviceOf[code]);
       const found = status === 0
         ? new TextDecoder().decode(bytes)
         : `${status} ${code} ${fieldOf(xml, "Message")}`.trim();
       throw new ArchiveError(
-        mayPass ? "store_unavailable" : "store_refused",
+        isTransient ? "store_unavailable" : "store_refused",
         `Cannot ${what} in the bucket ${bucket} at ${endpoint}${routeNote}: ${found}` +
           (advice === undefined ? "" : `; ${advice}`),
         { isBucketMissing: code === "NoSuchBucket" },
@@ -239,17 +250,17 @@ export class S3Store implements ObjectStore {
     return typeof credentials === "function" ? await credentials(rejected) : credentials;
   }
 
-  /** Sends a request once. A connection that fails gives an answer with the status 0 and the reason. */
+  /** Sends a request once. A network failure yields the status 0, with the reason as the body. */
   async #attempt(
     request: S3Request,
     { digest, credentials }: { digest: string | undefined; credentials: S3Credentials },
-  ): Promise<S3Answer> {
+  ): Promise<S3Response> {
     const { method, name, query, body } = request;
     const path = name === undefined ? "" : this.#keyOf(name);
     const url = `${this.#root}/${path}?${new URLSearchParams(query)}`.replace(/\?$/, "");
     const control = new AbortController();
-    const limit = (sizeBytes: number) => {
-      const limitMs = (this.#options.answerMsMax ?? answerMsDefault) + sizeBytes / bytesPerMsMin +
+    const startTimeout = (sizeBytes: number) => {
+      const limitMs = (this.#options.answerMsMax ?? responseMsDefault) + sizeBytes / bytesPerMsMin +
         requestGate.allowanceMs(url);
       const error = new Error(`no response for ${Math.round(limitMs / 1_000)} s`);
       return setTimeout(() => control.abort(error), limitMs);
@@ -260,11 +271,16 @@ export class S3Store implements ObjectStore {
     const signed = await signer.sign(url, {
       method,
       body: body as Uint8Array<ArrayBuffer> | undefined,
-      headers: { ...request.headers, ...(digest === undefined ? {} : { "content-md5": digest }) },
+      headers: {
+        ...request.headers,
+        ...digest && { "content-md5": digest },
+        // A copy does not inherit the encryption of its source, and a read must not have these headers.
+        ...method === "PUT" && encryptionHeaders(this.#options),
+      },
       signal: control.signal,
       redirect: "manual",
     });
-    let timer = limit(body?.length ?? 0);
+    let timer = startTimeout(body?.length ?? 0);
     try {
       const response = await requestGate.run(
         url,
@@ -272,7 +288,7 @@ export class S3Store implements ObjectStore {
         () => (this.#options.fetch ?? fetch)(signed),
       );
       clearTimeout(timer);
-      timer = limit(Number(response.headers.get("content-length") ?? unknownSizeBytes));
+      timer = startTimeout(Number(response.headers.get("content-length") ?? unknownSizeBytes));
       const { status, headers } = response;
       const dateMs = Date.parse(headers.get("date") ?? "");
       if (!Number.isNaN(dateMs)) this.respondedAtMs = dateMs;
@@ -287,44 +303,52 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  /** Names come from manifests too. @throws {ArchiveError} `invalid_archive`. */
+  /** Names may come from manifests, so they are validated. @throws {ArchiveError} `invalid_archive`. */
   #keyOf(name: string): string {
-    if (isName(name)) return this.#options.prefix + name;
+    if (isSafeName(name)) return this.#options.prefix + name;
     throw new ArchiveError("invalid_archive", `Cannot use ${name}: it is not a valid object name`);
   }
 
   async #digestOf(bytes: Uint8Array): Promise<string> {
     const hash = createHash("md5");
     const pacer = new CopyPacer(this.#options.clock);
-    for (let at = 0; at < bytes.length; at += hashedBytesPerTurn) {
+    for (let at = 0; at < bytes.length; at += hashedBytesPerSlice) {
       if (at > 0) await pacer.pause(0);
-      hash.update(bytes.subarray(at, at + hashedBytesPerTurn));
+      hash.update(bytes.subarray(at, at + hashedBytesPerSlice));
     }
     return hash.digest("base64");
   }
 }
 
 /**
- * Tells whether a name stays the same in a URL. A bucket takes others too: whoever may write below the prefix could
- * put `a/../../b` there, and have an object outside of it deleted.
+ * Tells whether a name is safe in a URL. A bucket also accepts keys such as `a/../../b`. URL normalization would turn a
+ * delete of that key into a delete outside the prefix.
  */
-function isName(name: string): boolean {
+function isSafeName(name: string): boolean {
   return /^[\w./-]+$/.test(name) && !name.split("/").some((part) => part === "." || part === "..");
 }
 
-/** Tells whether a put, a copy or a listing was answered as S3 does. Objects that are read have checksums. */
+/** Tells whether a 2xx response to a put, a copy or a listing is that of S3. Reads are verified by checksums instead. */
 function isConfirmed(
   { method, name, body }: S3Request,
-  { headers, bytes, xml }: S3Answer,
+  { headers, bytes, xml }: S3Response,
 ): boolean {
   if (body !== undefined) return headers.has("etag") && bytes.length === 0;
   if (method === "PUT") return /^(CopyObject|Error$)/.test(localNameOf(xml));
   return name !== undefined || localNameOf(xml).startsWith("ListBucket");
 }
 
+function encryptionHeaders({ encryption }: S3Options): Record<string, string> {
+  const { algorithm, kmsKeyId } = encryption ?? {};
+  return {
+    ...algorithm && { "x-amz-server-side-encryption": algorithm },
+    ...kmsKeyId && { "x-amz-server-side-encryption-aws-kms-key-id": kmsKeyId },
+  };
+}
+
 /** Returns advice if a response shows that the region, endpoint or addressing style is wrong. */
 function locationAdvice(
-  { status, headers, xml }: S3Answer,
+  { status, headers, xml }: S3Response,
   options: S3Options,
 ): string | undefined {
   const redirect = URL.parse(headers.get("location") ?? "")?.origin ?? fieldOf(xml, "Endpoint");

@@ -138,7 +138,7 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("store_s3_deno"),
     name: "the page of a proxy counts as a put that is stored",
-    find: "isSuccess && isConfirmed(request, answer)",
+    find: "isSuccess && isConfirmed(request, response)",
     replace: "isSuccess",
   },
   {

@@ -14,7 +14,12 @@ import {
   listSegments,
   type ObjectStore,
 } from "../../../storage/mod.ts";
-import { archiveOf, type ArchiveState, type FoundPromotion, pause } from "../../../sharding/backup/mod.ts";
+import {
+  archiveOf,
+  type ArchiveState,
+  type FoundPromotion,
+  pause,
+} from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore, wrapStore } from "../abortable_store.ts";
 import type { FencingRecord } from "./fencing_record.ts";
@@ -244,7 +249,9 @@ export class PromotionWatch {
       // An earlier process may have gone on archiving. What this one has uploaded since its start proves nothing.
       const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
       const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
-      keptArchiving = segments.some(({ to }) => to > above && (isFirstCheck || to <= this.#startedAt));
+      keptArchiving = segments.some(({ to }) =>
+        to > above && (isFirstCheck || to <= this.#startedAt)
+      );
     } finally {
       this.#finding = { ...finding, keptArchiving };
       onFinding();

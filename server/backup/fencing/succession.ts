@@ -22,7 +22,12 @@ import { withCallTimeout } from "../abortable_store.ts";
 import type { ArchivingNode } from "../archiving/archiver.ts";
 import type { FencingRecord } from "./fencing_record.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
-import { type BranchPoint, type OtherPrimary, SplitBrainWatch, type TimelineWriter } from "./split_brain_watch.ts";
+import {
+  type BranchPoint,
+  type OtherPrimary,
+  SplitBrainWatch,
+  type TimelineWriter,
+} from "./split_brain_watch.ts";
 
 /** Dependencies of a {@linkcode Succession}. */
 export interface SuccessionConfig

@@ -54,7 +54,10 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   };
   readonly calls: PeerCalls;
   readonly clock: Clock;
-  readonly archives: Pick<ArchiveAdmin, "archived" | "status" | "targets" | "targetsAfterPromotion">;
+  readonly archives: Pick<
+    ArchiveAdmin,
+    "archived" | "status" | "targets" | "targetsAfterPromotion"
+  >;
   readonly readiness: PromotionReadiness;
   readonly hasRootToken: boolean;
   readonly standby: Pick<Standby, "here" | "reach" | "isIndexing" | "isRejoining">;
@@ -120,7 +123,10 @@ export class Switchover implements SwitchoverPeer {
   }
 
   /** Returns the fields of the status that only this step provides. */
-  async #runStep(step: SwitchoverStep, options: Deadline): Promise<Partial<SwitchoverStatus> | void> {
+  async #runStep(
+    step: SwitchoverStep,
+    options: Deadline,
+  ): Promise<Partial<SwitchoverStatus> | void> {
     const isCompleted = (step.step === "fence" || step.step === "commit") &&
       step.id === this.#completed?.id;
     if (isCompleted) return;
@@ -205,7 +211,10 @@ export class Switchover implements SwitchoverPeer {
   }
 
   /** Only a standby that is denied all of its own `--archive`s refuses the switchover. Other failures are warnings. */
-  async #probe(follow: string | undefined, options: Deadline): Promise<SwitchoverStatus["readiness"]> {
+  async #probe(
+    follow: string | undefined,
+    options: Deadline,
+  ): Promise<SwitchoverStatus["readiness"]> {
     const { readiness, archiveUrls } = this.#config;
     const { canArchive, failures, warnings } = await readiness.check({ ...options, follow });
     if (canArchive || archiveUrls.length === 0) return { failures, warnings };
@@ -336,7 +345,10 @@ export class Switchover implements SwitchoverPeer {
     if (step.step === "cancel") {
       return await this.#commit({ kind: "takeover", step: "cancel", id: step.id }, options);
     }
-    const olderMember = await enableTimelines(this.#config, (command) => this.#commit(command, options));
+    const olderMember = await enableTimelines(
+      this.#config,
+      (command) => this.#commit(command, options),
+    );
     if (step.step === "prepare") return await this.#checkIndexes(options);
     // The remaining step is `promote`. Members before peer protocol 17 cannot apply its `primary` field.
     await this.#awaitReplay(step.version, options);

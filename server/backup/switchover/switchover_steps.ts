@@ -46,7 +46,9 @@ export interface ProbeStep {
 }
 
 /** A step on either cluster. It names the cluster, because a list of URLs may lead to another, which then refuses it. */
-export type SwitchoverStep = (PrimaryStep | StandbyStep | ProbeStep) & { readonly clusterId: string };
+export type SwitchoverStep = (PrimaryStep | StandbyStep | ProbeStep) & {
+  readonly clusterId: string;
+};
 
 /** A cluster, as a switchover sees it. Plain data, sent as JSON. */
 export interface SwitchoverStatus {

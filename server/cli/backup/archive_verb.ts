@@ -153,16 +153,25 @@ async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
 }
 
 /** Has all data nodes of a standby probe the archives, as a switchover would. */
-async function checkStandby(io: CliIo, client: ServerCalls, { output }: ArchiveOptions): Promise<void> {
+async function checkStandby(
+  io: CliIo,
+  client: ServerCalls,
+  { output }: ArchiveOptions,
+): Promise<void> {
   const path = "/v1/admin/switchover";
   const { clusterId, standby } = await client.json<SwitchoverStatus>(path);
   if (standby?.state !== "following") {
-    throw new CliError("standby", "Cannot check: the cluster is starting, or being restored or promoted");
+    throw new CliError(
+      "standby",
+      "Cannot check: the cluster is starting, or being restored or promoted",
+    );
   }
   const json = { step: "probe", clusterId };
   const { readiness } = await client.json<SwitchoverStatus>(path, { method: "POST", json });
   const { failures = [], warnings = [] } = readiness ?? {};
-  if (failures.length > 0) throw new CliError("check_failed", `The check failed: ${failures.join(". ")}`);
+  if (failures.length > 0) {
+    throw new CliError("check_failed", `The check failed: ${failures.join(". ")}`);
+  }
   if (output === "json") return await printJson(io, { role: "standby", remarks: warnings });
   await io.write("the standby can register, fence the primary, and archive after a promotion\n");
   for (const warning of warnings) await io.write(`note: ${visible(warning)}\n`);

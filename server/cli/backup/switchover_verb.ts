@@ -87,7 +87,9 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   for (const warning of warnings) io.writeError(`warning: ${warning}\n`);
   if (options.dryRun === true) {
     const text = {
-      new: isReady ? "both clusters are ready" : "a switchover is possible, but permissions are missing",
+      new: isReady
+        ? "both clusters are ready"
+        : "a switchover is possible, but permissions are missing",
       begun: `a switchover to ${successor} is unfinished`,
       done: `the switchover to ${successor} is complete`,
     }[progress];
