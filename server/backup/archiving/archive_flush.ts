@@ -44,7 +44,7 @@ export interface FlushProgress {
   readonly reason?: string;
 }
 
-/** An archive on a node that may work for it. */
+/** An archive that this node is configured with. */
 export interface FlushedArchive {
   readonly node: ArchivingNode;
   readonly archiver: Archiver;
@@ -71,7 +71,8 @@ export async function flushArchive(
   } catch (error) {
     if (!isOperational(error)) throw error;
   }
-  let urged: object | undefined;
+  /** The archiver run that has been asked for `version`. A new run, as on a new timeline, must be asked again. */
+  let askedWork: object | undefined;
   let hasAskedForBackup = false;
   while (version !== undefined && !signal.aborted) {
     const { work } = archiver;
@@ -79,9 +80,9 @@ export async function flushArchive(
     const progress = progressOf(archive, { target: request.target, version });
     if (progress.reason === undefined) return progress;
     if (clock.monotonicMs() >= deadlineMs) break;
-    // The next check of the progress reveals a failure of either.
-    if (work !== urged) work?.shipping.archived(version).catch(() => {});
-    urged = work;
+    // Errors of these two requests are ignored here, because the next `progressOf` reports them.
+    if (work !== askedWork) work?.shipping.archived(version).catch(() => {});
+    askedWork = work;
     if (request.isLast && progress.lacksBackup && work?.jobs !== undefined && !hasAskedForBackup) {
       hasAskedForBackup = true;
       work.jobs.run("full").catch(() => {});
@@ -91,7 +92,7 @@ export async function flushArchive(
   const progress = progressOf(archive, { target: request.target, version });
   if (version === undefined || signal.aborted) return progress;
   const span = { after: progress.archivedVersion, through: version };
-  const isComplete = !progress.lacksBackup && await needsNothing(archive, request.target, span);
+  const isComplete = !progress.lacksBackup && await isNothingMissing(archive, request.target, span);
   return isComplete ? { version, archivedVersion: version } : progress;
 }
 
@@ -107,6 +108,7 @@ export async function hasNoWrites(reading: LogReadOptions, span: LogSpan): Promi
   }
 }
 
+/** Returns how far the archive is restorable, and why that is short of `version`. */
 function progressOf(
   { node, archiver, status: statusOf }: FlushedArchive,
   { target, version }: Pick<FlushRequest, "target" | "version">,
@@ -135,8 +137,11 @@ function progressOf(
   return { version, archivedVersion, failure, reason };
 }
 
-/** An idle cluster loses nothing if its store is unreachable, or if an older archiver only reports its position. */
-async function needsNothing(
+/**
+ * Tells whether the unarchived span of an unfinished flush is empty. An idle cluster then loses nothing, although its
+ * store is unreachable, or its archiver runs a release that cannot flush.
+ */
+async function isNothingMissing(
   { node, archiver, signal }: FlushedArchive,
   target: string,
   span: LogSpan,

@@ -2,9 +2,9 @@
  * Completes the archives before a node closes, while it still votes.
  *
  * Archiving needs a majority in every group, and a stopping node helps to commit the writes that enter through other
- * nodes. So the node marks itself as stopping, asks the others whether they are, and acts on the outlook:
+ * nodes. So the node marks itself as stopping, asks the others whether they are, and acts on the quorum impact:
  *
- * | outlook     | action                                                                                   |
+ * | impact      | action                                                                                   |
  * | ----------- | ---------------------------------------------------------------------------------------- |
  * | `continues` | One brief flush. The remaining nodes archive the rest.                                   |
  * | `ends`      | Pause writes on all nodes, wait for those in progress, flush, and tell all nodes so.     |
@@ -44,15 +44,16 @@ interface Task {
   status: "open" | "complete" | "left";
   /** The version to reach, once no write can follow it. */
   version?: number;
+  /** The result of the last flush. */
   progress?: FlushProgress;
 }
 
-/** What one survey has found. */
-interface Round {
+/** The result of asking all connected members for their state. */
+interface Survey {
   readonly impact: QuorumImpact;
   readonly peers: readonly Peer[];
-  /** False while a node may still acknowledge a write in spite of the hold. */
-  readonly isQuiet: boolean;
+  /** False while a node may still acknowledge a write in spite of the pause. */
+  readonly isDrained: boolean;
   readonly deadlineMs: number;
 }
 
@@ -61,14 +62,15 @@ const attemptMsMax = 1_000;
 const briefAttemptMsMax = 500;
 const retryMs = 25;
 /** Time for which a node waits for a majority, or for a node that can archive. */
-const patienceMs = 2_000;
+const blockedMsMax = 2_000;
 /** Time for which another node's completion of an archive replaces a flush. */
 const completionMsMax = 5_000;
 const lastNoticeMsMax = 500;
 /** Attempts end this much before the timeout, at which a supervisor may kill the process and lose its report. */
 const reportMsMax = 500;
-/** A hold lasts this long beyond the time that its owner needs to close its groups. */
-const holdMarginMs = 5_000;
+/** A pause lasts this long beyond the time that its owner needs to close its groups. */
+const pauseMarginMs = 5_000;
+/** The order in which nodes are chosen for a flush. */
 const preference: readonly ArchiverReadiness[] = ["working", "warm", "cold"];
 
 /** The clean stop of one node. It also answers other nodes that stop. */
@@ -79,7 +81,8 @@ export class CleanStop {
   readonly #startedMicros: number;
   /** The members that have taken no part in this stop, because their protocol is too old. */
   readonly #olderNames = new Set<string>();
-  #hold: PauseRequest | undefined;
+  /** The write pause that this node currently requests of all nodes. */
+  #pause: PauseRequest | undefined;
 
   constructor(config: CleanStopConfig) {
     this.#config = config;
@@ -96,18 +99,19 @@ export class CleanStop {
     this.#add(Object.keys(archives.standings()));
     if (this.#tasks.size === 0 || node.ownsTimeline?.() === false || isRemoved()) return;
     const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
-    let round: Round;
-    for (let hopefulAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {
-      const current = round = await this.#survey(deadlineMs);
+    let survey: Survey;
+    for (let couldAdvanceAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {
+      const current = survey = await this.#survey(deadlineMs);
       await Promise.all(this.#open.map((task) => this.#advance(task, current)));
       const nowMs = clock.monotonicMs();
-      if (this.#open.some((task) => canAdvance(task, current))) hopefulAtMs = nowMs;
-      if (this.#open.length === 0 || nowMs >= Math.min(deadlineMs, hopefulAtMs + patienceMs)) break;
+      if (this.#open.some((task) => canAdvance(task, current))) couldAdvanceAtMs = nowMs;
+      if (this.#open.length === 0 || nowMs >= Math.min(deadlineMs, couldAdvanceAtMs + blockedMsMax)) break;
     }
+    // An archive that no node could flush may still be complete, if the cluster was idle.
     for (const task of this.#open) {
-      if (task.progress === undefined) await this.#completeIfCovered(task, round);
+      if (task.progress === undefined) await this.#completeIfCovered(task, survey);
     }
-    for (const task of this.#tasks.values()) this.#report(task, round);
+    for (const task of this.#tasks.values()) this.#report(task, survey);
     await this.#announce();
   }
 
@@ -121,37 +125,36 @@ export class CleanStop {
     }
   }
 
-  /** Determines the outlook, and places or releases the hold accordingly. */
-  async #survey(deadlineMs: number): Promise<Round> {
-    let peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
-    let impact = this.#outlookWith(peers);
-    // A node that was too slow for one survey may respond to the next, and then the hold is not needed.
-    for (let count = 0; count < 2 && this.#needsHold(impact) !== this.#hasHold; count++) {
+  /** Determines the quorum impact, and requests or releases the write pause accordingly. */
+  async #survey(deadlineMs: number): Promise<Survey> {
+    let peers = await this.#peers.survey({ hold: this.#pause }, deadlineMs);
+    let impact = this.#impactWith(peers);
+    // Each change of the pause needs another survey, which delivers it.
+    // A node that was too slow for one survey may respond to the next, and then the pause is not needed.
+    for (let count = 0; count < 2 && this.#needsPause(impact) !== this.#isPausing; count++) {
       const nodeIds = peers.filter(({ state }) => state?.isStopping === true)
         .map(({ member }) => member.nodeId);
-      const durationMs = 2 * this.#config.handOverMs + holdMarginMs;
-      this.#hold = this.#hasHold ? undefined : { nodeIds, durationMs };
+      const durationMs = 2 * this.#config.handOverMs + pauseMarginMs;
+      this.#pause = this.#isPausing ? undefined : { nodeIds, durationMs };
       // Writes may have followed the versions that were chosen so far.
       for (const { target } of this.#tasks.values()) {
         this.#tasks.set(target, { target, status: "open" });
       }
-      peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
-      impact = this.#outlookWith(peers);
+      peers = await this.#peers.survey({ hold: this.#pause }, deadlineMs);
+      impact = this.#impactWith(peers);
     }
     for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
     this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
-    const isQuiet = impact !== "ends" || this.#hasHold &&
-        peers.every(({ state, isOlder, isSilent }) =>
-          state ? !state.isWriting : isOlder || isSilent
-        );
-    return { impact, peers, isQuiet, deadlineMs };
+    const haveDrained = peers.every(({ state, isOlder, isSilent }) => state ? !state.isWriting : isOlder || isSilent);
+    const isDrained = impact !== "ends" || (this.#isPausing && haveDrained);
+    return { impact, peers, isDrained, deadlineMs };
   }
 
-  get #hasHold(): boolean {
-    return this.#hold !== undefined;
+  get #isPausing(): boolean {
+    return this.#pause !== undefined;
   }
 
-  #outlookWith(peers: readonly Peer[]): QuorumImpact {
+  #impactWith(peers: readonly Peer[]): QuorumImpact {
     const { node: { metaGroup }, shardGroups } = this.#config;
     return quorumImpactOf([metaGroup, ...shardGroups()].map(({ membership }) => membership), {
       presentIds: peers.map(({ member }) => member.nodeId),
@@ -160,27 +163,29 @@ export class CleanStop {
   }
 
   /** A node that stops during a pause extends it: placed shards that keep their majority could not be archived. */
-  #needsHold(impact: QuorumImpact): boolean {
-    if (impact === "ended") return this.#hasHold || this.#config.writes.isPaused;
+  #needsPause(impact: QuorumImpact): boolean {
+    if (impact === "ended") return this.#isPausing || this.#config.writes.isPaused;
     return impact === "ends";
   }
 
   /** Makes one attempt to complete an archive. */
-  async #advance(task: Task, round: Round): Promise<void> {
+  async #advance(task: Task, survey: Survey): Promise<void> {
     const { clock } = this.#config.node;
     const { target } = task;
-    const { impact, isQuiet, deadlineMs } = round;
-    const worker = this.#workerFor(target, round);
-    const isLeft = this.#isLeftToOthers(target, round);
+    const { impact, isDrained, deadlineMs } = survey;
+    const worker = this.#workerFor(target, survey);
+    const isLeft = this.#isLeftToOthers(target, survey);
     if (isLeft) {
       task.status = "left";
+      // A brief flush is still worthwhile, but only if an archiver is running already.
       if (worker?.state?.standings[target] !== "working") return;
     } else {
+      // No flush is needed if another stopping node has just done it, and none may be possible without a majority.
       const completedAtMs = this.#peers.completed(target)?.atMs ?? -Infinity;
       const isCompleted = clock.monotonicMs() - completedAtMs < completionMsMax;
       if (isCompleted) task.progress = undefined;
       if (isCompleted || impact === "ended" || worker === undefined) {
-        if (await this.#completeIfCovered(task, round)) return;
+        if (await this.#completeIfCovered(task, survey)) return;
       }
     }
     if (worker === undefined) return;
@@ -193,14 +198,14 @@ export class CleanStop {
     });
     if (progress === undefined) return;
     task.progress = progress;
-    if (!isQuiet) return;
+    if (!isDrained) return;
     // A slow store would never catch up with a version that is chosen anew for each attempt.
     task.version = progress.version;
     if (progress.reason === undefined) task.status = "complete";
   }
 
-  /** Returns the node to ask. All stopping nodes choose the same one, so they do not compete for the claim. */
-  #workerFor(target: string, { peers }: Round): Peer | undefined {
+  /** Returns the node that should flush an archive. All stopping nodes choose the same one, so they do not compete for the claim. */
+  #workerFor(target: string, { peers }: Survey): Peer | undefined {
     const archiverId = archiveOf(this.#config.node.machine.state.archives, target)?.archiverId;
     for (const readiness of preference) {
       const able = peers.filter(({ state }) => state?.standings[target] === readiness);
@@ -211,7 +216,7 @@ export class CleanStop {
   }
 
   /** Tells whether an archive does not depend on this node's stop. */
-  #isLeftToOthers(target: string, { impact, peers }: Round): boolean {
+  #isLeftToOthers(target: string, { impact, peers }: Survey): boolean {
     const { node: { machine }, archives } = this.#config;
     const able = peers.filter((peer) => mayArchive(peer, target));
     if (impact === "continues") {
@@ -225,10 +230,10 @@ export class CleanStop {
   }
 
   /** Completes a task without an archiver if no known write is missing. */
-  async #completeIfCovered(task: Task, round: Round): Promise<boolean> {
+  async #completeIfCovered(task: Task, survey: Survey): Promise<boolean> {
     const { shards, clock, identity } = this.#config.node;
     const after = this.#archivedVersion(task);
-    if (!round.isQuiet || task.progress?.lacksBackup || acknowledgedIn(round) > after) return false;
+    if (!survey.isDrained || task.progress?.lacksBackup || acknowledgedIn(survey) > after) return false;
     for (const { replica } of holdsData(identity) ? shards() : []) {
       const span = { after, through: replica.closedVersion };
       if (!await hasNoWrites({ replica, clock, owner: task.target }, span)) return false;
@@ -237,6 +242,7 @@ export class CleanStop {
     return true;
   }
 
+  /** Returns the version up to which an archive is known to be restorable. */
   #archivedVersion({ target, progress }: Task): number {
     if (progress?.lacksBackup) return progress.archivedVersion;
     return Math.max(
@@ -246,12 +252,13 @@ export class CleanStop {
     );
   }
 
-  #report(task: Task, round: Round): void {
+  /** Logs the final state of an archive. */
+  #report(task: Task, survey: Survey): void {
     const { node } = this.#config;
     const { target: archive, status, progress } = task;
     const archived = this.#archivedVersion(task);
     const from = archived === 0 ? "the beginning" : timeOf(archived);
-    const doubt = this.#doubtAbout(task, round);
+    const doubt = this.#whyUnconfirmed(task, survey);
     if (doubt !== undefined) {
       return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason: doubt });
     }
@@ -263,8 +270,8 @@ export class CleanStop {
       const level = reason === undefined ? "info" : "warn";
       return node.logger.log(level, "archive_left_to_others", { archive, from, reason });
     }
-    // Its copy of the position may be older than its data, and it has taken part in no commit.
-    const isBystander = round.impact === "ended" && acknowledgedIn(round) === 0 &&
+    // Such a node's copy of the archive position may be outdated, so it cannot claim that writes are missing.
+    const isBystander = survey.impact === "ended" && acknowledgedIn(survey) === 0 &&
       newestAppliedVersion(node) < this.#startedMicros;
     if (isBystander) {
       const reason = "the node has not been part of a majority since it started";
@@ -272,7 +279,7 @@ export class CleanStop {
     }
     const newest = Math.max(
       archived,
-      acknowledgedIn(round),
+      acknowledgedIn(survey),
       newestAppliedVersion(node),
       task.version ?? 0,
     );
@@ -280,14 +287,14 @@ export class CleanStop {
       archive,
       from,
       to: timeOf(newest || node.replica.versionNow),
-      reason: reasonOf(progress, round),
+      reason: reasonOf(progress, survey),
       advice: "a restore or a promoted standby may lack the writes of this interval; " +
         "keep the data directories, and start the cluster again to archive them",
     });
   }
 
   /** Returns why an archive may lack writes that this node does not know of. */
-  #doubtAbout({ target, status, progress }: Task, { impact }: Round): string | undefined {
+  #whyUnconfirmed({ target, status, progress }: Task, { impact }: Survey): string | undefined {
     if (status === "open") return undefined;
     if (this.#olderNames.size > 0) {
       const names = [...this.#olderNames].sort().join(", ");
@@ -304,14 +311,14 @@ export class CleanStop {
   /** Tells the other nodes what is archived: without a majority they could not find out. */
   async #announce(): Promise<void> {
     const complete = [...this.#tasks.values()].filter(({ status }) => status === "complete");
-    if (this.#hold === undefined || complete.length === 0) return;
+    if (this.#pause === undefined || complete.length === 0) return;
     const archived = Object.fromEntries(
       complete.map((task) => [task.target, this.#archivedVersion(task)]),
     );
     const deadlineMs = this.#config.node.clock.monotonicMs() + lastNoticeMsMax;
-    const peers = await this.#peers.survey({ hold: this.#hold, archived }, deadlineMs);
+    const peers = await this.#peers.survey({ hold: this.#pause, archived }, deadlineMs);
     // A member may have returned during the last flush.
-    if (this.#outlookWith(peers) === "continues") await this.#peers.survey({}, deadlineMs);
+    if (this.#impactWith(peers) === "continues") await this.#peers.survey({}, deadlineMs);
   }
 }
 
@@ -324,16 +331,17 @@ function mayArchive({ member, state, isOlder }: Peer, target: string): boolean {
   return isOlder ? holdsData(member) : state?.standings[target] !== undefined;
 }
 
-function canAdvance({ target }: Task, { impact, peers }: Round): boolean {
+function canAdvance({ target }: Task, { impact, peers }: Survey): boolean {
   return impact !== "ended" && peers.some((peer) => mayArchive(peer, target));
 }
 
-function acknowledgedIn({ peers }: Round): number {
+/** Returns the newest version that any responding node has acknowledged to a client. */
+function acknowledgedIn({ peers }: Survey): number {
   return Math.max(0, ...peers.map(({ state }) => state?.acknowledgedVersion ?? 0));
 }
 
-function reasonOf(progress: FlushProgress | undefined, { impact, isQuiet }: Round): string {
-  if (progress?.reason === undefined && !isQuiet) {
+function reasonOf(progress: FlushProgress | undefined, { impact, isDrained }: Survey): string {
+  if (progress?.reason === undefined && !isDrained) {
     return "a node did not confirm that its writes have finished";
   }
   const majority = impact === "ended" ? "a shard or the meta group has no majority" : undefined;

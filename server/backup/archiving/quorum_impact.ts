@@ -1,5 +1,6 @@
 /**
- * What the stop of some nodes means for the cluster.
+ * Determines whether every Raft group keeps its majority when some nodes stop. Archiving needs all groups, so a clean
+ * stop (`clean_stop.ts`) must complete the archives before one is lost.
  *
  * @module
  */
@@ -22,7 +23,7 @@ export interface ConnectedNodes {
 
 type Voters = Pick<Membership, "voters" | "votersOutgoing">;
 
-/** Returns the outlook for the meta group and all shards. */
+/** Returns the impact on the meta group and all shards. */
 export function quorumImpactOf(
   groups: readonly Voters[],
   { presentIds, stayingIds }: ConnectedNodes,
@@ -31,6 +32,7 @@ export function quorumImpactOf(
   return groups.every((group) => hasMajority(group, presentIds)) ? "ends" : "ended";
 }
 
+/** During a membership change, both the old and the new voters need a majority. */
 function hasMajority({ voters, votersOutgoing }: Voters, nodeIds: readonly NodeId[]): boolean {
   return [voters, votersOutgoing].every((all) =>
     all.length === 0 || 2 * all.filter((nodeId) => nodeIds.includes(nodeId)).length > all.length

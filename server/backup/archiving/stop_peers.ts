@@ -1,5 +1,8 @@
 /**
- * The messages of a clean stop (`clean_stop.ts`), on the node that stops and on those that answer it.
+ * The messages of a clean stop (`clean_stop.ts`), on the node that stops and on those that respond.
+ *
+ * A _notice_ goes to all connected members. It requests or releases a write pause, and the response says whether the
+ * member is stopping too. A _flush_ asks one member to bring an archive up to date.
  *
  * @module
  */
@@ -19,7 +22,7 @@ import type { PauseRequest, WritePause } from "./write_pause.ts";
 
 /** What a stopping node tells the others. On the wire. */
 export interface StopNotice {
-  /** Absent if writes may continue. */
+  /** The write pause to apply. Absent if writes may continue. */
   readonly hold?: PauseRequest;
   /** By target: the version up to which the sender has completed the archive. */
   readonly archived?: Readonly<Record<string, number>>;
@@ -28,10 +31,10 @@ export interface StopNotice {
 /** The response to a {@linkcode StopNotice}. On the wire. */
 export interface PeerState {
   readonly isStopping: boolean;
-  /** Set if a write from before the hold is still in progress. */
+  /** Set if a write from before the pause is still in progress. */
   readonly isWriting: boolean;
   readonly acknowledgedVersion: number;
-  /** By target: the archives that the node can work for. */
+  /** By target: how soon the node could write to each of its archives. */
   readonly standings: Readonly<Record<string, ArchiverReadiness>>;
 }
 
@@ -44,6 +47,7 @@ export interface Peer {
   readonly isOlder: boolean;
   /** Set if it has sent nothing at all for a while. */
   readonly isSilent: boolean;
+  /** Set if it is expected to keep voting after this node has stopped. */
   readonly isStaying: boolean;
 }
 
@@ -75,6 +79,7 @@ const flushMarginMs = 250;
 export class StopPeers {
   readonly #config: StopPeersConfig;
   readonly #completed = new Map<string, { readonly version: number; readonly atMs: number }>();
+  /** Aborted, and replaced, whenever another node reports a completed archive. */
   #completion = new AbortController();
 
   constructor(config: StopPeersConfig) {
@@ -82,7 +87,7 @@ export class StopPeers {
     calls.handle(
       noticeKind,
       metaGroup,
-      (notice, _, source) => this.#answer(notice, source ?? identity.nodeId),
+      (notice, _, source) => this.#receiveNotice(notice, source ?? identity.nodeId),
     );
     calls.handle(flushKind, metaGroup, (request) => archives.flush(request));
   }
@@ -105,12 +110,12 @@ export class StopPeers {
     return Promise.all(present.map(async (member): Promise<Peer> => {
       const { nodeId } = member;
       if (member === own) {
-        const state = await this.#answer({ hold: notice.hold }, nodeId);
+        const state = await this.#receiveNotice({ hold: notice.hold }, nodeId);
         return { member, state, isOlder: false, isSilent: false, isStaying: false };
       }
       const isOlder = !peerSupports(channel, nodeId, "cleanStop");
       const isSilent = clock.monotonicMs() - this.#config.channel.heardAtMs(nodeId) > silentMs;
-      const state = isOlder ? undefined : await this.#ask(nodeId, { notice, deadlineMs: limitMs });
+      const state = isOlder ? undefined : await this.#sendNotice(nodeId, { notice, deadlineMs: limitMs });
       // The threads of a process stop together.
       const isSibling = own !== undefined && machineOf(own) === machineOf(member);
       const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);
@@ -137,7 +142,7 @@ export class StopPeers {
     }
   }
 
-  async #ask(
+  async #sendNotice(
     nodeId: NodeId,
     { notice, deadlineMs }: { readonly notice: StopNotice; readonly deadlineMs: number },
   ): Promise<PeerState | undefined> {
@@ -151,7 +156,8 @@ export class StopPeers {
     }
   }
 
-  async #answer({ hold, archived }: StopNotice, source: NodeId): Promise<PeerState> {
+  /** Applies a notice, and waits briefly for the writes in progress if it pauses them. */
+  async #receiveNotice({ hold, archived }: StopNotice, source: NodeId): Promise<PeerState> {
     const { node: { clock }, writes, archives } = this.#config;
     writes.set(source, hold);
     const atMs = clock.monotonicMs();

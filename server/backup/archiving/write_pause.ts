@@ -3,7 +3,7 @@
  *
  * Writes and their results also wait while the node checks whether the cluster has a successor (`fencing/fencing.ts`).
  *
- * A node asks for a hold only if its stop ends a majority, so the writes would soon wait for a leader anyway. A hold
+ * A node asks for a pause only if its stop ends a majority, so the writes would soon wait for a leader anyway. A pause
  * outlasts the nodes that it names: until they are gone, their votes could commit a write that nobody archives.
  *
  * @module
@@ -18,7 +18,7 @@ import {
 
 /** A request to pause writes. On the wire. */
 export interface PauseRequest {
-  /** The hold ends once all of these nodes are disconnected. */
+  /** The pause ends once all of these nodes are disconnected. */
   readonly nodeIds: readonly NodeId[];
   /** It ends after this time in any case, because a stopping node may hang. */
   readonly durationMs: number;
@@ -41,14 +41,15 @@ export interface WritePauseConfig {
   confirmApplied?(options: { readonly deadlineMs: number }): Promise<void> | undefined;
 }
 
-interface Hold {
+/** A pause that another node, its owner, has requested. */
+interface Pause {
   readonly nodeIds: readonly NodeId[];
   endMs: number;
-  /** Set if a member has connected since the owner last asked. The hold then ends with its owner. */
+  /** Set if a member has connected since the owner last asked. The pause then ends with its owner. */
   isOutdated: boolean;
 }
 
-interface HeldWrite {
+interface WaitingWrite {
   readonly deadlineMs: number;
   resume(): void;
   reject(error: ShardError): void;
@@ -62,9 +63,9 @@ const lingerMs = 3_000;
 export class WritePause {
   readonly #config: WritePauseConfig;
   /** By the node that has asked. */
-  readonly #holds = new Map<NodeId, Hold>();
+  readonly #pauses = new Map<NodeId, Pause>();
   /** In order of arrival. Admission control bounds their number. */
-  readonly #held = new Set<HeldWrite>();
+  readonly #waiting = new Set<WaitingWrite>();
   #timer: Timer | undefined;
   #runningCount = 0;
   #acknowledgedVersion = 0;
@@ -79,7 +80,7 @@ export class WritePause {
 
   constructor(config: WritePauseConfig) {
     this.#config = config;
-    config.channel.onPeer({ up: (nodeId) => this.#noteReturn(nodeId), down: () => this.#review() });
+    config.channel.onPeer({ up: (nodeId) => this.#onConnect(nodeId), down: () => this.#review() });
   }
 
   /** True from the start of this node's shutdown. */
@@ -87,13 +88,13 @@ export class WritePause {
     return this.#isStopping || this.#config.closing?.aborted === true;
   }
 
-  /** True during a hold. */
+  /** True during a pause. */
   get isPaused(): boolean {
     const nowMs = this.#config.clock.monotonicMs();
-    return this.#holds.values().some(({ endMs }) => nowMs < endMs);
+    return this.#pauses.values().some(({ endMs }) => nowMs < endMs);
   }
 
-  /** True while a write that has passed may still be acknowledged. */
+  /** True while a write that was admitted may still be acknowledged. */
   get isWriting(): boolean {
     return this.#runningCount > 0;
   }
@@ -103,7 +104,7 @@ export class WritePause {
     return this.#acknowledgedVersion;
   }
 
-  /** Returns a leader whose commands are counted, and wait during a hold. */
+  /** Returns a leader whose commands are counted, and wait during a pause. */
   guard(leader: CommandRunner): CommandRunner {
     const run: CommandRunner["run"] = (offer, options) => {
       const refusal = this.#config.refusal?.();
@@ -118,33 +119,33 @@ export class WritePause {
     };
     return {
       run: (offer, options) =>
-        this.#isOpen && this.#held.size === 0
+        this.#admitsWrites && this.#waiting.size === 0
           ? run(offer, options)
-          : this.#afterHold(() => run(offer, options), options.deadlineMs),
+          : this.#runAfterPause(() => run(offer, options), options.deadlineMs),
     };
   }
 
-  /** Replaces the hold of a node. `undefined` releases it. */
+  /** Replaces the pause of a node. `undefined` releases it. */
   set(ownerId: NodeId, request: PauseRequest | undefined): void {
-    if (request === undefined) this.#holds.delete(ownerId);
+    if (request === undefined) this.#pauses.delete(ownerId);
     else {
       const endMs = this.#config.clock.monotonicMs() + request.durationMs;
-      this.#holds.set(ownerId, { nodeIds: request.nodeIds, endMs, isOutdated: false });
+      this.#pauses.set(ownerId, { nodeIds: request.nodeIds, endMs, isOutdated: false });
     }
     this.#review();
   }
 
-  /** From now on a hold rejects writes, because waiting would delay this node's own stop. */
+  /** From now on a pause rejects writes, because waiting would delay this node's own stop. */
   beginStop(): void {
     this.#isStopping = true;
     this.#review();
   }
 
-  get #isOpen(): boolean {
-    return this.#holds.size === 0 && this.#config.isChecking?.() !== true;
+  get #admitsWrites(): boolean {
+    return this.#pauses.size === 0 && this.#config.isChecking?.() !== true;
   }
 
-  #afterHold(run: () => Promise<CommandResult>, deadlineMs: number): Promise<CommandResult> {
+  #runAfterPause(run: () => Promise<CommandResult>, deadlineMs: number): Promise<CommandResult> {
     const { promise, resolve, reject } = Promise.withResolvers<CommandResult>();
     const resume = (): void => {
       try {
@@ -153,15 +154,15 @@ export class WritePause {
         reject(error);
       }
     };
-    this.#held.add({ deadlineMs, resume, reject });
+    this.#waiting.add({ deadlineMs, resume, reject });
     if (this.#timer === undefined) this.#review();
     return promise;
   }
 
   /** A node that connects may restore the majority. An owner that still runs decides that itself. */
-  #noteReturn(nodeId: NodeId): void {
-    this.#holds.delete(nodeId);
-    for (const hold of this.#holds.values()) hold.isOutdated = true;
+  #onConnect(nodeId: NodeId): void {
+    this.#pauses.delete(nodeId);
+    for (const pause of this.#pauses.values()) pause.isOutdated = true;
     this.#review();
   }
 
@@ -169,30 +170,30 @@ export class WritePause {
     return nodeId === this.#config.nodeId || this.#config.channel.isConnected(nodeId);
   }
 
-  /** Ends the holds that are over, and resumes or rejects the writes that need not wait any longer. */
+  /** Ends the pauses that are over, and resumes or rejects the writes that need not wait any longer. */
   #review(): void {
     const { clock } = this.#config;
     const nowMs = clock.monotonicMs();
-    for (const [ownerId, hold] of this.#holds) {
-      const isOver = !hold.nodeIds.some((nodeId) => this.#isPresent(nodeId));
-      if (isOver) hold.endMs = Math.min(hold.endMs, nowMs + lingerMs);
-      const isAbandoned = hold.isOutdated && !this.#isPresent(ownerId);
-      if (isAbandoned || nowMs >= hold.endMs) this.#holds.delete(ownerId);
+    for (const [ownerId, pause] of this.#pauses) {
+      const isOver = !pause.nodeIds.some((nodeId) => this.#isPresent(nodeId));
+      if (isOver) pause.endMs = Math.min(pause.endMs, nowMs + lingerMs);
+      const isAbandoned = pause.isOutdated && !this.#isPresent(ownerId);
+      if (isAbandoned || nowMs >= pause.endMs) this.#pauses.delete(ownerId);
     }
-    for (const write of this.#held) {
-      if (this.#isOpen) write.resume();
+    for (const write of this.#waiting) {
+      if (this.#admitsWrites) write.resume();
       else if (this.isStopping) {
         write.reject(new ShardError("stopped", "Cannot write: the node is shutting down"));
       } else if (nowMs >= write.deadlineMs) {
-        const reason = this.#holds.size > 0
+        const reason = this.#pauses.size > 0
           ? "a majority is shutting down"
           : "the node waits for a leader, or checks the archive for a promoted standby";
         write.reject(new ShardError("no_leader", `Cannot write: ${reason}`));
       } else continue;
-      this.#held.delete(write);
+      this.#waiting.delete(write);
     }
     this.#timer?.cancel();
-    this.#timer = this.#held.size === 0
+    this.#timer = this.#waiting.size === 0
       ? undefined
       : clock.setTimer(reviewMs, () => this.#review());
   }
