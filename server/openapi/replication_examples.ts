@@ -29,6 +29,8 @@ const switchoverStatus = {
   lastId: 0,
   followsTimelines: true,
   versionCeiling: null,
+  readiness: null,
+  isRehearsal: false,
 };
 
 const shownWrite = {

@@ -29,7 +29,7 @@ const putAttemptCountMax = 3;
  * These directories stay when they are empty. Other clusters write to them, and the removal of a directory would take
  * along a file that has just appeared. They may also have permissions of their own.
  */
-const sharedFolderPattern = /^(?:promoted|standby)\//;
+const sharedFolderPattern = /^(?:check|promoted|standby)\//;
 
 /** A larger file is removed asynchronously. */
 const removedAtOnceBytesMax = 1 << 20;

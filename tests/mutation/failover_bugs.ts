@@ -7,7 +7,7 @@ import type { Change, PlantedBug } from "./mutant_runner.ts";
 
 const changes: Record<string, Change> = {
   "a primary without a majority is not fenced": {
-    file: "server/backup/fencing/fencing.ts",
+    file: "server/backup/fencing/archive_watches.ts",
     find: " || metaGroup.leaderId === undefined;",
     replace: ";",
   },

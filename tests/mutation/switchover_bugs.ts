@@ -13,6 +13,20 @@ const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 /** All of them. */
 export const switchoverBugs: readonly PlantedBug[] = [
   {
+    name: "roles: a rehearsal reveals its retry scope in any response",
+    file: "server/middleware/retry_scope.ts",
+    find: "response.status !== 428",
+    replace: "false",
+    tests: ["tests/server/pipeline/role_table_test.ts"],
+  },
+  {
+    name: "roles: a write in doubt moves to the successor's scope",
+    file: "client/retry_scope.ts",
+    find: "if (this.#scope !== undefined) return false;",
+    replace: "",
+    tests: ["tests/server/pipeline/role_table_test.ts"],
+  },
+  {
     name: "switchover: a lagging node ignores the fences of its shards",
     file: "server/node/role_tracker.ts",
     find: "this.#fenceId > this.#knownFenceId",

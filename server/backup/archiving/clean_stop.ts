@@ -105,7 +105,9 @@ export class CleanStop {
       await Promise.all(this.#open.map((task) => this.#advance(task, current)));
       const nowMs = clock.monotonicMs();
       if (this.#open.some((task) => canAdvance(task, current))) couldAdvanceAtMs = nowMs;
-      if (this.#open.length === 0 || nowMs >= Math.min(deadlineMs, couldAdvanceAtMs + blockedMsMax)) break;
+      if (
+        this.#open.length === 0 || nowMs >= Math.min(deadlineMs, couldAdvanceAtMs + blockedMsMax)
+      ) break;
     }
     // An archive that no node could flush may still be complete, if the cluster was idle.
     for (const task of this.#open) {
@@ -145,7 +147,9 @@ export class CleanStop {
     }
     for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
     this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
-    const haveDrained = peers.every(({ state, isOlder, isSilent }) => state ? !state.isWriting : isOlder || isSilent);
+    const haveDrained = peers.every(({ state, isOlder, isSilent }) =>
+      state ? !state.isWriting : isOlder || isSilent
+    );
     const isDrained = impact !== "ends" || (this.#isPausing && haveDrained);
     return { impact, peers, isDrained, deadlineMs };
   }
@@ -233,7 +237,9 @@ export class CleanStop {
   async #completeIfCovered(task: Task, survey: Survey): Promise<boolean> {
     const { shards, clock, identity } = this.#config.node;
     const after = this.#archivedVersion(task);
-    if (!survey.isDrained || task.progress?.lacksBackup || acknowledgedIn(survey) > after) return false;
+    if (!survey.isDrained || task.progress?.lacksBackup || acknowledgedIn(survey) > after) {
+      return false;
+    }
     for (const { replica } of holdsData(identity) ? shards() : []) {
       const span = { after, through: replica.closedVersion };
       if (!await hasNoWrites({ replica, clock, owner: task.target }, span)) return false;

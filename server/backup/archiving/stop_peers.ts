@@ -115,7 +115,9 @@ export class StopPeers {
       }
       const isOlder = !peerSupports(channel, nodeId, "cleanStop");
       const isSilent = clock.monotonicMs() - this.#config.channel.heardAtMs(nodeId) > silentMs;
-      const state = isOlder ? undefined : await this.#sendNotice(nodeId, { notice, deadlineMs: limitMs });
+      const state = isOlder
+        ? undefined
+        : await this.#sendNotice(nodeId, { notice, deadlineMs: limitMs });
       // The threads of a process stop together.
       const isSibling = own !== undefined && machineOf(own) === machineOf(member);
       const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);

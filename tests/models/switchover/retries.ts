@@ -25,6 +25,8 @@ export const mistakes = {
   no_discovery: executedTwice,
   /** A client adopts another scope although an attempt is in doubt. */
   adopts_in_doubt: executedTwice,
+  /** A client in doubt follows a failover that preceded all its attempts, as if the old primary had to be down. */
+  trusts_earlier_failover: executedTwice,
   /** Every promotion begins a new scope. */
   switchover_changes_scope: "a switchover fails a call",
 } as const;
@@ -126,7 +128,8 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
   if (state.client.attemptsLeft > 0) {
     add("an attempt gets no response", ({ client, delayed }) => {
       client.attemptsLeft--;
-      client.isInDoubt ||= client.scope !== "";
+      const isTrusted = mistake === "trusts_earlier_failover" && state.clusters[1].isWritable;
+      client.isInDoubt ||= client.scope !== "" && !isTrusted;
       delayed.push(client.scope);
     });
   }

@@ -25,6 +25,11 @@ Deno.test("locateBucket() keeps endpoint, path, region and addressing style, als
 });
 
 Deno.test("locateBucket() explains a location that cannot work", () => {
+  for (const query of ["sse=", "sse=kms"]) match(String(locate(query)), /sse must be/);
+  for (const query of ["", "sse=AES256&"]) {
+    match(String(locate(`${query}sse_kms_key_id=a`)), /needs sse=aws:kms/);
+  }
+  match(String(locate("sse=aws:kms&sse_kms_key_id=a%0Ab")), /ID, alias or ARN/);
   match(String(locate("addressing=host")), /path or virtual/);
   match(String(locate("endpoint=http://s?region=a")), /with &/);
   for (const host of ["127.0.0.1", "[::1]"]) {

@@ -630,6 +630,27 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     match(await expectProblem(standby, "standby_registration", { repair }), /access denied/);
   },
 
+  async promotion_readiness() {
+    await using primary = await archiving();
+    const mount = new Mount(primary.archive);
+    const repair = () => mount.refused = undefined;
+    mount.refused = /^put promoted/;
+    await using standby = await standbyOf(primary, mount);
+    match(await expectProblem(standby, "promotion_readiness", { repair }), /cannot fence/);
+  },
+
+  async fencing() {
+    await using primary = await archiving();
+    const { archive } = primary;
+    const get = archive.get.bind(archive);
+    archive.get = (name) =>
+      name.startsWith("promoted/")
+        ? Promise.reject(new ArchiveError("store_refused", "denied"))
+        : get(name);
+    const repair = () => archive.get = get;
+    match(await expectProblem(primary, "fencing", { repair }), /would not notice a failover/);
+  },
+
   async link_copy() {
     await using all = await linked();
     for (const prefix of "abcd") await all.east.putAll(keysOf(prefix, 50), "x".repeat(10_000));

@@ -136,3 +136,18 @@ Deno.test("FolderStore takes no name that leads out of its folder", async () => 
   await rejects(store.copy(name, "a"), refusal);
   await rejects(store.copy("a", name), refusal);
 });
+
+Deno.test("FolderStore repeats a put whose temporary file another writer has removed", async () => {
+  const disk = new MemoryDisk();
+  const rename = disk.rename.bind(disk);
+  disk.rename = (source, target) => {
+    disk.rename = rename;
+    disk.remove(source);
+    rename(source, target);
+  };
+  const store = new FolderStore(disk, "archive");
+  await store.put("promoted/check", new Uint8Array(1));
+  deepEqual(await store.list(""), [{ name: "promoted/check", sizeBytes: 1 }]);
+  await store.delete("promoted/check");
+  ok(disk.exists("archive/promoted"), "another cluster may be writing its record there");
+});

@@ -1,0 +1,195 @@
+import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
+import { openStore } from "../../../server/archive/open_store.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { type Duty, probeAccess } from "../../../storage/mod.ts";
+import { freePorts } from "../../support/free_ports.ts";
+import { isLongRun } from "../../support/share.ts";
+import { cli, withNode } from "../cli/harness.ts";
+import { assertOutcomes } from "../pipeline/role_outcomes.ts";
+
+type Grant = readonly [action: string, resource: string];
+
+const environment: Record<string, string> = { AWS_ACCESS_KEY_ID: "a", AWS_SECRET_ACCESS_KEY: "b" };
+const encryption = "&sse=aws:kms&sse_kms_key_id=alias/backup";
+
+function grantsOf(policy: string): Grant[] {
+  const page = Deno.readTextFileSync(new URL("../../../docs/reference/s3.md", import.meta.url));
+  const statements: { Action: string[]; Resource: string }[] =
+    JSON.parse(page.split(`### ${policy}`)[1].split(/```(?:json)?/)[1]).Statement;
+  return statements.flatMap(({ Action, Resource }) =>
+    Action.map((action): Grant => [action, Resource.replace("arn:aws:s3:::BUCKET", "")])
+  );
+}
+
+/**
+ * A bucket that enforces the manual's policies, and requires server-side encryption. The nodes of a test share their
+ * environment, so the path of the endpoint selects the policy. Like rclone, it ignores `start-after`.
+ */
+class Bucket implements AsyncDisposable {
+  readonly policies = new Map(["Writer", "Follower", "Reader"].map((one) => [one, grantsOf(one)]));
+  readonly #objects = new Map<string, Uint8Array<ArrayBuffer>>();
+  readonly #server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    async (request) => this.#respond(request, await request.bytes().catch(() => new Uint8Array())),
+  );
+
+  url(policy: string, parameters = encryption): string {
+    return `s3://shop/PREFIX?endpoint=http://127.0.0.1:${this.#server.addr.port}/${policy}${parameters}`;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#server.shutdown();
+  }
+
+  #respond({ url, method, headers }: Request, body: Uint8Array<ArrayBuffer>): Response {
+    const { pathname, searchParams } = new URL(url);
+    const [policy, key] = pathname.slice(1).split("/shop/");
+    const allows = (wanted: string, path: string): boolean =>
+      (this.policies.get(policy) ?? []).some(([action, resource]) =>
+        action === `s3:${wanted}` && new RegExp(`^${resource.replace("*", ".*")}$`).test(path)
+      );
+    const error = (status: number, code: string) =>
+      new Response(`<Error><Code>${code}</Code></Error>`, { status });
+    const denied = error(403, "AccessDenied");
+    const isEncrypted = headers.get("x-amz-server-side-encryption") === "aws:kms" &&
+      headers.get("x-amz-server-side-encryption-aws-kms-key-id") === "alias/backup";
+    if (isEncrypted !== (method === "PUT")) return denied;
+    if (key === "") {
+      const entries = [...this.#objects].filter(([name]) =>
+        name.startsWith(searchParams.get("prefix") ?? "")
+      )
+        .map(([name, { length }]) =>
+          `<Contents><Key>${name}</Key><Size>${length}</Size></Contents>`
+        );
+      return allows("ListBucket", "")
+        ? new Response(`<ListBucketResult>${entries.join("")}</ListBucketResult>`)
+        : denied;
+    }
+    if (!allows(`${method[0]}${method.slice(1).toLowerCase()}Object`, `/${key}`)) return denied;
+    if (method === "GET") {
+      if (this.#objects.has(key)) return new Response(this.#objects.get(key));
+      return allows("ListBucket", "") ? error(404, "NoSuchKey") : denied;
+    }
+    if (method === "DELETE") {
+      this.#objects.delete(key);
+      return new Response(null, { status: 204 });
+    }
+    const source = headers.get("x-amz-copy-source")?.slice("/shop/".length);
+    const content = source === undefined ? body : this.#objects.get(source);
+    if (content === undefined) return error(404, "NoSuchKey");
+    this.#objects.set(key, content);
+    return new Response(source && "<CopyObjectResult/>", { headers: { etag: '"1"' } });
+  }
+}
+
+function open(url: string): ReturnType<typeof openStore> {
+  return openStore(url, { environment: (name) => environment[name] });
+}
+
+Deno.test("each S3 policy passes its probes, and fails them without any one permission", async () => {
+  await using bucket = new Bucket();
+  const duties: Record<string, Duty[]> = {
+    Writer: ["follow", "register", "fence", "archive"],
+    Follower: ["follow", "register", "fence"],
+    Reader: ["follow"],
+  };
+  for (const [policy, grants] of [...bucket.policies]) {
+    const { store } = open(bucket.url(policy));
+    const probe = async (): Promise<void> => {
+      for (const duty of duties[policy]) await probeAccess(store, duty);
+    };
+    await probe();
+    deepEqual(await store.list(""), []);
+    for (const removed of grants) {
+      bucket.policies.set(policy, grants.filter((grant) => grant !== removed));
+      await rejects(probe, { code: "store_refused" }, `${policy} without ${removed}`);
+    }
+  }
+});
+
+Deno.test("puts and copies request server-side encryption, also through the complete URL", async () => {
+  await using bucket = new Bucket();
+  const [first, second] = ["0", "1"].map((digit) => `revoked/${digit.repeat(16)}`);
+  await rejects(
+    open(bucket.url("Writer", "")).store.put(first, new Uint8Array(1)),
+    /parameter sse/,
+  );
+  const { store } = open(open(bucket.url("Writer")).url);
+  await store.put(first, new Uint8Array(1));
+  await store.copy?.(first, second);
+  deepEqual(await store.list("revoked/", { after: first }), [{ name: second, sizeBytes: 1 }]);
+});
+
+Deno.test("clusters and commands work under the S3 policies, and find the primary", {
+  ignore: !isLongRun,
+}, async () => {
+  await using bucket = new Bucket();
+  using cleanup = new DisposableStack();
+  for (const [name, value] of Object.entries(environment)) {
+    cleanup.adopt(
+      Deno.env.get(name),
+      (old) => old === undefined ? Deno.env.delete(name) : Deno.env.set(name, old),
+    );
+    Deno.env.set(name, value);
+  }
+  const on = (url: string, ...args: string[]) => cli([...args, "--url", url], { environment });
+  const passes = async (url: string, ...args: string[]): Promise<string> => {
+    const { exitCode, stdout, stderr } = await on(url, ...args);
+    equal(exitCode, 0, `${args}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  const replayed = async (url: string): Promise<void> => {
+    while ((await on(url, "get", "k")).exitCode !== 0) await new SystemClock().sleep(100);
+  };
+  await withNode(async (_, { url: east }, folder) => {
+    await passes(east, "put", "k", "1");
+    await passes(east, "backup", "full");
+    const [etcdPort] = await freePorts(1);
+    await withNode(async (_, { url }) => {
+      const node = { url, etcdUrl: `http://127.0.0.1:${etcdPort}`, fetch };
+      await replayed(url);
+      match(await passes(url, "archive", "check"), /the standby can register, fence/);
+      match(await passes(url, "archive", "status"), /is a standby of s3:/);
+      await assertOutcomes("Standby", node);
+      bucket.policies.set("Follower", grantsOf("Reader"));
+      match(
+        (await on(url, "archive", "check")).stderr,
+        /check_failed.*cannot fence.*cannot register/,
+      );
+      doesNotMatch(await passes(east, "switchover", "--to", url, "--dry-run"), /ready/);
+      await passes(url, "promote-standby", "--rehearsal");
+      match(await passes(url, "status"), /is a failover rehearsal/);
+      await assertOutcomes("Rehearsal", node);
+      await passes(`${url},${east}`, "put", "k", "2");
+      const metrics = await (await fetch(`${url}/metrics`)).text();
+      match(metrics, /^ankylo_role_refusals_total [1-9]/m);
+      doesNotMatch(metrics, /operation="(?!etcdHealth)\w+",class="5xx"/);
+    }, {
+      follow: bucket.url("Follower"),
+      archive: `${folder}/own`,
+      etcdListen: `127.0.0.1:${etcdPort}`,
+    });
+    let both = "";
+    await withNode(async (_, { url: west }) => {
+      both = `${east},${west}`;
+      await replayed(west);
+      match(await passes(east, "switchover", "--to", west, "--yes"), /is now a standby/);
+      equal((await passes(both, "get", "k")).trim(), "2");
+      await passes(both, "backup", "full");
+      await passes(both, "restore-point", "create", "after");
+      match(await passes(both, "archive", "check"), /the log was archived/);
+      match(await passes(both, "archive", "status"), /archiving node/);
+      await passes(both, "status", "--strict");
+    }, { follow: bucket.url("Writer"), archive: bucket.url("Writer") });
+    await passes(east, "status", "--strict");
+    match((await on(both, "status", "--strict")).stderr, /health_unknown.*primary/);
+    for (const command of ["status", "check"]) {
+      equal((await on(both, "archive", command)).exitCode, 1);
+    }
+    const restore = ["restore", "--from", bucket.url("Reader", ""), "--to", "after"];
+    const { exitCode, stderr } = await cli([...restore, "--data-dir", `${folder}/copy`], {
+      environment,
+    });
+    ok(exitCode === 0, stderr);
+  }, { archive: bucket.url("Writer") });
+});
