@@ -6,6 +6,7 @@
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
 import type { AdminOutcome, ArchiveState } from "../../../sharding/backup/mod.ts";
+import type { ArchiveTarget } from "./archive_context.ts";
 import type { JobKind } from "./schedule.ts";
 
 /** Jobs that an operator can ask for. */
@@ -96,6 +97,16 @@ export interface ArchiveAdmin {
   readonly source?: string;
   /** Returns the replicated state of all archives, on every node. `archiverId` says whom to ask for more. */
   states(): readonly ArchiveState[];
+  /** Returns the archives that this node uses now. */
+  targets(): readonly ArchiveTarget[];
+  /** Returns the archives that this node would use after a promotion. */
+  targetsAfterPromotion(
+    followedUrl: string,
+  ): Promise<readonly Pick<ArchiveTarget, "target" | "url" | "store">[]>;
+  /** Says what this node's flags would change about backups after a promotion. */
+  policyWarnings(
+    followed: { readonly url: string; readonly timeline: string },
+  ): Promise<readonly string[]>;
   /** Returns the figures of an archive that this node works for; undefined on all others. */
   status(target: string): ArchiveStatus | undefined;
   /** Returns the store of an archive that this node may work for. */

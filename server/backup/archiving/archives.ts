@@ -109,6 +109,18 @@ export class Archives implements ArchiveAdmin {
     return this.#config.machine.state.archives;
   }
 
+  targets(): readonly ArchiveTarget[] {
+    return this.#config.targets;
+  }
+
+  targetsAfterPromotion(): Promise<readonly ArchiveTarget[]> {
+    return Promise.resolve(this.#config.targets);
+  }
+
+  policyWarnings(): Promise<readonly string[]> {
+    return Promise.resolve([]);
+  }
+
   get source(): string | undefined {
     return sourceTimeline(this.#config.machine.state);
   }
