@@ -8,8 +8,8 @@
  */
 import type { ClusterRole } from "../../sharding/cluster/state/cluster_role.ts";
 import {
+  type LocalRoleSource,
   primaryRole,
-  type RoleSource,
   type ServingRole,
 } from "../../sharding/shard/api/serving_role.ts";
 import type { NodeParts } from "./opening.ts";
@@ -18,7 +18,7 @@ const unconfirmedRole: ServingRole = { name: "unconfirmed" };
 const changingRole: ServingRole = { name: "standby", isChanging: true };
 
 /** The role of one node's cluster. */
-export class RoleTracker implements RoleSource {
+export class RoleTracker implements LocalRoleSource {
   readonly #parts: NodeParts;
   #recorded: ClusterRole | undefined;
   #derived: ServingRole = primaryRole;

@@ -10,9 +10,9 @@
 import { errorText, type JobState, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
+  getPromotion,
   type ObjectStore,
   type PromotionRecord,
-  promotionsOf,
   putPromotion,
   type TimelineParent,
 } from "../../../storage/mod.ts";
@@ -197,7 +197,7 @@ export class Succession {
     const store = withCallTimeout(storeOf(target), clock);
     await requireArchive(store, { target, knownPast: () => timeline }).catch(async (error) => {
       // Records outlive their timeline, and prove just as well that the archive is mounted.
-      if ((await promotionsOf(store, timeline)).length === 0) throw error;
+      if (await getPromotion(store, { timeline, number: 1 }) === undefined) throw error;
     });
     return await putPromotion(store, {
       ...{ timeline, version, promotedAt, successorId: identity.clusterId },

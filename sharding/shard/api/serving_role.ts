@@ -37,8 +37,6 @@ export const primaryRole: ServingRole = { name: "primary" };
 /** Tracks the role on one node. */
 export interface RoleSource {
   readonly role: ServingRole;
-  /** The role by the meta state alone, which is cheaper. It suffices for writes, since the shards have fences. */
-  readonly recordedRole: ServingRole;
   /**
    * Returns the role with every change up to the call. `unconfirmed` and `paused` then mean that no successor has taken
    * over yet.
@@ -46,4 +44,10 @@ export interface RoleSource {
    * @throws {ShardError} `no_leader`.
    */
   confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole>;
+}
+
+/** The role on the thread that has the meta state. */
+export interface LocalRoleSource extends RoleSource {
+  /** The role by that state alone, which is cheaper. It suffices for writes, since the shards have fences. */
+  readonly recordedRole: ServingRole;
 }

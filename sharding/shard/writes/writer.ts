@@ -19,7 +19,7 @@ import type {
 } from "../api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
 import { roleRefusal } from "../api/role_table.ts";
-import { primaryRole, type RoleSource, type ServingRole } from "../api/serving_role.ts";
+import { type LocalRoleSource, primaryRole, type ServingRole } from "../api/serving_role.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import {
   encodeCommand,
@@ -79,7 +79,7 @@ export interface CommandWriterConfig {
   readonly repair?: Repair;
   hasSeveralShards?(): boolean;
   /** Absent in the database of a single shard. */
-  readonly roles?: RoleSource;
+  readonly roles?: LocalRoleSource;
   /** Returns the version at which this standby ceased to be the primary, if it was one. */
   demotedAt?(): number | undefined;
   /** See `Database.retryScope`. */

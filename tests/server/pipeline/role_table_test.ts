@@ -51,7 +51,7 @@ Deno.test("a client that lists the primary never uses a rehearsal", () =>
       for (const db of [running, fresh(), clients.connect(urlsOf(east, west))]) {
         await db.add("n", 1);
       }
-      await fresh().queue("mail").enqueue("hello");
+      await fresh().queue("mail").add("hello");
       equal(await fresh().get("n"), 3);
       equal(await fresh().get("n", { maxStaleness: "1m" }), 3);
       await rejects(pair.switchOver(), { code: "rehearsal" });
@@ -98,8 +98,8 @@ scenario(
         const db = clients.connect(urls);
         equal(await db.add("n", 1), urls.length);
         equal(await db.get("n", { maxStaleness: "1m" }), urls.length);
-        await db.queue("mail").enqueue("hello");
-        await (await db.lock("lock")).release();
+        await db.queue("mail").add("hello");
+        equal(await db.lock("lock", () => "held"), "held");
       }
     });
   },

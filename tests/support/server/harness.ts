@@ -85,6 +85,9 @@ export function emptyReport(): VacuumReport {
 export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
   const nobody = () => Promise.reject(new Error("There is no archive"));
   return {
+    targets: () => [],
+    targetsAfterPromotion: () => Promise.resolve([]),
+    policyWarnings: () => Promise.resolve([]),
     states: () => [],
     status: () => undefined,
     store: () => undefined,

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/strict";
 import type { Client } from "../../../../client/mod.ts";
 import {
   LogConsolidator,
@@ -227,6 +227,8 @@ withApplication("writes that are not in doubt follow a failover", {}, async (app
   east.kill("east0");
   const waiting = connect().add("new", 1);
   await failOver(pair);
+  // An attempt that names a scope is in doubt even after a refused connection.
+  await rejects(idle.add("idle", 1), { code: "unknown" });
   deepEqual([await idle.add("idle", 1), await waiting], [2, 1]);
 });
 

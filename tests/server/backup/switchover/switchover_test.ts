@@ -59,7 +59,8 @@ scenario("the old primary refuses every change, and answers repeats and reads", 
   await rejects(
     east.call(({ links }, options) => links.put("far", { url: "https://far" }, options)),
     {
-      message: /switchover to http:\/\/west/,
+      code: "standby",
+      message: /successor is http:\/\/west/,
     },
   );
   deepEqual(archives.states(), []);
