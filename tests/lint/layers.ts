@@ -62,6 +62,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/backup"],
   ["server/backup/restore"],
   ["server/backup/archiving"],
+  ["server/backup/readiness.ts"],
   ["server/backup/standby"],
   ["server/backup/switchover"],
   ["server/backup/switchover_procedure.ts"],
