@@ -26,10 +26,10 @@ const listedCountPerSlice = 64;
 
 const putAttemptCountMax = 3;
 /**
- * These directories stay when they are empty. Other clusters write to them, and the removal of a directory would take
+ * Deleting these objects leaves their directories. Other nodes write there too, and removing a directory would take
  * along a file that has just appeared. They may also have permissions of their own.
  */
-const sharedFolderPattern = /^(?:check|promoted|standby)\//;
+const sharedFolderPattern = /^(?:promoted\/|standby\/|check\/probe$)/;
 
 /** A larger file is removed asynchronously. */
 const removedAtOnceBytesMax = 1 << 20;

@@ -52,7 +52,8 @@ export async function probeAccess(store: ObjectStore, duty: Duty): Promise<void>
       });
     case "archive":
       await probePromotionRead(store);
-      await store.put("check/probe", empty);
+      // `checkStore` in another process removes this directory, which fails the next put into it.
+      await store.put("check/probe", empty).catch(() => store.put("check/probe", empty));
       return await store.delete("check/probe");
   }
 }

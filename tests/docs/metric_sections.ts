@@ -16,7 +16,7 @@ interface MetricSection {
 export const metricSections: readonly MetricSection[] = [
   {
     title: "Requests",
-    paths: /^(http|admission|audit|value|forwarding)_/,
+    paths: /^(http|role|admission|audit|value|forwarding)_/,
     note:
       "`operation` is the route's OpenAPI operation ID, and `class` a status class such as `2xx`.",
   },

@@ -200,12 +200,12 @@ Deno.test("S3Store waits no longer than it may for a store that stalls", async (
 Deno.test("S3Store.list() asks until it has all pages", async () => {
   const page = (key: string, more: string) => () =>
     new Response(
-      `<ListBucketResult>${more}<Contents><Key>db/${key}</Key><Size>${key}</Size></Contents></ListBucketResult>`,
+      `<ListBucketResult>${more}<Contents><Key>db/log/${key}</Key><Size>${key}</Size></Contents></ListBucketResult>`,
     );
   const more = "<IsTruncated>true</IsTruncated><NextContinuationToken>t+/=</NextContinuationToken>";
   await withAnswers([page("1", more), page("2", "")], async (store, _clock, seen) => {
     const found = await store.list("log/", { after: "log/0" });
-    deepEqual(found, [{ name: "1", sizeBytes: 1 }, { name: "2", sizeBytes: 2 }]);
+    deepEqual(found, [{ name: "log/1", sizeBytes: 1 }, { name: "log/2", sizeBytes: 2 }]);
     const common = "GET /backups/ list-type=2&max-keys=1000&prefix=db%2Flog%2F";
     deepEqual(seen, [
       `${common}&start-after=db%2Flog%2F0`,
