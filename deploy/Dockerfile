@@ -7,6 +7,11 @@
 # run it with --read-only --tmpfs /tmp.
 FROM denoland/deno:2.9.6
 
+# These replace the labels of the base image. A release adds its version, revision and repository.
+LABEL org.opencontainers.image.title="Ankylo" \
+  org.opencontainers.image.description="A distributed key-value database with an HTTP API" \
+  org.opencontainers.image.licenses="MIT"
+
 WORKDIR /ankylo
 COPY . .
 # Cache the runtime dependencies of every thread's entry point, so that startup needs no network. Two warm-up

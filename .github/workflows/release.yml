@@ -19,21 +19,21 @@ jobs:
     timeout-minutes: 60
     permissions:
       contents: write # The release
-      packages: write # The image
-      id-token: write # npm's provenance
+      packages: write # The image and the chart
+      id-token: write # npm's trusted publishing and provenance
     env:
       IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - id: npm
-        run: echo "registry=$(npm config get registry)" >>"$GITHUB_OUTPUT"
       - uses: actions/setup-node@v5
         with:
-          # An exact version, so that a repeated run packs the same bytes.
+          # An exact version, so that a repeated run packs the same bytes. Trusted publishing needs npm 11.5.1.
           node-version: 24.11.1
-          registry-url: ${{ steps.npm.outputs.registry }}
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
       - uses: docker/setup-qemu-action@v3
         with:
           platforms: arm64
@@ -46,4 +46,3 @@ jobs:
       - run: npx -y deno@2.9.6 task release
         env:
           GH_TOKEN: ${{ github.token }}
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}

@@ -22,6 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0 # The upgrades from earlier releases
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:

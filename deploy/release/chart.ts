@@ -35,6 +35,8 @@ export async function packChart(
     // Helm's usual name, ankylo-VERSION.tgz, is that of the npm package.
     const path = `${folder}/ankylo-chart-${version}.tgz`;
     Deno.writeFileSync(path, gzipSync(Deno.readFileSync(`${staging}/chart.tar`)));
+    // `helm push` records the file's time in the manifest, whose digest must not change either.
+    Deno.utimeSync(path, 0, 0);
     return path;
   } finally {
     Deno.removeSync(staging, { recursive: true });

@@ -8,6 +8,7 @@ import { basename } from "node:path";
 import { packBoth } from "../pack.ts";
 import { billOfMaterials } from "../sbom.ts";
 import { packChart } from "./chart.ts";
+import { checkDebian, packDebian } from "./debian.ts";
 import type { Plan } from "./plan.ts";
 import { type Programs, ReleaseError } from "./programs.ts";
 import { packPython } from "./python.ts";
@@ -16,7 +17,8 @@ import { packPython } from "./python.ts";
 export interface ReleaseFiles {
   /** The tarballs, by package name. */
   readonly packages: Readonly<Record<string, string>>;
-  /** The tarballs, the chart, the Python packages, the SBOM and their checksums. */
+  readonly chart: string;
+  /** All packages, the chart, the SBOM and their checksums. */
   readonly assets: readonly string[];
   readonly notes: string;
 }
@@ -25,6 +27,8 @@ export interface ReleaseFiles {
 export interface FileOptions
   extends Pick<Plan, "version" | "commit" | "notes" | "repositoryUrl" | "image"> {
   readonly folder: string;
+  /** Saves a test the time to compress Deno. */
+  readonly skipsDebian?: boolean;
 }
 
 /** Writes the files, and runs the code in each tarball. */
@@ -39,14 +43,21 @@ export async function buildFiles(programs: Programs, options: FileOptions): Prom
 
   const sbom = `${folder}/ankylo-${version}.cdx.json`;
   Deno.writeTextFileSync(sbom, billOfMaterials());
+  const paths = [full, client, chart, wheel, source, sbom];
+  if (!options.skipsDebian) {
+    const debian = await packDebian(programs, { ...options, tarball: full });
+    await checkDebian(programs, debian);
+    programs.report(`unpacked ${basename(debian)}, and started a node from it`);
+    paths.push(debian);
+  }
   const checksums = `${folder}/SHA256SUMS`;
-  const lines = [full, client, chart, wheel, source, sbom]
+  const lines = paths
     .map((path) => `${hash("sha256", Deno.readFileSync(path))}  ${basename(path)}\n`);
   Deno.writeTextFileSync(checksums, lines.join(""));
   const notes = `${folder}/notes.md`;
   Deno.writeTextFileSync(notes, `${options.notes}\n`);
   const packages = { "ankylo": full, "ankylo-client": client };
-  return { packages, assets: [full, client, chart, wheel, source, sbom, checksums], notes };
+  return { packages, chart, assets: [...paths, checksums], notes };
 }
 
 /** Checks that an `ankylo` command reports the version, and can run a node. */

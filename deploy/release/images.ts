@@ -15,7 +15,12 @@ export async function buildImages(
   programs: Programs,
   { image, version, commit, repositoryUrl, isDryRun }: Plan & { readonly isDryRun: boolean },
 ): Promise<string[]> {
-  const labels = Object.entries({ version, revision: commit, source: repositoryUrl })
+  const labels = Object.entries({
+    version,
+    revision: commit,
+    source: repositoryUrl,
+    url: repositoryUrl,
+  })
     .flatMap(([name, value]) => value ? [`--label=org.opencontainers.image.${name}=${value}`] : []);
   const names: string[] = [];
   for (const architecture of architectures) {

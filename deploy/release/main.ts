@@ -1,5 +1,5 @@
 /**
- * `deno task release [--dry-run]`: builds and checks the npm packages, the images and the files of a GitHub release, and
+ * `deno task release [--dry-run]`: builds and checks the packages, the images and the chart, and
  * then publishes them. The files stay in `.tmp/release/`.
  *
  * @module

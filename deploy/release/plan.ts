@@ -20,7 +20,7 @@ export interface Plan {
   readonly obstacles: readonly string[];
 }
 
-/** The last one shows that npm can obtain the identity for its provenance statement. */
+/** The last one shows that npm can obtain the identity with which it publishes. */
 const workflowVariables: readonly string[] = [
   "GITHUB_SERVER_URL",
   "GITHUB_REPOSITORY",

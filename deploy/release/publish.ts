@@ -1,6 +1,5 @@
 /**
- * Publishes a release. Each step first looks for its own result, so a run that failed halfway can be repeated, and a
- * published version is never replaced.
+ * Publishes a release. A run that failed halfway can be repeated, and never changes a published version.
  *
  * @module
  */
@@ -21,6 +20,7 @@ export interface BuiltRelease extends Plan {
 export async function publish(programs: Programs, release: BuiltRelease): Promise<void> {
   await publishPackages(programs, release);
   await publishImage(programs, release);
+  await publishChart(programs, release);
   await publishOnGitHub(programs, release);
 }
 
@@ -39,7 +39,15 @@ async function publishPackages(
     } else throw new ReleaseError(`${id} is published with other contents: release a new version`);
   }
   for (const [id, path] of missing) {
-    await programs.run(["npm", "publish", path, "--provenance", "--access=public"]);
+    // npm exchanges the workflow's identity for a token. If that fails, it reports only a missing login or package.
+    await programs.run(["npm", "publish", path, "--provenance", "--access=public"]).catch(
+      (error) => {
+        if (!/\b(ENEEDAUTH|E40[134])\b/.test(error.message)) throw error;
+        const advice =
+          "The package must exist and trust this workflow: see docs/internals/publishing.md";
+        throw new ReleaseError(`${error.message}\n${advice}`);
+      },
+    );
     programs.report(`published ${id}`);
   }
 }
@@ -54,6 +62,14 @@ async function publishImage(programs: Programs, { image, images }: BuiltRelease)
   }
   await programs.run([...tool, "create", "--tag", image, ...images]);
   programs.report(`published ${image}`);
+}
+
+/** Needs no query, which a registry may deny: the same commit pushes the same digest. Helm uses Docker's login. */
+async function publishChart(programs: Programs, { image, files }: BuiltRelease): Promise<void> {
+  // Helm appends the chart's name and version, which beside the image would be the image's own tag.
+  const repository = `oci://${image.slice(0, image.lastIndexOf("/"))}/charts`;
+  await programs.run(["helm", "push", files.chart, repository]);
+  programs.report(`published the chart to ${repository}`);
 }
 
 async function publishOnGitHub(programs: Programs, { tag, files }: BuiltRelease): Promise<void> {

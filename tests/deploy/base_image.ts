@@ -37,6 +37,7 @@ export async function writeBaseImage(folder: string): Promise<Record<string, str
   }
   return {
     DENO_DIR: "/deno-dir/",
+    DENO_USE_CGROUPS: "1",
     PATH: "/usr/local/bin:/bin",
     NPM_CONFIG_REGISTRY: `https://${registry}/`,
   };

@@ -32,6 +32,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       commit: "abc123",
       image: `ankylo:${project.version}`,
       notes: "",
+      skipsDebian: !isSweep,
       repositoryUrl: "https://git.example/owner/ankylo",
     });
     await t.step("with checksums, and the origin for provenance", async () => {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stands in for git, npm, docker and gh in release_test.ts, and keeps what is published in the current directory.
+# Stands in for git, npm, docker, helm and gh in release_test.ts, and keeps what is published in the current directory.
 # A call that starts with $FAIL has no effect. One that starts with $LOSE takes effect, and then fails.
 call="${0##*/} $*"
 echo "$call" >>calls
@@ -8,7 +8,7 @@ once() { [ ! -e "$1" ] || fail "$1 exists"; echo "$2" >"$1"; }
 show() { [ -e "$1" ] || fail "$2"; while read -r line; do echo "$line"; done <"$1"; }
 
 case $call in
-  "${FAIL:-none}"*) fail "service unavailable" ;;
+  "${FAIL:-none}"*) fail "${ERROR:-service unavailable}" ;;
   "git rev-parse "*) echo abc123 ;;
   "git status "*) echo "${CHANGES:-}" ;;
   "git tag --points-at HEAD") echo "${TAGS-v1.2.3}" ;;
@@ -25,6 +25,7 @@ case $call in
     while kill -0 "$PPID"; do /bin/sleep 0.01; done ;;
   "docker buildx imagetools inspect "*) show image "ERROR: $4: not found" ;;
   "docker buildx imagetools create "*) shift 4; once image "$*" ;;
+  "helm push "*) echo "$2 $3" >chart ;;
   "gh release view "*isDraft) show release "release not found" ;;
   "gh release view "*) [ ! -e assets ] || show assets ;;
   "gh release create "*--draft*) once release '{"isDraft":true}' ;;

@@ -8,6 +8,7 @@ import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import project from "../../deno.json" with { type: "json" };
+import { packagedUnit } from "../../deploy/release/debian.ts";
 import { release } from "../../deploy/release/main.ts";
 import { readVersion } from "../../deploy/release/plan.ts";
 import { Programs } from "../../deploy/release/programs.ts";
@@ -15,14 +16,14 @@ import { Programs } from "../../deploy/release/programs.ts";
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const integrity = `sha512-${hash("sha512", "tarball", "base64")}`;
 const image = "images.example/owner/ankylo:1.2.3";
-const remoteCall = /^(npm|gh|docker push|docker buildx imagetools)/m;
+const remoteCall = /^(npm|gh|helm|docker push|docker buildx imagetools)/m;
 
 /** A checkout that is ready to release 1.2.3. */
 class Checkout {
   readonly cwd: string = Deno.makeTempDirSync({ prefix: "ankylo_release_" });
 
   constructor() {
-    for (const name of ["git", "npm", "docker", "gh"]) {
+    for (const name of ["git", "npm", "docker", "helm", "gh"]) {
       Deno.symlinkSync(`${root}tests/deploy/mock_publisher.sh`, `${this.cwd}/${name}`);
     }
     for (const name of ["deno.json", "package.json"]) this.write(name, '{"version":"1.2.3"}');
@@ -66,7 +67,12 @@ class Checkout {
       isDryRun,
       build: (_, { notes }) => {
         this.write("notes", notes);
-        return Promise.resolve({ packages, assets: Object.values(packages), notes: "notes" });
+        return Promise.resolve({
+          packages,
+          chart: "chart.tgz",
+          assets: Object.values(packages),
+          notes: "notes",
+        });
       },
     });
     return lines.join("\n");
@@ -74,11 +80,14 @@ class Checkout {
 
   checkPublished(): void {
     deepEqual(
-      ["npm_full", "npm_client", "image", "assets", "release"].map((name) => this.read(name)),
+      ["npm_full", "npm_client", "image", "chart", "assets", "release"].map((name) =>
+        this.read(name)
+      ),
       [
         integrity,
         integrity,
         `${image} ${image}-amd64 ${image}-arm64`,
+        "chart.tgz oci://images.example/owner/charts",
         "full\nclient",
         '{"isDraft":false}',
       ],
@@ -111,6 +120,7 @@ Deno.test("release: a repeated run completes a partial one", async () => {
   const steps = [
     ...["npm view", "npm publish", "docker push"],
     ...["inspect", "create"].map((verb) => `docker buildx imagetools ${verb}`),
+    "helm push",
     ...["view", "create", "upload", "edit"].map((verb) => `gh release ${verb}`),
   ];
   for (const fault of ["FAIL", "LOSE"]) {
@@ -138,7 +148,21 @@ Deno.test("release: stops if a package is published with other contents", async 
   using checkout = new Checkout();
   checkout.write("npm_client", "sha512-other\n");
   await rejects(checkout.release(), /client@1\.2\.3 is published with other contents/);
-  doesNotMatch(checkout.read("calls"), /^(npm publish|docker push|gh)/m);
+  doesNotMatch(checkout.read("calls"), /^(npm publish|docker push|helm|gh)/m);
+});
+
+Deno.test("release: explains a package that does not trust the workflow", async () => {
+  using checkout = new Checkout();
+  const refusal = { FAIL: "npm publish", ERROR: "npm error code ENEEDAUTH" };
+  await rejects(checkout.release(refusal), /ENEEDAUTH\n.*must exist and trust this workflow/);
+});
+
+Deno.test("release: the Debian package's unit needs no checkout, and keeps the sandbox", () => {
+  const unit = packagedUnit();
+  doesNotMatch(unit, /\/opt|\/usr\/local|\.ts\b/);
+  match(unit, /--allow-read=\S+,\/usr\/lib\/ankylo\/lib .*\/lib\/main\.mjs serve\n/s);
+  const original = Deno.readTextFileSync(`${root}deploy/systemd/ankylo.service`);
+  equal(unit.split("ExecReload")[1], original.split("ExecReload")[1]);
 });
 
 Deno.test("release: a failed check prevents all publishing", async () => {

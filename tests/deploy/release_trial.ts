@@ -12,14 +12,17 @@ trial("a dry run starts the image, and its files are reproducible", [
   ...enginePrograms,
   "npm",
   "git",
+  "dpkg-deb",
 ], async ({ stack }) => {
   stack.use(await startDocker());
   const dryRun = async (): Promise<string> => {
     const report = await sh(`"${Deno.execPath()}" task -q release --dry-run 2>&1`, { cwd: root });
     tell(report);
-    match(report, /built and started [^]*nothing was published/);
+    match(report, /\.deb, and started a node[^]*built and started [^]*nothing was published/);
     return Deno.readTextFileSync(`${root}.tmp/release/SHA256SUMS`);
   };
   // A partial release can be completed only with the same tarballs.
   equal(await dryRun(), await dryRun());
+  const [image] = (await sh("docker images --quiet ankylo")).split("\n");
+  match(await sh(`docker inspect ${image}`), /"org.opencontainers.image.title": "Ankylo"/);
 });

@@ -1,4 +1,4 @@
-import { equal, match, ok } from "node:assert/strict";
+import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import manifest from "../../package.json" with { type: "json" };
 import { findProgram, sh } from "../support/programs.ts";
 
@@ -12,5 +12,7 @@ Deno.test("actionlint accepts the workflows", { ignore: !findProgram("actionlint
 Deno.test("the release workflow waits for the gate, and builds with the package's Deno", () => {
   const workflow = Deno.readTextFileSync(new URL(".github/workflows/release.yml", root));
   match(workflow, /publish:\s+needs: gate$/m);
+  match(workflow, /id-token: write/);
+  doesNotMatch(workflow, /secrets\./, "trusted publishing needs no stored token");
   ok(workflow.includes(`deno@${manifest.optionalDependencies.deno} task release`));
 });
