@@ -141,7 +141,7 @@ async function install(
 ): Promise<string> {
   const cwd = Deno.makeTempDirSync({ dir: home, prefix: "my app " });
   Deno.writeTextFileSync(`${cwd}/package.json`, '{ "type": "module" }');
-  await sh(`npm install --no-audit --prefer-offline "${specifier}"`, { cwd, env });
+  await sh(`npm install --allow-git=root --no-audit --prefer-offline "${specifier}"`, { cwd, env });
   return cwd;
 }
 
