@@ -39,13 +39,14 @@ export function memberVersion(
 export async function fetchMemberVersions(
   context: AppContext,
   deadlineMs: number,
+  { waitMs = responseMsMax }: { readonly waitMs?: number } = {},
 ): Promise<(member: Member) => MemberVersion> {
   const { clock, config, peers } = context;
   // Every release responds to this request, and includes its version.
   const others = await askMembers<Reported>(context, {
     kind: "figures",
     question: null,
-    deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + responseMsMax),
+    deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + waitMs),
   });
   const own = { version: productVersion, protocol: peers.ownProtocol };
   return ({ name, nodeId }) =>

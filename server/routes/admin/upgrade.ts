@@ -78,7 +78,8 @@ async function upgradeObject(
   { context, deadlineMs }: MainExchange,
   { members, standbys, ...status }: UpgradeStatus,
 ) {
-  const versionOf = await fetchMemberVersions(context, deadlineMs);
+  const waitMs = (deadlineMs - context.clock.monotonicMs()) / 2;
+  const versionOf = await fetchMemberVersions(context, deadlineMs, { waitMs });
   const isStandby = context.database.role.name === "standby";
   const steps = {
     blocked: status.blockers[0],
