@@ -5,9 +5,9 @@
  */
 import { cpSync } from "node:fs";
 import { dirname } from "node:path";
-import manifest from "../../package.json" with { type: "json" };
 import { type Programs, ReleaseError } from "./programs.ts";
 
+const manifest = JSON.parse(Deno.readTextFileSync(source("../package.json")));
 const home = "/usr/lib/ankylo";
 /** Where the npm package's command looks for Deno. */
 const denoPath = `${home}/node_modules/deno/deno`;

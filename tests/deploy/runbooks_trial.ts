@@ -133,7 +133,7 @@ trial("commit times a year ahead of the clock", [], async (given) => {
 });
 
 trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given) => {
-  const { cluster, first, untilIs, run, serve } = await threeNodes(given);
+  const { first, untilIs, run, serve } = await threeNodes(given);
   const readiness = async () => (await first.ask("/readyz")).text();
   first.setFaults({ clockOffsetMs: 60_000 });
   await eventually(async () => match(await readiness(), /clock/));

@@ -1,5 +1,5 @@
 /**
- * A model of finalizing an upgrade (`server/node/admin/upgrade.ts` and `sharding/cluster/protocol_negotiation.ts`).
+ * A model of finalizing an upgrade (`server/node/upgrade.ts` and `sharding/cluster/protocol_negotiation.ts`).
  *
  * A coordinator surveys the members and commits one entry. Its peer is always pinned to the old protocol, and may
  * restart with either release at any time, with or without a checkpoint of that entry. Another node may join.

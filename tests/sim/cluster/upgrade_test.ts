@@ -119,7 +119,9 @@ Deno.test("a renegotiated version ends with its connection", async () => {
   const { peers } = nodeOf(first);
   peers.onPeer({ up: (nodeId) => versions.push(peers.protocolOf(nodeId)) });
   // Its next handshake is that of the previous release.
-  cluster.network.at(second.address)!.protocolVersion = 14;
+  const transport = cluster.network.at(second.address);
+  ok(transport !== undefined);
+  transport.protocolVersion = 14;
   cluster.network.at(cluster.members[2].address)?.kill();
   cluster.network.reset(first.address, second.address);
   await scheduler.run(150);
@@ -129,7 +131,10 @@ Deno.test("a renegotiated version ends with its connection", async () => {
 Deno.test("finalizing works on full disks, and survives a restart", async () => {
   using cluster = await pinnedCluster();
   const { members, scheduler } = cluster;
-  for (const { disk } of members) disk!.capacityBytes = 0;
+  for (const { disk } of members) {
+    ok(disk !== undefined);
+    disk.capacityBytes = 0;
+  }
   equal(await finalize(members[0]), "done");
   ok(usesNewestProtocol(members));
   for (const member of members) member.kill();

@@ -12,15 +12,15 @@ import {
   type NodeId,
   PeerCallError,
   protocolVersionMax,
-} from "../../../consensus/mod.ts";
-import { commonProtocol } from "../../../sharding/cluster/features.ts";
-import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
-import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
-import { type CallKind, jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
-import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { ArchiveError, type RegisteredStandby, registeredStandbys } from "../../../storage/mod.ts";
-import { requireArchive } from "../../backup/archiving/mount_check.ts";
-import type { NodeParts } from "../opening.ts";
+} from "../../consensus/mod.ts";
+import { commonProtocol } from "../../sharding/cluster/features.ts";
+import { archiveOf } from "../../sharding/cluster/state/archive_state.ts";
+import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
+import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
+import { withTimeLimit } from "../../storage/env/mod.ts";
+import { ArchiveError, type RegisteredStandby, registeredStandbys } from "../../storage/mod.ts";
+import { requireArchive } from "../backup/archiving/mount_check.ts";
+import type { NodeParts } from "./opening.ts";
 
 /** Sent on the wire. Later releases must keep responding to this call, even while they are pinned. */
 interface Report {
