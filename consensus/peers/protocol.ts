@@ -163,6 +163,8 @@ export const protocolSince = {
 
   /** A node probes its permissions for the cluster's next role (`server/backup/readiness.ts`). */
   readinessProbes: 18,
+  /** An archiver applies the stored backup policy. */
+  backupPolicy: 18,
 } as const;
 
 /** The name of a protocol feature. */

@@ -1,5 +1,7 @@
 /**
- * Lines in the log about what an archive protects: nothing before its first full backup, and then everything.
+ * Logs when an archive begins or ceases to protect the cluster.
+ *
+ * Scripts wait for the event `protected`, which means that the timeline has a full backup of its own.
  *
  * @module
  */
@@ -11,10 +13,10 @@ import {
 } from "../node/mod.ts";
 import { type Clock, errorText, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** Phases in which the node does not know yet what the archive has. */
 const unknownPhases: readonly string[] = ["watching", "comparing"];
-/** Time after which the pace of a backup tells how long it takes. */
+/** A backup must run this long before its remaining time is estimated. */
 const paceMsMin = 3_000;
 
 /** Parts of a {@linkcode ProtectionLog}. */
@@ -26,20 +28,20 @@ export interface ProtectionLogConfig {
   readonly isEncrypted: boolean;
 }
 
-/** Logs whenever something changes about the protection by an archive that this node works for. */
+/** Watches the archives of which this node is the archiver. */
 export class ProtectionLog {
   readonly #config: ProtectionLogConfig;
-  /** The last line about each archive. */
-  readonly #told = new Map<string, string>();
+  /** The last event that was logged for each archive. */
+  readonly #lastEvents = new Map<string, string>();
   readonly #task: PeriodicTask;
 
   constructor(config: ProtectionLogConfig) {
     this.#config = config;
-    this.#look();
+    this.#poll();
     this.#task = new PeriodicTask({
       clock: config.clock,
-      periodMs: lookMs,
-      run: () => this.#look(),
+      periodMs: pollMs,
+      run: () => this.#poll(),
     });
     this.#task.start();
   }
@@ -49,18 +51,19 @@ export class ProtectionLog {
     this.#task.stop();
   }
 
-  #look(): void {
+  #poll(): void {
     const { archives } = this.#config;
     for (const { target } of archives.states()) {
       const status = archives.status(target);
-      if (status === undefined) this.#told.delete(target);
-      else if (!unknownPhases.includes(status.phase)) this.#tell(target, status);
+      if (status === undefined) this.#lastEvents.delete(target);
+      else if (!unknownPhases.includes(status.phase)) this.#logChange(target, status);
     }
   }
 
-  #tell(archive: string, { isProtected, waiting, job, state }: ArchiveStatus): void {
+  #logChange(archive: string, status: ArchiveStatus): void {
+    const { isProtected, lastFullAtMs, waiting, job, state } = status;
     const { logger, clock, isEncrypted } = this.#config;
-    const before = this.#told.get(archive);
+    const before = this.#lastEvents.get(archive);
     // The first node that ever works for the archive is the first to use the key.
     if (before === undefined && isEncrypted && state.epoch === 1) {
       const advice =
@@ -68,9 +71,10 @@ export class ProtectionLog {
       logger.log("warn", "archive_key", { archive, advice });
     }
     if (isProtected) {
-      if (before === "protected") return;
+      const dependsOnParent = state.began.parent !== undefined && lastFullAtMs === undefined;
+      if (before === "protected" || dependsOnParent) return;
       logger.log("info", "protected", { archive });
-      this.#told.set(archive, "protected");
+      this.#lastEvents.set(archive, "protected");
       this.#warnOfEarlierCluster(archive, state.past).catch((error) =>
         logger.log("debug", "archive_unchecked", { archive, reason: errorText(error) })
       );
@@ -79,15 +83,15 @@ export class ProtectionLog {
     if (before === undefined || before === "protected") {
       const reason = waiting ?? "nothing can be restored until a full backup has completed";
       logger.log("warn", "not_protected_yet", { archive, reason });
-      this.#told.set(archive, "not yet");
+      this.#lastEvents.set(archive, "not_protected_yet");
       return;
     }
-    if (before !== "not yet" || job?.kind !== "full" || job.doneBytes === 0) return;
+    if (before !== "not_protected_yet" || job?.kind !== "full" || job.doneBytes === 0) return;
     const tookMs = clock.wallMicros() / 1_000 - job.startedAtMs;
     if (tookMs < paceMsMin || job.totalBytes === 0) return;
     const leftSeconds = Math.round(tookMs / 1_000 * (job.totalBytes / job.doneBytes - 1));
     logger.log("info", "first_backup", { archive, totalBytes: job.totalBytes, leftSeconds });
-    this.#told.set(archive, "timed");
+    this.#lastEvents.set(archive, "first_backup");
   }
 
   /** A cluster that began empty beside another's timeline may have replaced that cluster by accident. */

@@ -1,64 +1,70 @@
 /**
- * Reads the fields about archives: their URLs, and the schedule of backups.
+ * Reads the settings of archives: their URLs, and this node's part of the backup policy.
  *
- * The fields count for all archives. One that needs another schedule has it in its URL:
- * `s3://shop/yearly?keep=3650d&full=0+3+1+1+*`.
+ * The `--backup-*` settings apply to all archives, and a URL's parameters override them for one:
+ * `s3://shop/yearly?keep=3650d&full=0+3+1+1+*`. Defaults are left out, so that they never override a stored policy.
  *
  * @module
  */
 import { Cron } from "npm:croner@11.0.0";
-import type { BackupSchedule, NextTime } from "../node/mod.ts";
+import type { ArchiveSettings, BackupPolicy } from "../node/mod.ts";
 import { durationHint, parseDurationMs } from "../wire/durations.ts";
 import { splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { withoutSecrets } from "./values.ts";
 import type { SettingName } from "./settings.ts";
 
-/** The part of an archive that `expire` leaves. */
+/** The limits of expiry. */
 export interface KeepTerms {
-  /** Time before the newest moment. */
-  readonly keepMs: number;
+  /** The recovery window; absent if it is unknown. */
+  readonly keepMs?: number;
   readonly keepFullCount: number;
 }
 
-/** An archive that the node is to work for. */
-export interface ArchiveSetup {
-  /** Without the parameters of the schedule. */
+/** An archive of `--archive`. */
+export interface ArchiveSetup extends ArchiveSettings {
+  /** Without the parameters of the policy. */
   readonly url: string;
-  readonly everyMs: number;
-  readonly backlogBytesMax: number;
-  readonly schedule: BackupSchedule;
 }
 
-/** Parameters of a URL, by the field in whose place they stand. */
-const parameters = {
-  backupFull: "full",
-  backupDifferential: "differential",
-  backupIncremental: "incremental",
-  backupDrill: "drill",
-  backupKeep: "keep",
-  backupKeepFull: "keep_full",
+type PartialPolicy = { -readonly [Field in keyof BackupPolicy]?: BackupPolicy[Field] };
+
+/** The setting of each schedule. Its URL parameter is named like the job. */
+const scheduleSettings = {
+  full: "backupFull",
+  differential: "backupDifferential",
+  incremental: "backupIncremental",
+  drill: "backupDrill",
 } as const;
 
-const timesNames = [
-  "backupFull",
-  "backupDifferential",
-  "backupIncremental",
-  "backupDrill",
-] as const;
-type TimesName = typeof timesNames[number];
+type ScheduledJob = keyof typeof scheduleSettings;
+const scheduledJobs = Object.keys(scheduleSettings) as readonly ScheduledJob[];
 
 const neverOccurs = 'never occurs; correct the date, or write "never" to turn the job off';
 
-/**
- * Reads the fields about archives.
- *
- * @throws {ConfigError} for the first error.
- */
+/** Reads the settings that apply to every archive. @throws {ConfigError} */
+export function readArchiveSettings(config: ServerConfig): ArchiveSettings {
+  const isExplicit = (name: SettingName): boolean => config.source(name) !== "default";
+  const flags: PartialPolicy = {};
+  for (const job of scheduledJobs) {
+    const name = scheduleSettings[job];
+    if (isExplicit(name)) flags[job] = checkedCron(config, name, config.word(name));
+  }
+  if (isExplicit("backupKeep")) flags.keepMs = config.number("backupKeep");
+  if (isExplicit("backupKeepFull")) flags.keepFullCount = config.number("backupKeepFull");
+  return {
+    everyMs: config.number("archiveEvery"),
+    backlogBytesMax: config.number("archiveBacklog"),
+    bytesPerSecond: config.number("backupIoMax"),
+    schedule: flags,
+    nextTime,
+  };
+}
+
+/** Reads `--archive`. @throws {ConfigError} */
 export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
   const urls = splitUrls(config.text("archive"));
-  // A wrong schedule is told before it is needed.
-  const fallback = scheduleOf(config, new URLSearchParams());
+  const settings = readArchiveSettings(config);
   return urls.map((given) => {
     const [place, query = ""] = given.split(/\?(.*)/s);
     if (!/^(file:|s3:\/\/)./.test(place)) {
@@ -69,14 +75,9 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
       );
     }
     const rest = new URLSearchParams(query);
-    const schedule = query === "" ? fallback : scheduleOf(config, rest);
-    for (const name of Object.values(parameters)) rest.delete(name);
-    return {
-      url: rest.size === 0 ? place : `${place}?${rest}`,
-      everyMs: config.number("archiveEvery"),
-      backlogBytesMax: config.number("archiveBacklog"),
-      schedule,
-    };
+    const urlParameters = readUrlPolicy(config, rest);
+    for (const name of [...scheduledJobs, "keep", "keep_full"]) rest.delete(name);
+    return { ...settings, urlParameters, url: rest.size === 0 ? place : `${place}?${rest}` };
   });
 }
 
@@ -86,18 +87,18 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
  * @param archives With their complete URLs, and the names by which the cluster knows them.
  */
 export function archiveWarnings(
-  archives: readonly (Pick<ArchiveSetup, "url" | "schedule"> & { readonly target: string })[],
+  archives: readonly (ArchiveSetup & { readonly target: string })[],
   nowMs: number,
 ): string[] {
   const usedUrls = new Map(archives.map(({ target, url }) => [target, url]));
-  return archives.flatMap(({ target, url, schedule }) => {
+  return archives.flatMap(({ target, url, schedule, urlParameters }) => {
     const used = usedUrls.get(target);
     if (used !== url) {
       return `nothing is archived to ${url}: ${used} has the same bucket and prefix, and only the last one is used; ` +
         "give the unused archive another prefix";
     }
-    return impossibleJobs(schedule, nowMs)
-      .map((name) => `the ${parameters[name]} schedule of ${target} ${neverOccurs}`);
+    return impossibleJobs({ ...schedule, ...urlParameters }, nowMs)
+      .map((name) => `the ${name} schedule of ${target} ${neverOccurs}`);
   });
 }
 
@@ -107,61 +108,63 @@ export function archiveWarnings(
  * @throws {ConfigError} `invalid_config`.
  */
 export function checkSchedules(config: ServerConfig, nowMs: number): void {
-  const [field] = impossibleJobs(scheduleOf(config, new URLSearchParams()), nowMs);
-  if (field !== undefined) throw refuse(config, field, `the schedule ${neverOccurs}`);
-  const [name] = readArchives(config).flatMap(({ schedule }) => impossibleJobs(schedule, nowMs));
-  if (name !== undefined) {
-    throw refuse(config, "archive", `the ${parameters[name]} schedule ${neverOccurs}`);
+  for (const job of impossibleJobs(readArchiveSettings(config).schedule, nowMs)) {
+    throw refuse(config, scheduleSettings[job], `the schedule ${neverOccurs}`);
+  }
+  for (const { urlParameters = {} } of readArchives(config)) {
+    const [job] = impossibleJobs(urlParameters, nowMs);
+    if (job !== undefined) throw refuse(config, "archive", `the ${job} schedule ${neverOccurs}`);
   }
 }
 
-function impossibleJobs(schedule: BackupSchedule, nowMs: number): TimesName[] {
-  return timesNames.filter((name) => {
-    const nextTime = schedule[parameters[name]];
-    return nextTime !== undefined && nextTime(nowMs) === undefined;
-  });
+/** Tells whether a text is "never", or a cron expression that occurs after a time. */
+export function isUsableSchedule(text: string, afterMs: number): boolean {
+  try {
+    return text === "never" || nextTime(text, afterMs) !== undefined;
+  } catch {
+    return false;
+  }
 }
 
-function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedule {
-  const timesOf = (name: TimesName): NextTime | undefined => {
-    const parameter = given.get(parameters[name]);
-    const text = parameter ?? config.word(name);
-    try {
-      return text === "never" ? undefined : nextTimeOf(text);
-    } catch {
-      const why =
-        `${text} is not a cron expression such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
-      throw refuse(config, parameter === null ? name : "archive", why);
-    }
-  };
-  const keep = given.get(parameters.backupKeep);
-  const keepMs = keep === null ? config.number("backupKeep") : parseDurationMs(keep);
-  if (keepMs === undefined) {
-    throw refuse(
-      config,
-      "archive",
-      `keep=${keep} is not a duration such as 30d${durationHint(keep ?? "")}`,
-    );
-  }
-  const count = given.get(parameters.backupKeepFull);
-  if (count !== null && !/^[1-9]\d{0,2}$/.test(count)) {
-    throw refuse(config, "archive", `keep_full=${count} is not a number from 1 to 999`);
-  }
-  return {
-    full: timesOf("backupFull"),
-    differential: timesOf("backupDifferential"),
-    incremental: timesOf("backupIncremental"),
-    drill: timesOf("backupDrill"),
-    keepMs,
-    keepFullCount: count === null ? config.number("backupKeepFull") : Number(count),
-    bytesPerSecond: config.number("backupIoMax"),
-  };
+function impossibleJobs(policy: PartialPolicy, nowMs: number): ScheduledJob[] {
+  return scheduledJobs.filter((job) => !isUsableSchedule(policy[job] ?? "never", nowMs));
 }
 
-/** Returns the times of a cron expression. @throws if it is none. */
-function nextTimeOf(expression: string): NextTime {
-  const cron = new Cron(expression, { paused: true, mode: "5-part" });
-  return (afterMs) => cron.nextRun(new Date(afterMs))?.getTime();
+function readUrlPolicy(config: ServerConfig, given: URLSearchParams): PartialPolicy {
+  const policy: PartialPolicy = {};
+  for (const job of scheduledJobs) {
+    const text = given.get(job);
+    if (text !== null) policy[job] = checkedCron(config, "archive", text);
+  }
+  const keep = given.get("keep");
+  if (keep !== null) {
+    policy.keepMs = parseDurationMs(keep);
+    const why = `keep=${keep} is not a duration such as 30d${durationHint(keep)}`;
+    if (policy.keepMs === undefined) throw refuse(config, "archive", why);
+  }
+  const count = given.get("keep_full");
+  if (count !== null) {
+    policy.keepFullCount = Number(count);
+    const why = `keep_full=${count} is not a number from 1 to 999`;
+    if (!/^[1-9]\d{0,2}$/.test(count)) throw refuse(config, "archive", why);
+  }
+  return policy;
+}
+
+function checkedCron(config: ServerConfig, setting: SettingName, text: string): string {
+  try {
+    if (text !== "never") nextTime(text, 0);
+    return text;
+  } catch {
+    const why =
+      `${text} is not a cron expression such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
+    throw refuse(config, setting, why);
+  }
+}
+
+/** @throws if the expression is malformed. */
+function nextTime(cron: string, afterMs: number): number | undefined {
+  return new Cron(cron, { paused: true, mode: "5-part" }).nextRun(new Date(afterMs))?.getTime();
 }
 
 function refuse(config: ServerConfig, name: SettingName, why: string): ConfigError {

@@ -14,6 +14,7 @@
 import {
   autovacuumDeadRatioBounds,
   backlogBytesDefault,
+  defaultPolicy,
   frameAlignmentBytes,
   linkLimitsDefault,
   memberNamePattern,
@@ -382,7 +383,7 @@ const archiveFields = [
     shape: "CRON",
     description: "cron schedule of full backups (minute, hour, day, month, weekday, in the " +
       "node's time zone), or never",
-    default: "0 3 * * 0",
+    default: defaultPolicy.full,
   },
   {
     name: "backupDifferential",
@@ -390,35 +391,35 @@ const archiveFields = [
     shape: "CRON",
     description:
       "cron schedule of differential backups (changes since the last full backup), or never",
-    default: "never",
+    default: defaultPolicy.differential,
   },
   {
     name: "backupIncremental",
     kind: "text",
     shape: "CRON",
     description: "cron schedule of incremental backups (changes since the last backup), or never",
-    default: "0 3 * * *",
+    default: defaultPolicy.incremental,
   },
   {
     name: "backupDrill",
     kind: "text",
     shape: "CRON",
     description: "cron schedule of test restores into a temporary directory, or never",
-    default: "never",
+    default: defaultPolicy.drill,
   },
   {
     name: "backupKeep",
     kind: "duration",
     description:
       "point-in-time recovery window; backups and log that it no longer needs are deleted",
-    default: 30 * dayMs,
+    default: defaultPolicy.keepMs,
     bounds: [0, 3_650 * dayMs],
   },
   {
     name: "backupKeepFull",
     kind: "integer",
     description: "minimum number of full backups to keep, regardless of age",
-    default: 1,
+    default: defaultPolicy.keepFullCount,
     bounds: [1, 1_000],
   },
   {

@@ -18,6 +18,7 @@ export interface BackgroundJob {
     | "archive_late"
     | "archive_unprotected"
     | "certificate_rejected"
+    | "not_archiving"
     | "replicas_differ"
     | "standby_stalled";
 }
@@ -59,6 +60,12 @@ const table = {
   replica_move: { title: "A replica move", stallMs: 10 * minuteMs },
   reconciliation: { title: "Reconciliation after a forced recovery", stallMs: 5 * minuteMs },
   log_shipping: { title: "Archiving", stallMs: 5 * minuteMs, problem: "archive_late" },
+  timeline_start: {
+    title: "Archiving after the promotion",
+    stallMs: 5 * minuteMs,
+    problem: "not_archiving",
+  },
+  backup_policy: { title: "Applying the backup policy" },
   archive_survey: { title: "Listing the archive", stallMs: 10 * minuteMs },
   archive_continuity: { title: "The archive continuity check", problem: "archive_unprotected" },
   full_backup: { title: "The full backup", stallMs: 10 * minuteMs },

@@ -20,6 +20,12 @@ export {
   treeOptionsDefault,
   valueSizeBytesDefault,
 } from "../../storage/definitions.ts";
-export { backlogBytesDefault } from "../backup/archiving/limits.ts";
+export {
+  backlogBytesDefault,
+  defaultPolicy,
+  policyFieldNames,
+  policyFields,
+  policyValueText,
+} from "../backup/policy/backup_policy.ts";
 export { linkLimitsDefault } from "../links/limits.ts";
 export { nodeOptionsDefault, valueSizeBytesBounds, watchCountBounds } from "./options.ts";

@@ -13,7 +13,7 @@ import {
   reshardOutcomeOf,
   shardIdOf,
 } from "../../sharding/cluster/state/shards_state.ts";
-import type { ArchiveTarget } from "../backup/archiving/archive_context.ts";
+import { missingArchives } from "../backup/policy/inheritance.ts";
 import type { JobKind } from "../backup/archiving/schedule.ts";
 import type { JobName } from "./background_jobs.ts";
 import type { JobSample, JobSource } from "./job_monitor.ts";
@@ -23,7 +23,7 @@ import type { NodeParts } from "./opening.ts";
 const abortShownMicros = 900_000_000;
 const standbyViewMsMax = 2_000;
 
-const archiveJobNames: Readonly<Record<JobKind | "survey", JobName>> = {
+const archiveJobNames: Readonly<Record<JobKind | "survey" | "policy", JobName>> = {
   full: "full_backup",
   incremental: "incremental_backup",
   differential: "differential_backup",
@@ -32,15 +32,16 @@ const archiveJobNames: Readonly<Record<JobKind | "survey", JobName>> = {
   gather: "segment_merge",
   drill: "restore_drill",
   survey: "archive_survey",
+  policy: "backup_policy",
 };
 
-/** Returns the sources for all parts. @param targets The archives that this node is configured with. */
-export function jobSources(parts: NodeParts, targets: readonly ArchiveTarget[]): JobSource[] {
+/** Returns the sources for all parts. */
+export function jobSources(parts: NodeParts): JobSource[] {
   return [
     () => storageJobs(parts),
     () => shardJobs(parts),
     () => clusterJobs(parts),
-    () => archiveJobs(parts, targets),
+    () => archiveJobs(parts),
     standbySource(parts),
   ];
 }
@@ -130,26 +131,32 @@ function moveState({ machine: { state: { shards } }, identity, host }: NodeParts
   return isResponsible ? { position: `${shards?.revision} ${host.statistics().fetchedBytes}` } : {};
 }
 
-function* archiveJobs(
-  { archives, holdsData, role }: NodeParts,
-  targets: readonly ArchiveTarget[],
-): Iterable<JobSample> {
-  if (!holdsData || !role().ownsTimeline) return;
-  for (const { target } of targets) {
+function* archiveJobs({ archives, role, machine: { state } }: NodeParts): Iterable<JobSample> {
+  if (!role().ownsTimeline) return;
+  for (const { target } of archives.targets()) {
     const status = archives.status(target);
     if (status === undefined) {
-      const isClaimed = archives.states().some((state) => state.target === target);
+      const isClaimed = state.archives.some((one) => one.target === target && one.epoch > 0);
       if (!isClaimed) yield ["log_shipping", { position: "unclaimed" }, target];
       continue;
     }
-    const { phase, waiting, isProtected, lastFullAtMs, brokenAt, jobStates = [] } = status;
-    if (phase === "waiting") yield ["log_shipping", { failure: waiting }, target];
-    else if (phase !== "shipping") yield ["log_shipping", { position: phase }, target];
-    else if (!isProtected && (lastFullAtMs ?? brokenAt) !== undefined) {
+    const { phase, shippingJob, isProtected, rpoMs, lastFullAtMs, jobStates = [] } = status;
+    const { began, position, past, knownPast } = status.state;
+    const isPromoted = began.parent !== undefined;
+    const hasBegun = knownPast === past && position > began.at;
+    yield [isPromoted && !hasBegun ? "timeline_start" : "log_shipping", shippingJob, target];
+    // A new archive is expected to be unprotected until its first backup.
+    const wasProtected = isPromoted || (lastFullAtMs ?? rpoMs) !== undefined;
+    if (phase === "shipping" && wasProtected && !isProtected) {
       const failure = "the latest writes cannot be restored until the next full backup";
       yield ["archive_continuity", { failure }, target];
     }
-    for (const [kind, state] of jobStates) yield [archiveJobNames[kind], state, target];
+    for (const [kind, job] of jobStates) yield [archiveJobNames[kind], job, target];
+    for (const missing of missingArchives(state, state.archives)) {
+      const failure =
+        "the previous primary also archived there: add it to --archive, or run ankylo archive forget";
+      yield ["backup_policy", { failure }, missing];
+    }
   }
 }
 

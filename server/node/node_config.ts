@@ -4,7 +4,7 @@
  * @module
  */
 import type { Transport } from "../../consensus/mod.ts";
-import type { ArchiveTarget } from "../backup/archiving/archive_context.ts";
+import type { ArchiveSettings, ArchiveTarget } from "../backup/archiving/archive_context.ts";
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
 import type { NodeUsage } from "../../sharding/cluster/parts.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
@@ -40,6 +40,8 @@ export interface NodeClusterConfig {
 export interface NodeConfig extends StoresConfig {
   /** Archives that this node may work for. */
   readonly archives?: readonly ArchiveTarget[];
+  /** The settings for an archive that the cluster adopts when it is promoted. */
+  readonly archiveSettings?: ArchiveSettings;
   /** Without it the node calls no other cluster, and has the default limits. */
   readonly links?: LinksConfig;
   readonly options?: Partial<NodeOptions>;

@@ -18,7 +18,6 @@
  */
 import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import type { Engine } from "../../storage/mod.ts";
-import { ArchiveJobs } from "../backup/archiving/archive_jobs.ts";
 import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WritePause } from "../backup/archiving/write_pause.ts";
@@ -151,7 +150,12 @@ export async function openParts(
     guardUploads: (target, store) => fencing.guard(target, store),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
-    jobsOf: (work, schedule) => new ArchiveJobs(work, schedule, options.resultSizeBytesMax / 4),
+    consolidatedSizeBytesMax: options.resultSizeBytesMax / 4,
+    openArchive: holdsData ? config.openArchive : undefined,
+    historyLimits: {
+      "--retention": options.retentionMs,
+      "--etcd-history-max": options.historySizeBytesMax,
+    },
   };
   const archives = new Archives(archiving);
   opened.defer(() => archives.stop());

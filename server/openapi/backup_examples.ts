@@ -5,6 +5,27 @@
  */
 import { type Examples, startedJob } from "./example_parts.ts";
 
+const policy = {
+  target: "file:///backups/shop",
+  values: {
+    keepMs: 31_536_000_000,
+    keepFullCount: 1,
+    full: "0 3 * * 0",
+    differential: "never",
+    incremental: "0 3 * * *",
+    drill: "never",
+  },
+  sources: {
+    keepMs: "command",
+    keepFullCount: "default",
+    full: "default",
+    differential: "default",
+    incremental: "default",
+    drill: "default",
+  },
+  deletesBefore: null,
+};
+
 export const backupExamples: Examples = {
   getArchive: {
     url: "/v1/admin/archive?up_to_now=true",
@@ -67,6 +88,8 @@ export const backupExamples: Examples = {
     url: "/v1/admin/restore-points?name=before-migration",
     response: { deleted: true },
   },
+  changeBackupPolicy: { url: "/v1/admin/backup-policy?keep=365d", response: policy },
+  getBackupPolicy: { url: "/v1/admin/backup-policy", response: policy },
   startBackupJob: {
     url: "/v1/admin/backups?type=full",
     response: startedJob("backup", { type: "full", target: "file:///backups/shop" }),

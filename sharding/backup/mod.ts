@@ -43,11 +43,15 @@ export {
   type MetaState,
   restoredMetaState,
   sourceTimeline,
+  wasRestored,
 } from "../cluster/state/meta_state.ts";
 export {
   archiveOf,
   type ArchiveState,
-  type PastBeginning,
+  type BackupPolicy,
+  type PolicyField,
+  type PolicyHandover,
+  type StoredPolicy,
 } from "../cluster/state/archive_state.ts";
 export {
   type ClusterRole,
@@ -108,7 +112,12 @@ export type PeerCalls = Pick<
   "handle" | "atNode" | "atLeader" | "atLeaderOnce" | "retry"
 >;
 
-export { type AdminOutcome, type Member, refused } from "../cluster/state/member.ts";
+export {
+  type AdminOutcome,
+  type ClusterSettings,
+  type Member,
+  refused,
+} from "../cluster/state/member.ts";
 export { machineOf } from "../cluster/state/machines.ts";
 export { type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 export { FeatureGate, featureRefusal, isInUse, whyUnavailable } from "../cluster/feature_gate.ts";

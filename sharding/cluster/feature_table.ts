@@ -264,6 +264,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     policy: "all_then_none",
     ...recorded("which cannot maintain the history and indexes of a standby"),
   },
+  backupPolicy: {
+    policy: "all_then_none",
+    ...recorded("which would ignore the backup policy of this cluster"),
+    message: untilSupported("change the backup policy"),
+  },
   standbyControl: {
     policy: "all",
     ...recorded(null),

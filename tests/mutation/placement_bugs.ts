@@ -390,7 +390,7 @@ export const placementBugs: readonly PlantedBug[] = [
     ...recovery,
     name: "an archive goes on in its past after a recovery",
     file: "server/backup/archiving/log_shipping.ts",
-    find: "if (this.#state.isAhead === true) {",
+    find: "if (claim.state.isAhead === true) {",
     replace: "if (false) {",
   },
   {

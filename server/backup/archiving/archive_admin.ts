@@ -1,42 +1,47 @@
 /**
- * The archives of a cluster, as the server sees them on one node.
+ * The interface through which routes, monitoring and role changes use a node's archives.
  *
  * @module
  */
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
 import type { AdminOutcome, ArchiveState } from "../../../sharding/backup/mod.ts";
+import type { PolicyView } from "../policy/archive_policy.ts";
+import type { PolicyChange } from "../policy/backup_policy.ts";
 import type { ArchiveTarget } from "./archive_context.ts";
 import type { JobKind } from "./schedule.ts";
 
-/** Jobs that an operator can ask for. */
+/** The jobs that an operator can request from the archiver. */
 export type ArchiveJobKind = "full" | "incremental" | "differential" | "drill";
 
-/** Progress of a job. */
+/** A deadline on the monotonic clock. */
+export interface Deadline {
+  readonly deadlineMs: number;
+}
+
 export interface JobProgress {
   readonly doneBytes: number;
-  /** 0 while it is not known. */
+  /** 0 while it is unknown. */
   readonly totalBytes: number;
 }
 
-/** Counts of the jobs of one kind, since this node became the archiver, and figures of the last one that was done. */
+/** The runs of one kind of job since this node became the archiver. */
 export interface JobCounts {
   readonly successCount: number;
   readonly failureCount: number;
-  /** Wall clock at its end, in milliseconds since the Unix epoch. */
-  readonly lastAtMs: number | undefined;
-  readonly lastTookMs: number | undefined;
-  readonly lastSizeBytes: number | undefined;
+  /** The end of the last successful run, in milliseconds since the Unix epoch. */
+  readonly lastAtMs?: number;
+  readonly lastTookMs?: number;
+  readonly lastSizeBytes?: number;
 }
 
-/** Figures of the jobs on an archive. */
+/** The state of the jobs on a timeline. */
 export interface JobStatistics {
-  /** The one that runs now. */
+  /** The running job. */
   readonly job: JobProgress & { readonly kind: string; readonly startedAtMs: number } | undefined;
+  /** The time of the timeline's own last base backup. */
   readonly lastFullAtMs: number | undefined;
   readonly lastBackupAtMs: number | undefined;
-  /** The newest version that can be restored, if the log goes on beyond it; 0 for none. */
-  readonly brokenAt: number | undefined;
   readonly lastDrill: {
     readonly atMs: number;
     readonly isPassed: boolean;
@@ -45,97 +50,92 @@ export interface JobStatistics {
     readonly reason?: string;
   } | undefined;
   readonly jobs: Readonly<Record<JobKind, JobCounts>>;
-  /** `survey` is the listing by which the schedule finds the next job. */
-  readonly jobStates?: readonly (readonly [JobKind | "survey", JobState])[];
+  /** For the job monitor. `survey` is the listing of the archive, and `policy` fails for an unknown window. */
+  readonly jobStates?: readonly (readonly [JobKind | "survey" | "policy", JobState])[];
 }
 
-/** Versions that no archive will ever have. */
+/** A span of versions that the archiver has discarded. */
 export interface ArchiveGap {
   readonly from: number;
   readonly to: number;
   readonly reason: string;
 }
 
-/**
- * The present work of an archiver:
- *
- *  - `watching`: all nodes were down, so it looks for another cluster on copies of the disks;
- *  - `comparing`: it compares the end of the archive with the cluster;
- *  - `shipping`: the log goes out;
- *  - `waiting`: the store does not answer, or refuses.
- */
+/** A phase of `log_shipping.ts`, or `waiting` while calls to the store fail. */
 export type ArchivePhase = "watching" | "comparing" | "shipping" | "waiting";
 
-/** Figures of the log on its way into an archive. The counts are since this node became the archiver. */
+/** The state of log shipping. The counts begin when this node becomes the archiver. */
 export interface ShippingStatistics {
   readonly phase: ArchivePhase;
-  /** The reason why nothing is shipped now; undefined while the log goes out. */
+  /** Why nothing is being shipped; undefined in the phase `shipping`. */
   readonly waiting: string | undefined;
-  /** A full backup, and the log behind it, lead to the newest piece. */
+  /** For the job monitor. */
+  readonly shippingJob?: JobState;
+  /** True if the last upload can be restored. */
   readonly isProtected: boolean;
-  /** Age of the newest moment that can be restored; 0 if nothing was written since. Undefined without one. */
+  /** The age of the newest restorable version, or 0 if nothing was written since. Undefined if there is none. */
   readonly rpoMs: number | undefined;
-  /** Bytes written since the last piece, as far as this node has seen. */
+  /** An estimate of the bytes written since the last upload. */
   readonly backlogBytes: number;
   readonly shippedBytes: number;
   readonly shippedCount: number;
   readonly failedCount: number;
   readonly lastError: string | undefined;
   readonly gapCount: number;
-  /** The last ones, newest last. */
+  /** The latest gaps, oldest first. */
   readonly gaps: readonly ArchiveGap[];
 }
 
-/** All figures of an archive, on its archiver. */
+/** All that an archiver knows about its archive. */
 export interface ArchiveStatus extends ShippingStatistics, Partial<JobStatistics> {
   readonly state: ArchiveState;
 }
 
-/** The server's access to the archives. */
+/** The methods that only the archiver can serve throw the `ShardError` `not_archiver` on other nodes. */
 export interface ArchiveAdmin {
   /** The timeline from which the cluster was restored, or which it followed. */
   readonly source?: string;
-  /** Returns the replicated state of all archives, on every node. `archiverId` says whom to ask for more. */
+  /** Returns the replicated state of all archives of the cluster. */
   states(): readonly ArchiveState[];
-  /** Returns the archives that this node uses now. */
+  /** Returns the archives that this node can write to. A promotion can add one, so callers must not keep the list. */
   targets(): readonly ArchiveTarget[];
-  /** Returns the archives that this node would use after a promotion. */
-  targetsAfterPromotion(
-    followedUrl: string,
-  ): Promise<readonly Pick<ArchiveTarget, "target" | "url" | "store">[]>;
-  /** Says what this node's flags would change about backups after a promotion. */
-  policyWarnings(
-    followed: { readonly url: string; readonly timeline: string },
-  ): Promise<readonly string[]>;
-  /** Returns the figures of an archive that this node works for; undefined on all others. */
-  status(target: string): ArchiveStatus | undefined;
-  /** Returns the store of an archive that this node may work for. */
+  /** Returns the store of one of `targets`. */
   store(target: string): ObjectStore | undefined;
-  /** Resolves once each archive that this node may work for has an archiver, or at the deadline. */
-  claimed(options: { readonly deadlineMs: number }): Promise<void>;
+  /** Returns undefined unless this node is the archiver. */
+  status(target: string): ArchiveStatus | undefined;
+  /** Resolves once each of `targets` has an archiver, or at the deadline. */
+  claimed(options: Deadline): Promise<void>;
+
   /**
-   * Runs a job. If one of its kind runs already, its result counts. After a start it waits until the archive is
-   * compared with the cluster.
+   * Runs a job, or joins a running one of the same kind. After a restart, it waits until the timeline is verified.
    *
-   * @throws {ShardError} `not_archiver`; `overloaded` if it cannot be compared. @throws {ArchiveError}
+   * @throws {ShardError} `overloaded` if it cannot be verified. @throws {ArchiveError}
    */
   run(
     target: string,
     kind: ArchiveJobKind,
     onProgress?: (progress: JobProgress) => void,
   ): Promise<object>;
-  /**
-   * Resolves with a version once all up to it is in the archive: each write that was answered, and `version`.
-   *
-   * @throws {ShardError} `not_archiver`, `deadline_exceeded`, `stopped`.
-   */
-  archived(
+  /** Waits until every acknowledged write and `version` are archived. Returns a version that includes them. */
+  archived(target: string, options: Deadline & { readonly version?: number }): Promise<number>;
+  /** Returns the backup policy, or the one that `change` would lead to. */
+  policy(
     target: string,
-    options: { readonly version?: number; readonly deadlineMs: number },
-  ): Promise<number>;
+    options: Deadline & { readonly change?: PolicyChange },
+  ): Promise<PolicyView>;
+  changePolicy(target: string, change: PolicyChange, options: Deadline): Promise<void>;
   /**
-   * Forgets an archive to which nobody ships any more, so that it keeps no old versions. Refuses with `in_use`
-   * while a node works for it. Its objects stay. @throws {ShardError}
+   * Makes the cluster stop expecting an archive and keeping versions for it. Its objects stay. Refuses with `in_use`
+   * while a node has it as `--archive` and writes to it.
    */
-  forget(target: string, options: { readonly deadlineMs: number }): Promise<AdminOutcome>;
+  forget(target: string, options: Deadline): Promise<AdminOutcome>;
+
+  /** Returns this node's `--archive`, or else the followed archive. Opens no connection. */
+  targetsAfterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]>;
+  /** Says what a promotion would change about backups, given this node's flags. @throws {ArchiveError} */
+  policyWarnings(
+    followed: { readonly url: string; readonly timeline?: string },
+  ): Promise<readonly string[]>;
+  /** Adopts the followed archive unless this node has `--archive`. Idempotent. Returns the new timeline's targets. */
+  prepareForPromotion(followedUrl: string, options: Deadline): Promise<readonly string[]>;
 }

@@ -1,5 +1,5 @@
 /**
- * An archive as a node is given it, and what a job on it gets while this node is its archiver.
+ * The dependencies of archiving: a configured archive, the node, and the context of the work on one timeline.
  *
  * @module
  */
@@ -8,25 +8,42 @@ import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster, Engine, ObjectStore, Scratch } from "../../../storage/mod.ts";
 import type {
   ArchiveState,
+  DurableClusterState,
   EventText,
+  FeatureSources,
+  HostedFolder,
   LocalReplica,
+  MetaGroup,
+  MetaProposer,
+  NodeIdentity,
+  PeerCalls,
+  PolicyHandover,
   RemoteShards,
   ReplicaView,
+  VersionGate,
 } from "../../../sharding/backup/mod.ts";
-import type { BackupSchedule } from "./schedule.ts";
+import type { NodePolicy } from "../policy/backup_policy.ts";
+import type { Coverage } from "./coverage.ts";
 
-/** An archive that a node may work for. */
-export interface ArchiveTarget {
-  /** Its URL without secrets and parameters: the same on all nodes. */
+/** A node's settings for an archive. */
+export interface ArchiveSettings extends NodePolicy {
+  /** The interval between log segments while keys are being written. */
+  readonly everyMs: number;
+  /** The bytes of log that are kept for an unavailable archive. Beyond that, the archive gets a gap. */
+  readonly backlogBytesMax: number;
+  /** The read limit of a base backup; 0 or absent for none. */
+  readonly bytesPerSecond?: number;
+  /** Evaluates a cron expression in the host's time zone. Without it, no job is scheduled by time. */
+  nextTime?(cron: string, afterMs: number): number | undefined;
+}
+
+/** An archive that this node can write to. */
+export interface ArchiveTarget extends ArchiveSettings {
+  /** The URL without secrets and parameters, by which all nodes know the archive. */
   readonly target: string;
-  /** The URL with which another cluster opens it, if that needs parameters. */
+  /** The URL with the parameters that another cluster needs to open it. */
   readonly url?: string;
   readonly store: ObjectStore;
-  /** Time between two pieces of the log while keys are written, up to a minute. */
-  readonly everyMs: number;
-  /** Bytes that may be written while the archive takes none. Then a part of the log is let go. */
-  readonly backlogBytesMax: number;
-  readonly schedule: BackupSchedule;
 }
 
 /** A shard on this node. */
@@ -37,55 +54,77 @@ export interface ArchivedShard {
   readonly replica: LocalReplica;
 }
 
-/** The means of a job on an archive. They are for one past: another one brings new means. */
-export interface ArchiveContext {
+/** The data that is archived. */
+export interface ArchivedData {
+  /** A merged view of the shards on this node. */
+  readonly replica: ReplicaView;
+  shards(): readonly ArchivedShard[];
+  /** Reaches the shards on other nodes, once shards are placed. */
+  readonly placed?: RemoteShards;
+  /** The history of the offset between cluster time and the wall clocks. */
+  readonly offsets?: { samples(): readonly OffsetSample[] };
+}
+
+/** The parts of a node that its archivers use. */
+export interface ArchivingNode extends HostedFolder, ArchivedData {
+  readonly identity: NodeIdentity;
+  readonly random: Random;
+  readonly machine: DurableClusterState;
+  readonly metaGroup: MetaGroup;
+  readonly channel: FeatureSources["channel"];
+  readonly calls: PeerCalls;
+  readonly control: MetaProposer;
+  readonly gate: VersionGate;
+  /** Segments are held in memory, so a small node limits the size of new and of consolidated ones. */
+  readonly segmentSizeBytesMax: number;
+  readonly consolidatedSizeBytesMax: number;
+  readonly historyLimits: PolicyHandover["historyLimits"];
+  /** Tells whether the cluster's role lets it archive. */
+  ownsTimeline(): boolean;
+  /** Returns a store that refuses uploads once the timeline has a successor. */
+  guardUploads(target: string, store: ObjectStore): ObjectStore;
+}
+
+/** The context of an archiver's work on one timeline. */
+export interface TimelineContext extends ArchivedData {
   readonly target: string;
-  /** Its calls reject once `signal` is aborted, whatever the store does. */
+  /** Its calls reject once `signal` is aborted, even if the store hangs. */
   readonly store: ObjectStore;
-  /** The folder of the past, with a "/" at its end. */
+  /** The timeline's folder in the archive, with a trailing "/". */
   readonly folder: string;
   /** The timeline from which the cluster was restored, or which it followed. */
   readonly source?: string;
-  /** A folder for this archive in the data folder. What is in it stays over restarts. */
+  /** A local directory for this archive, which survives restarts. */
   readonly directory: string;
-  /** Emptied at each start. */
   readonly scratch: Scratch;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** The data of all shards on this node. */
-  readonly replica: ReplicaView;
-  /** Returns the shards on this node as they are now, in order. */
-  shards(): readonly ArchivedShard[];
-  /** The way to all shards, once they are placed. */
-  readonly placed?: RemoteShards;
-  /** The history of the offset between cluster time and the wall clocks. */
-  readonly offsets?: { samples(): readonly OffsetSample[] };
   readonly cluster: Pick<ArchivedCluster, "clusterId" | "partition">;
-  /** Bytes of log pieces put since this node became the archiver. */
-  readonly shippedBytes: number;
-  /** Aborted when the node stops, another one is the archiver, or another past begins. */
+  /** Aborted when the node stops, another node becomes the archiver, or another timeline begins. */
   readonly signal: AbortSignal;
-  /** Returns the state of the archive as this node knows it now. */
-  state(): ArchiveState;
-  /** Returns a version of now, once all shards have closed it here. @throws {ShardError} */
+  /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;
-  /** Resolves once all shards have closed a version here. @throws {ShardError} */
+  /** Resolves once all shards have closed a version. @throws {ShardError} */
   awaitClosed(version: number): Promise<void>;
-  /** Has the log shipped at once. Resolves when all up to a version is in the archive. */
-  archived(version: number): Promise<void>;
-  /**
-   * Tells whether a full backup, with the log behind it, leads to now. If not, one is due: in a new past, and
-   * behind a gap. @throws {ArchiveError}
-   */
-  isProtected(): Promise<boolean>;
-  /** Writes an event for operators, if the meta group takes it. */
+  /** Adds an event to the cluster's event log, on a best-effort basis. */
   reportEvent(event: EventText): void;
+}
+
+/** The context of backups and other jobs, which also depend on the progress of the log. */
+export interface ArchiveContext extends TimelineContext {
+  readonly coverage: Coverage;
+  /** The bytes of log that this archiver has uploaded. */
+  readonly shippedBytes: number;
+  /** Returns the archive's state, with the position of the last upload. */
+  state(): ArchiveState;
+  /** Ships the log without delay, and resolves once it includes a version. */
+  archived(version: number): Promise<void>;
 }
 
 /** Returns the newest version that any shard is known to have applied. */
 export function newestAppliedVersion(
-  { shards, placed }: Pick<ArchiveContext, "shards" | "placed">,
+  { shards, placed }: Pick<ArchivedData, "shards" | "placed">,
 ): number {
   const others = placed?.others.newestVersion ?? 0;
   return Math.max(others, ...shards().map(({ replica }) => replica.lastVersion));
@@ -93,7 +132,7 @@ export function newestAppliedVersion(
 
 /** Tells whether the disk of any shard is known to be full. */
 export function isAnyDiskFull(
-  { shards, placed }: Pick<ArchiveContext, "shards" | "placed">,
+  { shards, placed }: Pick<ArchivedData, "shards" | "placed">,
 ): boolean {
   return placed?.others.isFull === true ||
     shards().some(({ engine }) => engine.failure?.code === "disk_full");

@@ -122,7 +122,7 @@ function progressOf(
   }
   const { isProtected, rpoMs, phase, waiting } = status;
   const failure = phase === "waiting" ? waiting : undefined;
-  if (!shipping.isSurveyed) {
+  if (!shipping.coverage.isKnown) {
     const reason = failure ?? noVersion ?? "the store did not respond";
     return { version, archivedVersion: shipping.coveredVersion, failure, reason };
   }

@@ -1,13 +1,9 @@
 /**
- * The jobs on an archive, one at a time: those of the schedule (`schedule.ts`), and those that an operator asks for.
+ * The archiver's jobs: backups, their verification, expiry, log consolidation and drills.
  *
- * A failed job is retried with exponential backoff. The first failure in a row is an event.
- *
- * The archive is surveyed after each job, and each hour. If no way leads to the end of its log, the store has lost
- * something: then the cluster is not protected, and a full backup is due.
- *
- * A full backup behind a gap keeps a pause of two minutes from the last one. Each doubles that pause, up to an hour,
- * until two hours pass without one.
+ * The scheduler derives what is due (`schedule.ts`) from a _survey_, a listing of the timeline that is renewed after
+ * each job and every hour. If the survey or a job finds that the newest writes cannot be restored, a _repair_ is due:
+ * a base backup outside the schedule.
  *
  * @module
  */
@@ -19,472 +15,356 @@ import {
   LogConsolidator,
   readInventory,
   takeIncrementalBackup,
-  type TimelineInventory,
   verifyBackup,
 } from "../../../storage/mod.ts";
-import {
-  archivedDeclarations,
-  type EventText,
-  pause,
-  ShardError,
-} from "../../../sharding/backup/mod.ts";
-import type { JobCounts, JobProgress, JobStatistics } from "./archive_admin.ts";
-import { timeOf } from "../archive_event.ts";
-import type { ArchiveContext } from "./archive_context.ts";
-import { drill, type DrillReport, lastDrill } from "./drill.ts";
-import { type BackupOutcome, takeBaseBackup } from "./base_backup.ts";
-import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
+import { archivedDeclarations, pause } from "../../../sharding/backup/mod.ts";
+import { eventOf } from "../archive_event.ts";
+import type { ArchivePolicy } from "../policy/archive_policy.ts";
+import { defaultPolicy } from "../policy/backup_policy.ts";
 import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
+import type { JobStatistics } from "./archive_admin.ts";
+import type { ArchiveContext } from "./archive_context.ts";
+import { type BackupOutcome, newJobId, takeBaseBackup } from "./base_backup.ts";
+import { drill, type DrillReport, lastDrill } from "./drill.ts";
+import { JobQueue, type ProgressListener } from "./job_queue.ts";
+import {
+  type BackupSchedule,
+  dueJobs,
+  type JobKind,
+  jobKinds,
+  repairPauseMsMin,
+} from "./schedule.ts";
 
-const lookMs = 60_000;
-const failedLookMs = 5_000;
-const retryMsMax = 3_600_000;
-/** In a store that damages all, one full backup would follow the other. */
-const fullRestMs = 1_800_000;
-const gapPauseMsMax = 3_600_000;
-/** Others may change the archive too. */
-const surveyMsMax = 3_600_000;
-/** Time for which a listing may be old. */
-const staleMsMax = 60_000;
+type JobPolicy = Pick<ArchivePolicy, "schedule" | "confirm">;
 
-/** A job that waits or runs. */
-interface Asked {
-  readonly result: Promise<object>;
-  readonly listeners: ((progress: JobProgress) => void)[];
-}
-
-/** Backups and drills as the archive shows them. */
 interface Survey {
   readonly atMs: number;
+  /** Oldest first. */
   readonly backups: readonly ListedBackup[];
   readonly lastDrill: DrillReport | undefined;
 }
 
-/** A version from which no way leads on, though the log does. */
-interface Break {
-  readonly version: number;
-  readonly seenAtMs: number;
-  /** It was seen for so long that no old listing is the reason. */
-  isSure: boolean;
-}
+const pollMs = 60_000;
+const retryMs = 5_000;
+/** Operators and lifecycle rules can also change the archive. */
+const surveyAgeMsMax = 3_600_000;
+const repairPauseMsMax = 3_600_000;
 
-/** Runs the jobs of one archive while this node is its archiver. */
+/** Runs the jobs of one timeline while this node is the archiver. */
 export class ArchiveJobs {
-  readonly #work: ArchiveContext;
-  readonly #schedule: BackupSchedule;
-  readonly #gatherer: LogConsolidator;
+  readonly #context: ArchiveContext;
+  readonly #policy: JobPolicy;
+  readonly #queue: JobQueue;
+  readonly #consolidator: LogConsolidator;
   readonly #manifests = new Map<string, Backup>();
-  readonly #asked = new Map<JobKind, Asked>();
-  /** The last pause of jobs that have failed since they were last done. */
-  readonly #failing = new Map<JobKind, number>();
-  /** Why the last job of a kind failed, or what damage it found. */
-  readonly #failures = new Map<JobKind, string>();
-  readonly #surveying = new JobTracker();
-  readonly #counts: Record<JobKind, JobCounts>;
-  /** Jobs that are not begun before a time. */
-  readonly #resting = new Map<JobKind, number>();
-  /** Backups that were read back and found damaged, and pieces of the log in words. */
+  readonly #surveyJob = new JobTracker();
+  /** The names of the backups, and the errors of the log segments, that were found corrupt. */
   readonly #damaged = new Set<string>();
-  /** Resolves once the job before is over, however it ended. */
-  #last: Promise<unknown> = Promise.resolve();
-  #following: Promise<void> | undefined;
+  /** Problems that jobs have found without failing themselves. */
+  readonly #findings: Partial<Record<JobKind | "policy", string>> = {};
+  #scheduling: Promise<void> | undefined;
   #survey: Survey | undefined;
-  /** A job has changed the archive since the survey. */
-  #isChanged = true;
-  #running: JobStatistics["job"];
-  #isExpireDue = true;
-  /** The log behind the last full backup was found damaged. */
-  #isLogDamaged = false;
-  /** At the last look for a job there was a full backup, and none led to now. */
-  #isBehindGap = false;
-  #break: Break | undefined;
-  /** End of the last full backup, on the monotonic clock. */
-  #fullEndMs = -Infinity;
-  /** The last full backup behind a gap, and the pause before the next one. */
-  #gap = { filledAtMs: -Infinity, pauseMs: gapPauseMsMin };
-  #gathered = { atMs: 0, shippedBytes: 0 };
+  #isSurveyStale = true;
+  /** The policy of the last expiry. A newly verified backup clears it, because more may expire then. */
+  #expiredBy: BackupSchedule | undefined;
+  #lastConsolidation: { readonly atMs: number; readonly shippedBytes: number };
+  /** These two use the monotonic clock. */
+  #lastBaseBackupMs = -Infinity;
+  #lastRepair = { atMs: -Infinity, nextPauseMs: repairPauseMsMin };
 
-  /** @param consolidatedSizeBytesMax Lowers the size of merged log segments, on a node with little memory. */
-  constructor(work: ArchiveContext, schedule: BackupSchedule, consolidatedSizeBytesMax?: number) {
-    this.#work = work;
-    this.#schedule = schedule;
-    this.#gatherer = new LogConsolidator({ ...work, sizeBytesMax: consolidatedSizeBytesMax });
-    const none: JobCounts = {
-      successCount: 0,
-      failureCount: 0,
-      lastAtMs: undefined,
-      lastTookMs: undefined,
-      lastSizeBytes: undefined,
-    };
-    const counts = jobKinds.map((kind) => [kind, none]);
-    this.#counts = Object.fromEntries(counts) as Record<JobKind, JobCounts>;
+  constructor(context: ArchiveContext, policy: JobPolicy, consolidatedSizeBytesMax?: number) {
+    this.#context = context;
+    this.#policy = policy;
+    this.#queue = new JobQueue(context, (kind, onProgress) => this.#execute(kind, onProgress));
+    this.#consolidator = new LogConsolidator({
+      ...context,
+      sizeBytesMax: consolidatedSizeBytesMax,
+    });
+    this.#lastConsolidation = { atMs: this.#nowMs, shippedBytes: context.shippedBytes };
   }
 
-  /** Figures for status and metrics. */
   get statistics(): JobStatistics {
-    const { backups = [], lastDrill } = this.#survey ?? {};
-    const usable = backups.filter(({ flaw }) => flaw === undefined);
-    const lastOf = (found: readonly ListedBackup[]) => {
-      const last = found.at(-1);
-      return last && last.segment.to / 1_000;
+    const complete = this.#survey?.backups.filter(({ flaw }) => flaw === undefined) ?? [];
+    const timeOf = (backup?: ListedBackup): number | undefined =>
+      backup && backup.segment.to / 1_000;
+    const stateOf = (kind: JobKind): JobState => {
+      const { failure = this.#findings[kind], position } = this.#queue.stateOf(kind);
+      return { failure, position };
     };
     return {
-      job: this.#running,
-      lastFullAtMs: lastOf(usable.filter(({ kind }) => kind === "full")),
-      lastBackupAtMs: lastOf(usable),
-      brokenAt: this.#break?.isSure === true ? this.#break.version : undefined,
-      lastDrill,
-      jobs: this.#counts,
+      ...this.#queue.statistics,
+      lastFullAtMs: timeOf(complete.findLast(({ kind }) => kind === "full")),
+      lastBackupAtMs: timeOf(complete.at(-1)),
+      lastDrill: this.#survey?.lastDrill,
       jobStates: [
-        ["survey", this.#surveying],
-        ...jobKinds.map((kind) => [kind, this.#stateOf(kind)] as const),
+        ["survey", this.#surveyJob],
+        ["policy", { failure: this.#findings.policy }],
+        ...jobKinds.map((kind) => [kind, stateOf(kind)] as const),
       ],
     };
   }
 
-  #stateOf(kind: JobKind): JobState {
-    const running = this.#running;
-    const position = running?.kind === kind
-      ? `${running.startedAtMs} ${running.doneBytes}`
-      : undefined;
-    const damage = kind === "gather" && this.#isLogDamaged
-      ? "an archive segment is corrupt, so a full backup is due"
-      : undefined;
-    return { failure: this.#failures.get(kind) ?? damage, position };
-  }
-
-  /** Follows the schedule from now on. */
+  /** Starts the scheduler. */
   start(): void {
-    this.#following ??= this.#follow();
+    this.#scheduling ??= this.#runScheduler();
   }
 
-  /** Resolves once nothing runs. The signal of the work must be aborted before. */
+  /** Resolves once nothing runs. The context's signal must be aborted first. */
   async stop(): Promise<void> {
-    await this.#following;
-    await this.#last;
+    await this.#scheduling;
+    await this.#queue.drained;
   }
 
-  /** Runs a job after those before it. If one of its kind waits or runs already, its result counts. */
-  run(kind: JobKind, onProgress?: (progress: JobProgress) => void): Promise<object> {
-    let asked = this.#asked.get(kind);
-    if (asked === undefined) {
-      const listeners: Asked["listeners"] = [];
-      const result = this.#last.then(() => this.#run(kind, listeners));
-      this.#last = result.catch(() => {});
-      asked = { result, listeners };
-      this.#asked.set(kind, asked);
-    }
-    if (onProgress !== undefined) asked.listeners.push(onProgress);
-    return asked.result;
+  /** Queues a job, or joins one of the same kind. */
+  run(kind: JobKind, onProgress?: ProgressListener): Promise<object> {
+    return this.#queue.run(kind, onProgress);
   }
 
-  /** Rejects for a bug only. */
-  async #follow(): Promise<void> {
-    const { signal, clock } = this.#work;
+  /** Rejects only for a bug. */
+  async #runScheduler(): Promise<void> {
+    const { signal } = this.#context;
     while (!signal.aborted) {
-      let pauseMs = lookMs;
       try {
-        const startedMs = clock.monotonicMs();
-        const kind = await this.#surveying.track(this.#next());
-        if (kind !== undefined) {
-          await this.run(kind);
-          continue;
-        }
-        for (const failed of this.#failing.keys()) {
-          const waitMs = (this.#resting.get(failed) ?? 0) - startedMs;
-          if (waitMs > 0) pauseMs = Math.min(pauseMs, Math.ceil(waitMs));
-        }
+        const due = await this.#surveyJob.track(this.#dueJobs());
+        const waitsMs = due.map((kind) => Math.ceil(this.#waitMs(kind)));
+        const ready = due.find((_, index) => waitsMs[index] <= 0);
+        if (ready !== undefined) await this.run(ready);
+        else await pause(Math.min(pollMs, ...waitsMs), this.#context);
       } catch (error) {
-        // The failure of a job was counted and told.
-        this.#bear(error);
-        pauseMs = failedLookMs;
+        // The queue or the survey's tracker has recorded the failure.
+        if (!isOperationalError(error, signal)) throw error;
+        await pause(retryMs, this.#context);
       }
-      await pause(pauseMs, { clock, signal });
     }
   }
 
-  /** The time of versions. It asks for none: a cluster in which nobody writes would log that. */
+  /** Cluster time. Reading it closes no version, so an idle cluster writes nothing for it. */
   get #nowMs(): number {
-    return this.#work.replica.versionNow / 1_000;
+    return this.#context.replica.versionNow / 1_000;
   }
 
-  /** Returns the job that is due; undefined if none is. @throws {ArchiveError} @throws {ShardError} */
-  async #next(): Promise<JobKind | undefined> {
-    const { shippedBytes, clock } = this.#work;
-    const nowMs = this.#nowMs;
-    const { backups, lastDrill } = await this.#look(nowMs);
-    if (this.#gathered.atMs === 0) this.#gathered = { atMs: nowMs, shippedBytes };
-    const isProtected = !this.#isLogDamaged && this.#break?.isSure !== true &&
-      await this.#work.isProtected();
-    const usable = backups.filter((backup) => this.#isUsable(backup));
-    const due = dueJobs(this.#schedule, {
-      nowMs,
-      isProtected,
-      backups: usable
-        .map(({ kind, segment, isVerified }) => ({ kind, atMs: segment.to / 1_000, isVerified })),
-      isExpireDue: this.#isExpireDue,
-      consolidatedAtMs: this.#gathered.atMs,
-      unconsolidatedBytes: shippedBytes - this.#gathered.shippedBytes,
-      drilledAtMs: lastDrill && lastDrill.version / 1_000,
+  async #dueJobs(): Promise<JobKind[]> {
+    await this.#refreshSurvey();
+    const { schedule } = this.#policy;
+    const drilled = this.#survey?.lastDrill;
+    return dueJobs(schedule, {
+      nowMs: this.#nowMs,
+      isProtected: !this.#needsRepair,
+      backups: this.#usableBackups.map((backup) => ({
+        ...backup,
+        atMs: backup.segment.to / 1_000,
+      })),
+      isExpireDue: schedule.keepMs !== this.#expiredBy?.keepMs ||
+        schedule.keepFullCount !== this.#expiredBy?.keepFullCount,
+      consolidatedAtMs: this.#lastConsolidation.atMs,
+      unconsolidatedBytes: this.#context.shippedBytes - this.#lastConsolidation.shippedBytes,
+      drilledAtMs: drilled && drilled.version / 1_000,
     });
-    this.#isBehindGap = !isProtected && usable.some(({ kind }) => kind === "full");
-    return due.find((kind) =>
-      kind === "full" && this.#isBehindGap && !this.#failing.has(kind)
-        ? clock.monotonicMs() - this.#fullEndMs >= this.#gapPauseMs
-        : (this.#resting.get(kind) ?? 0) <= clock.monotonicMs()
-    );
   }
 
-  /** Time from a full backup to the next one behind a gap. */
-  get #gapPauseMs(): number {
-    const { filledAtMs, pauseMs } = this.#gap;
-    const isCalm = this.#work.clock.monotonicMs() - filledAtMs >= 2 * gapPauseMsMax;
-    return isCalm ? gapPauseMsMin : pauseMs;
-  }
-
-  /** Returns a survey of the archive: a new one after each job, each hour, and behind a break. @throws {ArchiveError} */
-  async #look(nowMs: number): Promise<Survey> {
-    const { store, folder } = this.#work;
-    const known = this.#survey;
-    const hasFailed = this.#surveying.failure !== undefined;
-    const isOpen = this.#isChanged || hasFailed || this.#break !== undefined;
-    if (known !== undefined && !isOpen && nowMs - known.atMs < surveyMsMax) return known;
-    this.#isChanged = false;
-    const pasts = await readInventory(store, {
-      prefix: folder,
-      manifests: this.#manifests,
-      damaged: this.#damaged,
-    });
-    const timeline = pasts.find((timeline) => timeline.folder === folder);
-    await this.#noteBreak(timeline);
-    const { backups = [] } = timeline ?? {};
-    const survey = { atMs: nowMs, backups, lastDrill: await lastDrill(this.#work) };
-    this.#survey = survey;
-    return survey;
-  }
-
-  /** Notes where the way through the archive ends, if that is before the end of the log. @throws {ArchiveError} */
-  async #noteBreak(timeline: TimelineInventory | undefined): Promise<void> {
-    const version = timeline?.restorableSpans.at(-1)?.to ?? 0;
-    const nowMs = this.#work.clock.monotonicMs();
-    const known = this.#break;
-    if (version >= (timeline?.logEnd ?? 0)) {
-      this.#break = undefined;
-    } else if (known?.version !== version) {
-      this.#break = { version, seenAtMs: nowMs, isSure: false };
-    } else if (!known.isSure && nowMs - known.seenAtMs >= staleMsMax) {
-      known.isSure = true;
-      // A gap that the cluster has made itself was told then.
-      if (version === 0 || !await this.#work.isProtected()) return;
-      const reason = `part of the archive is missing: nothing after ${
-        timeOf(version)
-      } can be restored`;
-      this.#tell("backup_failed", reason);
+  /** Returns the time until a due job may start. */
+  #waitMs(kind: JobKind): number {
+    const isRepair = kind === "full" && this.#needsRepair;
+    if (!isRepair || this.#queue.stateOf(kind).failure !== undefined) {
+      return this.#queue.waitMs(kind);
     }
+    return this.#lastBaseBackupMs + this.#repairPauseMs - this.#context.clock.monotonicMs();
   }
 
-  #isUsable({ flaw, name }: ListedBackup): boolean {
-    return flaw === undefined && !this.#damaged.has(name);
+  get #needsRepair(): boolean {
+    const isBroken = !this.#context.coverage.isProtected || this.#findings.gather !== undefined;
+    return isBroken && this.#usableBackups.some(({ kind }) => kind === "full");
   }
 
-  async #run(kind: JobKind, listeners: Asked["listeners"]): Promise<object> {
-    const { clock, logger, signal } = this.#work;
-    const startedMs = clock.monotonicMs();
-    const startedAtMs = Math.floor(clock.wallMicros() / 1_000);
-    const onProgress = (progress: JobProgress) => {
-      this.#running = { kind, startedAtMs, ...progress };
-      for (const listener of listeners) listener(progress);
+  /** The least time between a base backup and a repair. It doubles with each repair, until two hours pass without one. */
+  get #repairPauseMs(): number {
+    const { atMs, nextPauseMs } = this.#lastRepair;
+    const isRecent = this.#context.clock.monotonicMs() - atMs < 2 * repairPauseMsMax;
+    return isRecent ? nextPauseMs : repairPauseMsMin;
+  }
+
+  get #usableBackups(): readonly ListedBackup[] {
+    const backups = this.#survey?.backups ?? [];
+    return backups.filter(({ flaw, name }) => flaw === undefined && !this.#damaged.has(name));
+  }
+
+  /** Lists the timeline, unless the last survey is still valid. @throws {ArchiveError} */
+  async #refreshSurvey(): Promise<void> {
+    const { store, folder, coverage } = this.#context;
+    const atMs = this.#nowMs;
+    const isValid = !this.#isSurveyStale && this.#surveyJob.failure === undefined &&
+      !coverage.needsListing && atMs - (this.#survey?.atMs ?? 0) < surveyAgeMsMax;
+    if (isValid) return;
+    this.#isSurveyStale = false;
+    const { position } = this.#context.state();
+    const options = { prefix: folder, manifests: this.#manifests, damaged: this.#damaged };
+    const timeline = (await readInventory(store, options)).find((one) => one.folder === folder);
+    this.#survey = {
+      atMs,
+      backups: timeline?.backups ?? [],
+      lastDrill: await lastDrill(this.#context),
     };
-    onProgress({ doneBytes: 0, totalBytes: 0 });
-    const counts = this.#counts[kind];
+    coverage.recordListing(timeline?.restorableSpans ?? [], position);
+  }
+
+  async #execute(kind: JobKind, onProgress: ProgressListener): Promise<object> {
+    const jobs: Record<JobKind, () => Promise<object>> = {
+      full: () => this.#takeBaseBackup(onProgress),
+      incremental: () => this.#takeIncrementalBackup("incremental", onProgress),
+      differential: () => this.#takeIncrementalBackup("differential", onProgress),
+      verify: () => this.#verify(onProgress),
+      expire: () => this.#expire(),
+      gather: () => this.#consolidate(),
+      drill: () => this.#drill(onProgress),
+    };
     try {
-      signal.throwIfAborted();
-      const job = () => this.#carryOut(kind, onProgress);
-      // A full backup flushes the node's own trees and pins their tables.
-      const result = await (kind === "full" ? job() : withArchiveErrors(job, signal));
-      const lastTookMs = Math.round(clock.monotonicMs() - startedMs);
-      this.#counts[kind] = {
-        ...counts,
-        successCount: counts.successCount + 1,
-        lastAtMs: Math.floor(clock.wallMicros() / 1_000),
-        lastTookMs,
-        lastSizeBytes: "sizeBytes" in result ? Number(result.sizeBytes) : undefined,
-      };
-      this.#failing.delete(kind);
-      if (kind !== "verify") this.#failures.delete(kind);
-      this.#resting.set(kind, clock.monotonicMs() + (kind === "full" ? fullRestMs : lookMs));
-      logger.log("info", "archive_job_done", { kind, tookMs: lastTookMs });
-      return result;
-    } catch (error) {
-      if (!signal.aborted) this.#failed(kind, error);
-      throw error;
+      // A base backup works on the node's own trees, so a bug in it must not pass for a failure of the archive.
+      return await (kind === "full"
+        ? jobs.full()
+        : withArchiveErrors(jobs[kind], this.#context.signal));
     } finally {
-      this.#running = undefined;
-      this.#isChanged = true;
-      this.#asked.delete(kind);
+      this.#isSurveyStale = true;
     }
   }
 
-  #failed(kind: JobKind, error: unknown): void {
-    const { clock, logger } = this.#work;
-    const reason = error instanceof Error ? error.message : String(error);
-    const counts = this.#counts[kind];
-    this.#counts[kind] = { ...counts, failureCount: counts.failureCount + 1 };
-    const before = this.#failing.get(kind);
-    // An election or a shard move is over within seconds.
-    const firstPauseMs = error instanceof ShardError ? failedLookMs : lookMs;
-    const pauseMs = before === undefined ? firstPauseMs : Math.min(before * 2, retryMsMax);
-    this.#failing.set(kind, pauseMs);
-    this.#failures.set(kind, reason);
-    this.#resting.set(kind, clock.monotonicMs() + pauseMs);
-    logger.log("warn", "archive_job_failed", { kind, reason });
-    if (before === undefined) this.#tell("backup_failed", `${titles[kind]}: ${reason}`);
+  async #takeBaseBackup(onProgress: ProgressListener): Promise<BackupOutcome> {
+    const { clock, signal } = this.#context;
+    const isRepair = this.#needsRepair;
+    const nextPauseMs = Math.min(2 * this.#repairPauseMs, repairPauseMsMax);
+    const outcome = await takeBaseBackup(this.#context, {
+      bytesPerSecond: this.#policy.schedule.bytesPerSecond,
+      preferredVersion: this.#uncoveredBranchVersion,
+      onProgress,
+    });
+    this.#lastBaseBackupMs = clock.monotonicMs();
+    if (isRepair) this.#lastRepair = { atMs: this.#lastBaseBackupMs, nextPauseMs };
+    // The new backup supersedes a corrupt log, and smaller backups that have failed.
+    this.#findings.gather = undefined;
+    this.#queue.clearFailure("incremental");
+    this.#queue.clearFailure("differential");
+    // The status must show the backup when the command returns.
+    this.#isSurveyStale = true;
+    await this.#refreshSurvey().catch((error) => {
+      if (!isOperationalError(error, signal)) throw error;
+    });
+    return outcome;
   }
 
-  async #carryOut(kind: JobKind, onProgress: (progress: JobProgress) => void): Promise<object> {
-    const work = this.#work;
-    switch (kind) {
-      case "full":
-        return await this.#backUpFull(onProgress);
-      case "incremental":
-      case "differential":
-        return await this.#backUpNewer(kind, onProgress);
-      case "verify":
-        return await this.#verify(onProgress);
-      case "expire": {
-        const { keepMs, keepFullCount } = this.#schedule;
-        const timeline = work.folder.slice(0, -1);
-        const expired = await isolateInvariants(() =>
-          expireTimelines({ ...work, timeline, keepMs, keepFullCount })
-        );
-        this.#isExpireDue = false;
-        return expired;
-      }
-      case "gather": {
-        const { shippedBytes } = work;
-        const atMs = this.#nowMs;
-        const { position } = work.state();
-        const gathered = await isolateInvariants(() =>
-          this.#gatherer.run({ position, signal: work.signal })
-        );
-        this.#gathered = { atMs, shippedBytes };
-        for (const what of gathered.damaged) this.#noteDamage(what);
-        return gathered;
-      }
-      case "drill": {
-        const report = await drill(work, onProgress);
-        const { isPassed, rpoMs, rtoMs, reason } = report;
-        const statistics = [
-          `${report.keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`,
-          ...report.warnings ?? [],
-        ].join("; ");
-        if (isPassed) this.#tell("drill", `the test restore passed: ${statistics}`);
-        else this.#tell("drill_failed", `the test restore failed: ${reason}`);
-        return report;
-      }
-    }
+  /**
+   * Set after a promotion whose parent is not restorable from this archive. A first backup as of the branch version
+   * makes all of the new timeline restorable.
+   */
+  get #uncoveredBranchVersion(): number | undefined {
+    const { coverage, state } = this.#context;
+    const { began } = state();
+    const isUncovered = began.parent !== undefined && !coverage.isProtected;
+    return isUncovered && coverage.unbrokenFrom === began.at ? began.at : undefined;
   }
 
-  async #backUpFull(onProgress: (progress: JobProgress) => void): Promise<BackupOutcome> {
-    const { bytesPerSecond } = this.#schedule;
-    const pauseMs = Math.min(2 * this.#gapPauseMs, gapPauseMsMax);
-    const made = await takeBaseBackup(this.#work, { bytesPerSecond, onProgress });
-    this.#fullEndMs = this.#work.clock.monotonicMs();
-    if (this.#isBehindGap) this.#gap = { filledAtMs: this.#fullEndMs, pauseMs };
-    this.#isLogDamaged = false;
-    this.#break = undefined;
-    // It covers what they would have, and one that an operator requested is not retried.
-    this.#failures.delete("incremental");
-    this.#failures.delete("differential");
-    // So that the status tells of it at once.
-    await this.#work.isProtected().catch((error) => this.#bear(error));
-    return made;
-  }
-
-  /** Has a full backup made behind a piece of the log that cannot be read. */
-  #noteDamage(what: string): void {
-    if (this.#damaged.has(what)) return;
-    this.#damaged.add(what);
-    this.#isLogDamaged = true;
-    this.#tell("backup_failed", `an archive segment is corrupt: ${what}`);
-  }
-
-  /** Makes a backup out of the archive; a full one of the cluster where that is not possible or no smaller. */
-  async #backUpNewer(
+  /** Merges archived segments into a backup. Takes a base backup instead if that is impossible or no smaller. */
+  async #takeIncrementalBackup(
     kind: "incremental" | "differential",
-    onProgress: (progress: JobProgress) => void,
-  ): Promise<object> {
-    const work = this.#work;
-    const startedMs = work.clock.monotonicMs();
-    // All that was written until it was asked for is in it.
-    await work.archived(await work.currentVersion());
-    const { position } = work.state();
-    const job = work.random.below(2 ** 32).toString(16).padStart(8, "0");
-    const made = await isolateInvariants(() =>
+    onProgress: ProgressListener,
+  ): Promise<BackupOutcome & { readonly reason?: string }> {
+    const context = this.#context;
+    const startedMs = context.clock.monotonicMs();
+    await context.archived(await context.currentVersion());
+    const { position } = context.state();
+    const outcome = await isolateInvariants(() =>
       takeIncrementalBackup({
-        ...work,
+        ...context,
         kind,
-        job,
+        job: newJobId(context.random),
         position,
         onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
       })
     );
-    if (made === undefined) return { kind, from: position, to: position, sizeBytes: 0, tookMs: 0 };
-    if (made.fallbackReason !== undefined) {
-      work.logger.log("info", "full_backup_instead", { kind, reason: made.fallbackReason });
-      return { ...await this.#backUpFull(onProgress), reason: made.fallbackReason };
+    if (outcome === undefined) {
+      return { kind, from: position, to: position, sizeBytes: 0, tookMs: 0 };
     }
-    const { segment: { from, to }, sizeBytes } = made;
-    const tookMs = Math.round(work.clock.monotonicMs() - startedMs);
-    return { kind, from, to, sizeBytes, tookMs };
+    if (outcome.fallbackReason !== undefined) {
+      const reason = outcome.fallbackReason;
+      context.logger.log("info", "full_backup_instead", { kind, reason });
+      return { ...await this.#takeBaseBackup(onProgress), reason };
+    }
+    const { segment: { from, to }, sizeBytes } = outcome;
+    return {
+      kind,
+      from,
+      to,
+      sizeBytes,
+      tookMs: Math.round(context.clock.monotonicMs() - startedMs),
+    };
   }
 
-  /** Reads the newest backup that nobody has read yet. */
-  async #verify(onProgress: (progress: JobProgress) => void): Promise<object> {
-    const { clock, store, scratch, signal } = this.#work;
-    const { backups } = await this.#look(this.#nowMs);
-    const backup = backups.findLast((backup) => this.#isUsable(backup) && !backup.isVerified);
-    if (backup === undefined) {
-      this.#failures.delete("verify");
-      return {};
-    }
+  /** Reads back the newest unverified backup. */
+  async #verify(onProgress: ProgressListener): Promise<object> {
+    const { clock, store, scratch, signal, reportEvent } = this.#context;
+    await this.#refreshSurvey();
+    const backup = this.#usableBackups.findLast(({ isVerified }) => !isVerified);
+    if (backup === undefined) return {};
     const { segment, name, sizeBytes: totalBytes } = backup;
     let doneBytes = 0;
-    const onBytes = (sizeBytes: number) => {
-      doneBytes += sizeBytes;
-      onProgress({ doneBytes, totalBytes });
-    };
+    const onBytes = (count: number): void =>
+      onProgress({ doneBytes: doneBytes += count, totalBytes });
     const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedDeclarations };
     const { problems } = await isolateInvariants(() => verifyBackup({ ...access, segment }));
     if (problems.length === 0) {
-      this.#isExpireDue = true;
-      this.#failures.delete("verify");
+      this.#findings.verify = undefined;
+      this.#expiredBy = undefined;
     } else {
+      const [problem] = problems;
       this.#damaged.add(name);
-      const [{ name: object, reason }] = problems;
-      const failure = `${name} cannot be restored: ${object}: ${reason}`;
-      this.#failures.set("verify", failure);
-      this.#tell("backup_failed", failure);
+      this.#findings.verify = `${name} cannot be restored: ${problem.name}: ${problem.reason}`;
+      reportEvent(eventOf("backup_failed", this.#findings.verify));
     }
     return { name, problems };
   }
 
-  /** Throws an error again unless it is the world's, or the end of this work. */
-  #bear(error: unknown): void {
-    if (!isOperationalError(error, this.#work.signal)) throw error;
+  /** While the window is unknown, it deletes nothing, and alerts the operator once the default would have. */
+  async #expire(): Promise<object> {
+    await this.#policy.confirm();
+    const { schedule } = this.#policy;
+    const request = {
+      ...this.#context,
+      timeline: this.#context.folder.slice(0, -1),
+      keepMs: schedule.keepMs ?? defaultPolicy.keepMs,
+      keepFullCount: schedule.keepFullCount,
+      isDryRun: schedule.keepMs === null,
+    };
+    const outcome = await isolateInvariants(() => expireTimelines(request));
+    this.#expiredBy = schedule;
+    this.#findings.policy = request.isDryRun && outcome.deletedCount > 0
+      ? "no backup expires, because the previous primary's recovery window is unknown: " +
+        "run ankylo backup policy set --keep DURATION"
+      : undefined;
+    return outcome;
   }
 
-  #tell(kind: EventText["kind"], reason: string): void {
-    this.#work.reportEvent({ kind, node: "", groupId: 0, term: 0, reason });
+  async #consolidate(): Promise<object> {
+    const { shippedBytes, signal, state, reportEvent } = this.#context;
+    const atMs = this.#nowMs;
+    const { position } = state();
+    const outcome = await isolateInvariants(() => this.#consolidator.run({ position, signal }));
+    this.#lastConsolidation = { atMs, shippedBytes };
+    for (const error of outcome.damaged) {
+      if (this.#damaged.has(error)) continue;
+      this.#damaged.add(error);
+      this.#findings.gather = "an archive segment is corrupt, so a full backup is due";
+      reportEvent(eventOf("backup_failed", `an archive segment is corrupt: ${error}`));
+    }
+    return outcome;
+  }
+
+  async #drill(onProgress: ProgressListener): Promise<DrillReport> {
+    const report = await drill(this.#context, onProgress);
+    const { isPassed, keyCount, rpoMs, rtoMs, reason, warnings = [] } = report;
+    const summary = [`${keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`, ...warnings].join("; ");
+    this.#context.reportEvent(
+      isPassed
+        ? eventOf("drill", `the test restore passed: ${summary}`)
+        : eventOf("drill_failed", `the test restore failed: ${reason}`),
+    );
+    return report;
   }
 }
-
-const titles: Readonly<Record<JobKind, string>> = {
-  full: "the full backup",
-  incremental: "the incremental backup",
-  differential: "the differential backup",
-  verify: "backup verification",
-  expire: "deleting old backups",
-  gather: "merging archive segments",
-  drill: "the test restore",
-};

@@ -1,8 +1,9 @@
 /**
- * All archives, on one node: those for which it may work, and a look after those for which nobody does any more.
+ * All archives of the cluster, as one node sees them. It runs an `Archiver` for each archive that it can write to,
+ * and passes operators' requests to it.
  *
- * An archive keeps old versions as long as its entry stands in the state of the meta group. If no node ships to it
- * any more, an operator forgets it; or the leader of the first shard does, once too much was written since.
+ * An archive pins old versions for as long as the meta group has its state. One that no node writes to any more must
+ * therefore be forgotten: by an operator, or automatically once its backlog endangers the disk.
  *
  * @module
  */
@@ -12,97 +13,112 @@ import {
   type AdminOutcome,
   archiveOf,
   type ArchiveState,
+  type ClusterFeatures,
+  type ClusterSettings,
+  memberOfId,
+  type MetaProposer,
   pause,
   ShardError,
   sourceTimeline,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
+import { eventOf } from "../archive_event.ts";
+import type { PolicyView } from "../policy/archive_policy.ts";
+import { backlogBytesDefault, type PolicyChange } from "../policy/backup_policy.ts";
+import { storedHandover } from "../policy/inheritance.ts";
+import { promotionWarnings } from "../policy/promotion_warnings.ts";
+import type {
+  ArchiveAdmin,
+  ArchiveJobKind,
+  ArchiveStatus,
+  Deadline,
+  JobProgress,
+} from "./archive_admin.ts";
+import { proposalMsMax } from "./archive_claim.ts";
+import {
+  type ArchiveTarget,
+  type ArchivingNode,
+  isAnyDiskFull,
+  newestAppliedVersion,
+} from "./archive_context.ts";
 import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
-import { type ArchiveTarget, isAnyDiskFull, newestAppliedVersion } from "./archive_context.ts";
+import { ArchiveTargets, type TargetsConfig } from "./archive_targets.ts";
 import {
   Archiver,
+  type ArchiverConfig,
   type ArchiverReadiness,
-  type ArchivingNode,
-  isArchiving,
+  type ArchiverWork,
   removeUnusedArchiveFolders,
-  serveArchiving,
 } from "./archiver.ts";
-import { eventOf } from "../archive_event.ts";
+import { archivingKind, isArchiving } from "./archiver_election.ts";
 import { WrittenBytes } from "./written_bytes.ts";
-import { backlogBytesDefault } from "./limits.ts";
 
 /** Dependencies of {@linkcode Archives}. */
-export interface ArchivesConfig extends ArchivingNode {
-  readonly targets: readonly ArchiveTarget[];
-  /** The time of the cluster. */
+export interface ArchivesConfig extends ArchivingNode, Omit<TargetsConfig, "machine"> {
+  readonly control: MetaProposer & { readonly features: Pick<ClusterFeatures, "enable"> };
+  /** The cluster's clock. */
   readonly time: { wallMicros(): number };
-  /** Returns the bytes written to the log since the start. */
+  /** Returns the bytes written to the Raft log since the node started. */
   writtenBytes(): number;
 }
 
-const lookMs = 5_000;
-const proposalMsMax = 5_000;
-/** Time in which an archive is watched and compared after a start of all nodes. */
+const backlogCheckMs = 5_000;
+/** Enough to watch and compare an archive after a full restart. */
 const comparedMsMax = 180_000;
-const pauseMs = 50;
+const pollMs = 50;
 
-/** An {@linkcode ArchiveAdmin} over this node's archivers. */
+/** The methods are documented in {@linkcode ArchiveAdmin}. */
 export class Archives implements ArchiveAdmin {
   readonly #config: ArchivesConfig;
-  readonly #written: WrittenBytes;
-  readonly #archivers: ReadonlyMap<string, { archiver: Archiver; store: ObjectStore }>;
-  readonly #task: PeriodicTask;
-  #tidying: Promise<void> | undefined;
+  readonly #targets: ArchiveTargets;
+  readonly #shared: Omit<ArchiverConfig, "archive">;
+  readonly #archivers = new Map<ArchiveTarget, Archiver>();
+  readonly #backlogCheck: PeriodicTask;
   readonly #stopping = new AbortController();
+  /** The removal of archivers and directories that are no longer needed. */
+  #cleanup: Promise<unknown> = Promise.resolve();
 
   constructor(config: ArchivesConfig) {
-    const { targets, machine: { state }, placed, clock, time } = config;
-    const newestVersion = () => newestAppliedVersion(config);
-    const totalBytes = () => Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
-    const written = new WrittenBytes({ newestVersion, totalBytes });
-    const shared = {
-      node: config,
-      written,
-      startedMicros: Math.max(
-        clock.wallMicros(),
-        time.wallMicros(),
-        ...state.archives.map(({ atMicros }) => atMicros),
-      ),
-      lastWindow: Math.max(state.windowEnd, newestVersion() + windowMicros),
-    };
+    const { machine: { state }, placed, clock, time } = config;
+    const newestVersion = (): number => newestAppliedVersion(config);
+    const totalBytes = (): number =>
+      Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
+    const changeTimes = state.archives.map(({ atMicros }) => atMicros);
     this.#config = config;
-    this.#written = written;
-    this.#archivers = new Map(
-      targets.map((target) => [
-        target.target,
-        { archiver: new Archiver({ ...shared, target }), store: target.store },
-      ]),
-    );
-    this.#task = new PeriodicTask({
+    this.#targets = new ArchiveTargets(config);
+    this.#shared = {
+      node: config,
+      targets: this.#targets,
+      written: new WrittenBytes({ newestVersion, totalBytes }),
+      startedMicros: Math.max(clock.wallMicros(), time.wallMicros(), ...changeTimes),
+      startupVersionMax: Math.max(state.windowEnd, newestVersion() + windowMicros),
+    };
+    this.#backlogCheck = new PeriodicTask({
       clock,
-      periodMs: lookMs,
-      run: () => this.#look(),
+      periodMs: backlogCheckMs,
+      run: () => this.#forgetAbandoned(),
       continuesAfterError: true,
     });
   }
 
-  /** Begins to work for the archives. */
   start(): void {
-    const { machine } = this.#config;
-    serveArchiving(this.#config, (target) => this.#isWorking(target));
-    machine.observe(() => {
-      for (const { archiver } of this.#archivers.values()) archiver.look();
-    });
-    for (const { archiver } of this.#archivers.values()) archiver.start();
-    this.#tidying = this.#tidy().finally(() => this.#task.start());
+    const { machine, calls, metaGroup } = this.#config;
+    calls.handle(archivingKind, metaGroup, (target) => Promise.resolve(this.#isWorking(target)));
+    machine.observe(() => this.#updateArchivers());
+    this.#updateArchivers();
+    this.#cleanup = this.#removeUnusedFolders();
+    this.#backlogCheck.start();
   }
 
-  /** Stops. Resolves within moments, whatever the stores do. */
+  /** Resolves promptly, even if a store hangs. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    this.#task.stop();
-    await Promise.all([...this.#archivers.values()].map(({ archiver }) => archiver.stop()));
-    await (this.#task.running ?? this.#tidying);
+    this.#backlogCheck.stop();
+    await Promise.all([...this.#archivers.values()].map((archiver) => archiver.stop()));
+    await Promise.all([this.#backlogCheck.running, this.#cleanup]);
+  }
+
+  get source(): string | undefined {
+    return sourceTimeline(this.#config.machine.state);
   }
 
   states(): readonly ArchiveState[] {
@@ -110,44 +126,25 @@ export class Archives implements ArchiveAdmin {
   }
 
   targets(): readonly ArchiveTarget[] {
-    return this.#config.targets;
-  }
-
-  targetsAfterPromotion(): Promise<readonly ArchiveTarget[]> {
-    return Promise.resolve(this.#config.targets);
-  }
-
-  policyWarnings(): Promise<readonly string[]> {
-    return Promise.resolve([]);
-  }
-
-  get source(): string | undefined {
-    return sourceTimeline(this.#config.machine.state);
-  }
-
-  status(target: string): ArchiveStatus | undefined {
-    const work = this.#archivers.get(target)?.archiver.work;
-    if (work === undefined) return undefined;
-    const { shipping, jobs } = work;
-    const status = { ...jobs?.statistics, ...shipping.statistics, state: shipping.state };
-    const { brokenAt } = status;
-    if (brokenAt === undefined) return status;
-    // The shipping knows what it has put, not what the store still has.
-    const ageMs = Math.round((this.#config.replica.versionNow - brokenAt) / 1_000);
-    return { ...status, isProtected: false, rpoMs: brokenAt === 0 ? undefined : ageMs };
+    return this.#targets.all;
   }
 
   store(target: string): ObjectStore | undefined {
-    return this.#archivers.get(target)?.store;
+    return this.#targets.get(target)?.store;
   }
 
-  claimed({ deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
+  status(target: string): ArchiveStatus | undefined {
+    const work = this.#archiverOf(target)?.work;
+    return work &&
+      { ...work.jobs?.statistics, ...work.shipping.statistics, state: work.shipping.state };
+  }
+
+  claimed({ deadlineMs }: Deadline): Promise<void> {
     const { identity: { nodeId }, ownsTimeline } = this.#config;
-    const isClaimed = (target: string) =>
-      this.#archivers.get(target)?.archiver.work !== undefined ||
+    const isClaimed = ({ target }: ArchiveTarget): boolean =>
+      this.#archiverOf(target)?.work !== undefined ||
       (archiveOf(this.states(), target)?.archiverId ?? nodeId) !== nodeId;
-    const targets = [...this.#archivers.keys()];
-    return this.#until(() => ownsTimeline?.() === false || targets.every(isClaimed), deadlineMs);
+    return this.#until(() => !ownsTimeline() || this.targets().every(isClaimed), deadlineMs);
   }
 
   async run(
@@ -155,44 +152,86 @@ export class Archives implements ArchiveAdmin {
     kind: ArchiveJobKind,
     onProgress?: (progress: JobProgress) => void,
   ): Promise<object> {
-    if (this.#workOn(target).jobs === undefined) {
-      // Between two pasts there is no work for a moment.
-      const isOver = () => {
-        const work = this.#archivers.get(target)?.archiver.work;
-        if (work !== undefined) {
-          return work.jobs !== undefined || work.shipping.statistics.phase === "waiting";
-        }
-        return archiveOf(this.states(), target)?.archiverId !== this.#config.identity.nodeId;
-      };
-      await this.#until(isOver, this.#config.clock.monotonicMs() + comparedMsMax);
-    }
-    const { jobs, shipping } = this.#workOn(target);
-    if (jobs !== undefined) return await jobs.run(kind, onProgress);
-    const reason = shipping.statistics.waiting ??
-      "its archive has not been compared with the cluster yet";
-    throw new ShardError("overloaded", `Cannot run a job for ${target} now: ${reason}`);
+    const deadlineMs = this.#config.clock.monotonicMs() + comparedMsMax;
+    const jobs = await this.#whenReady(target, { deadlineMs, pick: ({ jobs }) => jobs });
+    return await jobs.run(kind, onProgress);
   }
 
   async archived(
     target: string,
-    { version, deadlineMs }: { readonly version?: number; readonly deadlineMs: number },
+    { version, deadlineMs }: Deadline & { readonly version?: number },
   ): Promise<number> {
     const { shipping } = this.#workOn(target);
     const { clock, gate } = this.#config;
-    const data = Math.max(version ?? 0, await gate.version({ deadlineMs }));
-    const wanted = Math.max(data, shipping.configurationVersion);
+    const dataVersion = Math.max(version ?? 0, await gate.version({ deadlineMs }));
+    const wanted = Math.max(dataVersion, shipping.configurationVersion);
     const message = `Timed out waiting for the archive ${target} to catch up`;
-    const failure = () => new ShardError("deadline_exceeded", message);
+    const failure = (): ShardError => new ShardError("deadline_exceeded", message);
     const limitMs = Math.max(0, deadlineMs - clock.monotonicMs());
     await withTimeLimit(shipping.archived(wanted), { clock, limitMs, failure });
     return wanted;
   }
 
+  async policy(
+    target: string,
+    options: Deadline & { readonly change?: PolicyChange },
+  ): Promise<PolicyView> {
+    return (await this.#withPolicy(target, options)).policy.view(options.change);
+  }
+
+  async changePolicy(target: string, change: PolicyChange, options: Deadline): Promise<void> {
+    // An older release would ignore the policy as the archiver, and expire backups by its own flags.
+    await this.#config.control.features.enable("backupPolicy", options.deadlineMs);
+    const { policy, shipping } = await this.#withPolicy(target, options);
+    await policy.change(change);
+    shipping.observeConfiguration();
+    // A forced recovery or a new --archive discards the archive's state. The cluster then inherits from itself.
+    await this.#set({ policyHandover: JSON.stringify(policy.handover) }, options);
+  }
+
+  targetsAfterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]> {
+    return this.#targets.afterPromotion(followedUrl);
+  }
+
+  async policyWarnings({ url }: { readonly url: string }): Promise<readonly string[]> {
+    return await promotionWarnings(this.#config, await this.targetsAfterPromotion(url));
+  }
+
+  async prepareForPromotion(followedUrl: string, options: Deadline): Promise<readonly string[]> {
+    const { targets, machine } = this.#config;
+    const adopted = targets.length === 0 ? await this.#targets.locate(followedUrl) : undefined;
+    const adoptedArchive = adopted ? JSON.stringify(adopted) : "";
+    if (adopted || machine.state.settings.adoptedArchive) {
+      await this.#set({ adoptedArchive }, options);
+    }
+    return adopted ? [adopted.target] : [...new Set(targets.map(({ target }) => target))];
+  }
+
+  async forget(target: string, options: Deadline): Promise<AdminOutcome> {
+    const { machine: { state }, targets: configured } = this.#config;
+    const archive = archiveOf(state.archives, target);
+    // No restart would end an adoption, so an adopted archive can be forgotten while it is in use.
+    const isOnlyAdopted = this.#targets.adopted?.target === target &&
+      !configured.some((other) => other.target === target);
+    if (archive !== undefined && !isOnlyAdopted && await this.#hasArchiver(archive)) {
+      const name = memberOfId(state, archive.archiverId)?.name ?? `node ${archive.archiverId}`;
+      const reason = `${name} archives to ${target}: restart it without this archive first`;
+      return { isDone: false, code: "in_use", reason };
+    }
+    const settings = this.#settingsWithout(target);
+    const outcome: AdminOutcome = Object.keys(settings).length > 0
+      ? await this.#config.control.propose({ kind: "set", settings }, options)
+      : { isDone: false, code: "not_found", reason: `No archive is named ${target}` };
+    return archive
+      ? await this.#removeState(archive, "requested by an operator", options)
+      : outcome;
+  }
+
   /** Returns, by target, how soon this node can archive. */
   standings(): Record<string, ArchiverReadiness> {
     return Object.fromEntries(
-      [...this.#archivers].flatMap(([target, { archiver: { readiness } }]) =>
-        readiness === undefined ? [] : [[target, readiness]]
+      [...this.#archivers].flatMap(([{ target }, { readiness }]) =>
+        readiness ? [[target, readiness]] : []
       ),
     );
   }
@@ -200,88 +239,132 @@ export class Archives implements ArchiveAdmin {
   /** Brings an archive up to date for a stopping node. @throws {ShardError} `not_archiver`. */
   async flush(request: FlushRequest): Promise<FlushProgress> {
     const { target } = request;
-    const archiver = this.#archivers.get(target)?.archiver;
+    const archiver = this.#archiverOf(target);
     if (archiver === undefined) {
-      throw new ShardError(
-        "not_archiver",
-        `Cannot archive to ${target}: it is not configured here`,
-      );
+      const message = `Cannot archive to ${target}: it is not configured here`;
+      throw new ShardError("not_archiver", message);
     }
     const { signal } = this.#stopping;
     const status = (): ArchiveStatus | undefined => this.status(target);
     return await flushArchive({ node: this.#config, archiver, signal, status }, request);
   }
 
-  async forget(
-    target: string,
-    options: { readonly deadlineMs: number },
-  ): Promise<AdminOutcome> {
-    const archive = this.states().find((state) => state.target === target);
-    if (archive === undefined) {
-      return { isDone: false, code: "not_found", reason: `No archive is named ${target}` };
+  /** Passes on a change of the meta state, and starts or stops the archiver of an adopted archive. */
+  #updateArchivers(): void {
+    if (this.#stopping.signal.aborted) return;
+    const isInUse = (archive: ArchiveTarget): boolean =>
+      this.#targets.get(archive.target) === archive;
+    for (const [archive, archiver] of this.#archivers) {
+      archiver.onStateChange();
+      if (isInUse(archive)) continue;
+      this.#archivers.delete(archive);
+      this.#cleanup = Promise.all([this.#cleanup, archiver.stop()]).then(() =>
+        this.#removeUnusedFolders()
+      );
     }
-    const { archiverId } = archive;
-    if (await this.#isWorkedFor(archive)) {
-      const name = this.#config.machine.state.members
-        .find(({ nodeId }) => nodeId === archiverId)?.name ?? `node ${archiverId}`;
-      const reason = `${name} archives to ${target}: restart it without this archive first`;
-      return { isDone: false, code: "in_use", reason };
+    for (const archive of this.targets()) {
+      if (this.#archivers.has(archive) || !isInUse(archive)) continue;
+      const archiver = new Archiver({ ...this.#shared, archive });
+      this.#archivers.set(archive, archiver);
+      archiver.start(this.#cleanup);
     }
-    return await this.#forget(archive, "requested by an operator", options);
   }
 
-  async #isWorkedFor({ target, archiverId }: ArchiveState): Promise<boolean> {
-    const isOwn = archiverId === this.#config.identity.nodeId;
-    return isOwn ? this.#isWorking(target) : await isArchiving(this.#config, archiverId, target);
+  #archiverOf(target: string): Archiver | undefined {
+    const archive = this.#targets.get(target);
+    return archive && this.#archivers.get(archive);
   }
 
   #isWorking(target: string): boolean {
-    return this.#archivers.get(target)?.archiver.isWorking === true;
+    return this.#archiverOf(target)?.isWorking === true;
   }
 
-  #workOn(target: string): NonNullable<Archiver["work"]> {
-    const work = this.#archivers.get(target)?.archiver.work;
+  async #hasArchiver(archive: ArchiveState): Promise<boolean> {
+    const isOwn = archive.archiverId === this.#config.identity.nodeId;
+    return isOwn ? this.#isWorking(archive.target) : await isArchiving(this.#config, archive);
+  }
+
+  #workOn(target: string): ArchiverWork {
+    const work = this.#archiverOf(target)?.work;
     if (work !== undefined) return work;
-    throw new ShardError(
-      "not_archiver",
-      `Cannot run on this node: another node archives to ${target}`,
-    );
+    const message = `Cannot run on this node: another node archives to ${target}`;
+    throw new ShardError("not_archiver", message);
   }
 
-  /** Waits for a condition, but not beyond a deadline or the stop. */
-  async #until(isSo: () => boolean, deadlineMs: number): Promise<void> {
+  #withPolicy(target: string, { deadlineMs }: Deadline): Promise<ArchiverWork> {
+    return this.#whenReady(target, {
+      deadlineMs,
+      pick: (work) => work.policy.isLoaded ? work : undefined,
+    });
+  }
+
+  /** Waits until a starting archiver has the part that `pick` returns. Fails at once if the store is down. */
+  async #whenReady<Part>(
+    target: string,
+    { deadlineMs, pick }: Deadline & { pick(work: ArchiverWork): Part | undefined },
+  ): Promise<Part> {
+    const { nodeId } = this.#config.identity;
+    const isDecided = (): boolean => {
+      const work = this.#archiverOf(target)?.work;
+      // Between two timelines, the archiver has no work for a moment.
+      if (work === undefined) return archiveOf(this.states(), target)?.archiverId !== nodeId;
+      return pick(work) !== undefined || work.shipping.statistics.phase === "waiting";
+    };
+    if (pick(this.#workOn(target)) === undefined) await this.#until(isDecided, deadlineMs);
+    const work = this.#workOn(target);
+    const part = pick(work);
+    if (part !== undefined) return part;
+    const { waiting } = work.shipping.statistics;
+    throw new ShardError("overloaded", `Cannot run a job for ${target} now: ${waiting}`);
+  }
+
+  /** Waits for a condition, the deadline or the node's stop. */
+  async #until(condition: () => boolean, deadlineMs: number): Promise<void> {
     const { clock } = this.#config;
     const { signal } = this.#stopping;
-    while (!isSo() && !signal.aborted && clock.monotonicMs() < deadlineMs) {
-      await pause(pauseMs, { clock, signal });
+    while (!condition() && !signal.aborted && clock.monotonicMs() < deadlineMs) {
+      await pause(pollMs, { clock, signal });
     }
   }
 
-  /** Never rejects. */
-  async #tidy(): Promise<void> {
+  async #set(settings: Partial<ClusterSettings>, options: Deadline): Promise<void> {
+    const outcome = await this.#config.control.propose({ kind: "set", settings }, options);
+    if (!outcome.isDone) throw new ShardError("read_only", outcome.reason);
+  }
+
+  /** Returns the changes that remove an adopted or inherited archive from the cluster settings. */
+  #settingsWithout(target: string): Partial<ClusterSettings> {
+    const handover = storedHandover(this.#config.machine.state);
+    const archives = handover?.archives.filter((other) => other.target !== target);
+    const isInherited = archives?.length !== handover?.archives.length;
+    return {
+      ...this.#targets.adopted?.target === target && { adoptedArchive: "" },
+      ...isInherited && { policyHandover: JSON.stringify({ ...handover, archives }) },
+    };
+  }
+
+  /** Never rejects. The next start tries again. */
+  async #removeUnusedFolders(): Promise<void> {
     try {
-      await removeUnusedArchiveFolders(this.#config, [...this.#archivers.keys()]);
+      await removeUnusedArchiveFolders(this.#config, this.targets().map(({ target }) => target));
     } catch (error) {
-      // The next start tries again.
       this.#config.logger.log("warn", "archive_folder_kept", { reason: String(error) });
     }
   }
 
-  /** Forgets archives to which nobody ships, if they keep too much. Never rejects. */
-  async #look(): Promise<void> {
+  /** Forgets the archives that have no archiver and too large a backlog. Never rejects. */
+  async #forgetAbandoned(): Promise<void> {
     const { shards, placed, clock, logger } = this.#config;
-    this.#written.sample();
-    // Of placed shards every leader looks, after its own disk.
-    const looking = placed?.isPlaced === true ? shards() : shards().slice(0, 1);
-    if (!looking.some(({ group }) => group.isLeader)) return;
+    this.#shared.written.sample();
+    // One node checks for all. Once shards are placed, the disks differ, so every leader checks its own.
+    const responsible = placed?.isPlaced === true ? shards() : shards().slice(0, 1);
+    if (!responsible.some(({ group }) => group.isLeader)) return;
     for (const archive of this.states()) {
-      const { target, position } = archive;
       try {
-        // A node that knows the archive claims it, and looks after it.
-        if (this.#archivers.has(target) || !this.#isTooMuch(position)) continue;
-        if (await this.#isWorkedFor(archive)) continue;
+        if (this.#archiverOf(archive.target) || !this.#isBacklogTooLarge(archive)) continue;
+        if (await this.#hasArchiver(archive)) continue;
         const deadlineMs = clock.monotonicMs() + proposalMsMax;
-        await this.#forget(archive, "the backlog is too large", { deadlineMs });
+        await this.#removeState(archive, "the backlog is too large", { deadlineMs });
       } catch (error) {
         if (this.#stopping.signal.aborted) return;
         logger.log("info", "archive_kept", { reason: String(error) });
@@ -289,21 +372,23 @@ export class Archives implements ArchiveAdmin {
     }
   }
 
-  #isTooMuch(position: number): boolean {
+  #isBacklogTooLarge({ position }: ArchiveState): boolean {
     const { disk, dataDirectory } = this.#config;
-    const freeBytes = disk.freeSpaceBytes(dataDirectory) ?? Infinity;
-    return this.#written.since(position) > Math.min(backlogBytesDefault, freeBytes) ||
-      isAnyDiskFull(this.#config);
+    const limitBytes = Math.min(
+      backlogBytesDefault,
+      disk.freeSpaceBytes(dataDirectory) ?? Infinity,
+    );
+    return this.#shared.written.since(position) > limitBytes || isAnyDiskFull(this.#config);
   }
 
-  #forget(
+  #removeState(
     { target, epoch, past }: ArchiveState,
     why: string,
-    options: { readonly deadlineMs: number },
+    options: Deadline,
   ): Promise<AdminOutcome> {
-    const reason =
+    const text =
       `no node archives to ${target} any more, so it no longer pins old versions: ${why}`;
-    const event = eventOf("archive_forgotten", reason);
+    const event = eventOf("archive_forgotten", text);
     return this.#config.control.propose(
       { kind: "archive", change: { target, epoch, past }, event },
       options,

@@ -1,8 +1,8 @@
 /**
- * Queues changes of settings, quotas, tokens and features in use until the archiver writes them.
+ * Queues changes of settings, quotas, tokens, features and the backup policy until the archiver writes them.
  *
  * The meta group has no versions, so a snapshot gets the version at which the archiver saw the change. It is written
- * before the log piece that covers that version.
+ * before the log segment that covers that version.
  *
  * @module
  */
@@ -19,8 +19,11 @@ import {
   inheritedFeatures,
   type MetaState,
 } from "../../../sharding/backup/mod.ts";
+import { archivedSettings } from "../policy/inheritance.ts";
 
-type ObservedState = Pick<MetaState, "settings" | "access" | "features" | "namingKey">;
+type ObservedState =
+  & Pick<Configuration, "backupPolicy">
+  & Pick<MetaState, "settings" | "access" | "features" | "namingKey">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
@@ -32,8 +35,10 @@ const revocationCountMax = 32;
 export class ConfigurationLog {
   #queue: { readonly version: number; readonly configuration: Configuration }[] = [];
   #observed: ObservedState | undefined;
+  /** The last queued snapshot as JSON, to detect changes. */
   #text = "";
   #version = 0;
+  /** The IDs of revoked tokens. Those in the archive are listed once. */
   readonly #unwrittenIds = new Set<string>();
   #writtenIds: Set<string> | undefined;
 
@@ -46,14 +51,16 @@ export class ConfigurationLog {
   observe(state: ObservedState, version: number): void {
     const before = this.#observed;
     const isSame = state.settings === before?.settings && state.access === before.access &&
-      state.features === before.features && state.namingKey === before.namingKey;
+      state.features === before.features && state.namingKey === before.namingKey &&
+      JSON.stringify(state.backupPolicy) === JSON.stringify(before.backupPolicy);
     if (isSame) return;
     this.#observed = state;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
     for (const id of revokedIds) this.#unwrittenIds.add(id);
     const features = inheritedFeatures.filter((name) => state.features?.includes(name));
     const configuration = {
-      settings,
+      settings: archivedSettings(settings),
+      backupPolicy: state.backupPolicy,
       quotas,
       tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
       ...features.length > 0 && { features },
@@ -61,11 +68,11 @@ export class ConfigurationLog {
     };
     const text = JSON.stringify(configuration);
     if (text === this.#text) return;
-    const isClose =
+    const isSameInterval =
       Math.floor(version / intervalMicros) === Math.floor(this.#version / intervalMicros);
-    // The first one stays: it may be the only snapshot before a backup.
+    // The new snapshot may replace the last, but never the first, which may be the only one before a backup.
     const count = this.#queue.length;
-    if ((isClose && count > 1) || count === queuedCountMax) this.#queue.pop();
+    if ((isSameInterval && count > 1) || count === queuedCountMax) this.#queue.pop();
     this.#text = text;
     this.#version = Math.max(version, this.#version + 1);
     this.#queue.push({ version: this.#version, configuration });
@@ -87,7 +94,7 @@ export class ConfigurationLog {
     }
   }
 
-  /** Drops the snapshots that the timeline has. */
+  /** Drops the snapshots up to a version, once they are in the timeline. */
   release(to: number): void {
     this.#queue = this.#queue.filter(({ version }) => version > to);
   }

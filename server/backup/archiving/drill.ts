@@ -1,12 +1,12 @@
 /**
- * A drill: proves that the archive gives back what the cluster has, and measures how long that takes.
+ * A restore drill proves that the archive reproduces the cluster's data, and measures how long a recovery takes:
  *
- * 1. It takes a version of now, and hashes the state at it (`maintenance/state_hash.ts`).
- * 2. It waits until the log has passed the version. That is the RPO: what is written now would be lost until then.
- * 3. It restores the version into a scratch folder. That is the RTO.
- * 4. It hashes the state there, and compares.
+ *  1. Hash the cluster's state at the current version.
+ *  2. Meanwhile, wait until that version is archived. That time is the RPO.
+ *  3. Restore the version into a scratch directory. That time is the RTO.
+ *  4. Hash the restored state, and compare.
  *
- * The report stays in the archive, as `drill/<version>.json`.
+ * The report is stored in the timeline, as `drill/<version>.json`.
  *
  * @module
  */
@@ -28,15 +28,15 @@ export interface DrillReport {
   readonly version: number;
   /** Wall clock at its end, in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  /** The same state came back. */
+  /** True if the restored state equals the cluster's. */
   readonly isPassed: boolean;
-  /** Time until a write of that moment was in the archive. */
+  /** The time until the version was archived. */
   readonly rpoMs: number;
   /** Time that the restore took. */
   readonly rtoMs: number;
   /** Keys at that version. */
   readonly keyCount: number;
-  /** The reason if it was not passed. */
+  /** Why the drill has failed. */
   readonly reason?: string;
   /** The warnings of the restore, if any. */
   readonly warnings?: readonly string[];
@@ -48,25 +48,27 @@ const restoreThreadShare = 0.25;
 /**
  * Runs a drill.
  *
- * @throws {StorageError} `disk_full` if there is no room for a restore. @throws {ArchiveError} `store_unavailable`,
+ * @throws {StorageError} `disk_full` if there is no space for a restore. @throws {ArchiveError} `store_unavailable`,
  * `store_refused`. @throws {ShardError}
  */
 export async function drill(
-  work: ArchiveContext,
+  context: ArchiveContext,
   onProgress: (progress: JobProgress) => void = () => {},
 ): Promise<DrillReport> {
-  const { store, folder, clock, signal } = work;
-  const version = await work.currentVersion();
+  const { store, folder, clock, signal } = context;
+  const version = await context.currentVersion();
   const startedMs = clock.monotonicMs();
-  const archiving = work.archived(version).then(() => Math.round(clock.monotonicMs() - startedMs));
+  const archiving = context.archived(version).then(() =>
+    Math.round(clock.monotonicMs() - startedMs)
+  );
   let isWanted = true;
   archiving.catch(() => isWanted = false);
-  // A disk may need what it holds: then the log was let go too.
-  const hashing = hashCluster(work, version, () => isWanted && !signal.aborted);
-  const [here, rpoMs] = await Promise.all([hashing, archiving]);
-  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(work, {
+  // Hashing pins the version. It stops if the backlog was discarded, because the disk may need that space.
+  const hashing = hashCluster(context, version, () => isWanted && !signal.aborted);
+  const [expected, rpoMs] = await Promise.all([hashing, archiving]);
+  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(context, {
     version,
-    here,
+    expected,
     onProgress,
   });
   const report: DrillReport = {
@@ -75,7 +77,7 @@ export async function drill(
     isPassed: reason === undefined,
     rpoMs,
     rtoMs,
-    keyCount: here.keyCount,
+    keyCount: expected.keyCount,
     reason,
     ...warnings.length > 0 && { warnings },
   };
@@ -83,7 +85,7 @@ export async function drill(
   return report;
 }
 
-/** Returns the report of the last drill; undefined without a sound one. @throws {ArchiveError} */
+/** Returns the report of the last drill; undefined if there is none, or it is corrupt. @throws {ArchiveError} */
 export async function lastDrill(
   { store, folder }: Pick<ArchiveContext, "store" | "folder">,
 ): Promise<DrillReport | undefined> {
@@ -91,16 +93,16 @@ export async function lastDrill(
   return last && await getIntactMetadata<DrillReport>(store, last.name);
 }
 
-/** Restores a version into a scratch folder. Returns the reason if it is not what the cluster has. */
+/** Restores a version into a scratch directory. The result has a `reason` if that fails or the hash differs. */
 async function restoreAndCompare(
-  work: ArchiveContext,
-  { version: to, here, onProgress }: {
+  context: ArchiveContext,
+  { version: to, expected, onProgress }: {
     readonly version: number;
-    readonly here: StateHash;
+    readonly expected: StateHash;
     onProgress(progress: JobProgress): void;
   },
 ): Promise<Pick<DrillReport, "rtoMs" | "reason" | "warnings">> {
-  const { store, folder, scratch: { disk, directory }, clock, random, logger, signal } = work;
+  const { store, folder, scratch: { disk, directory }, clock, random, logger, signal } = context;
   const dataDirectory = `${directory}/drill`;
   const startedMs = clock.monotonicMs();
   const tookMs = () => Math.round(clock.monotonicMs() - startedMs);
@@ -122,16 +124,19 @@ async function restoreAndCompare(
     };
     const { layout, warnings } = await runScratchJob(() => restoreFolder(request), signal);
     const rtoMs = tookMs();
-    const there = await runScratchJob(
-      () => hashFolder(work, { dataDirectory, layout, version: to }),
+    const restored = await runScratchJob(
+      () => hashFolder(context, { dataDirectory, layout, version: to }),
       signal,
     );
-    if (there.keyCount === here.keyCount && there.sum === here.sum) return { rtoMs, warnings };
-    const reason = `the restore produced ${there.keyCount} keys with hash ${there.sum}, but the ` +
-      `cluster has ${here.keyCount} with ${here.sum}`;
+    if (restored.keyCount === expected.keyCount && restored.sum === expected.sum) {
+      return { rtoMs, warnings };
+    }
+    const reason =
+      `the restore produced ${restored.keyCount} keys with hash ${restored.sum}, but the ` +
+      `cluster has ${expected.keyCount} with ${expected.sum}`;
     return { rtoMs, reason };
   } catch (error) {
-    // It is what a drill is for: the archive cannot give the state back.
+    // An archive that cannot be restored is a result of the drill. An outage of the store is not.
     const isFinding = error instanceof ArchiveError && !error.code.startsWith("store_");
     if (!isFinding) throw error;
     return { rtoMs: tookMs(), reason: error.message };

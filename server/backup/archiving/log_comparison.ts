@@ -1,8 +1,8 @@
 /**
- * Compares the end of an archive's log with the cluster.
+ * Compares the end of an archived log with the cluster's data.
  *
- * Whatever the log has beyond the committed position must be what the cluster has in those versions. If not, the
- * cluster has lost commits, or it is another one. Usually that is a piece or two.
+ * Segments beyond the committed position, usually one or two, must contain exactly the cluster's writes of those
+ * versions. Otherwise the cluster has lost commits, or another cluster has written them.
  *
  * @module
  */
@@ -14,43 +14,54 @@ import {
   findRoute,
   type Segment,
   SegmentMerge,
+  segmentsIn,
+  versionName,
 } from "../../../storage/mod.ts";
 import { readLog, ShardError, StateSum } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import type { ArchiveContext } from "./archive_context.ts";
+import type { TimelineContext } from "./archive_context.ts";
 
-/** The means of a comparison. */
+/** The dependencies of a comparison. */
 export type ComparisonContext = Pick<
-  ArchiveContext,
+  TimelineContext,
   "target" | "store" | "scratch" | "clock" | "signal" | "replica" | "placed" | "awaitClosed"
 >;
 
-const entriesPerTurn = 1_024;
+const entriesPerYield = 1_024;
+
+/** Lists the log segments of a timeline that end after a version. @throws {ArchiveError} */
+export async function listLogAfter(
+  { store, folder }: Pick<TimelineContext, "store" | "folder">,
+  version: number,
+): Promise<Segment[]> {
+  const prefix = `${folder}log/`;
+  const objects = await store.list(prefix, { after: prefix + versionName(version) });
+  return segmentsIn(objects.map(({ name }) => name)).filter(({ to }) => to > version);
+}
 
 /**
- * Compares pieces of the log with the trees here.
+ * Compares the segments that end after the version `from` with the cluster, by their checksums.
  *
- * @param pieces All that end above `from`.
- * @returns The end of the log, or what differs in words that follow the name of the archive.
+ * @returns The end of the log if they match. Otherwise the difference, as a sentence without its subject, the archive.
  * @throws {ShardError} @throws {StorageError} @throws {ArchiveError} if the store fails.
  */
 export async function compareLog(
-  work: ComparisonContext,
+  context: ComparisonContext,
   { segments, from }: { readonly segments: readonly Segment[]; readonly from: number },
 ): Promise<number | string> {
   const to = segments.reduce((end, segment) => Math.max(end, segment.to), from);
   const { steps, reached } = findRoute(segments, { from, to });
   if (reached < to) return `is missing a log segment after ${timeOf(reached)}`;
   try {
-    await work.awaitClosed(to);
+    await context.awaitClosed(to);
   } catch (error) {
     if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
     return `has commits up to ${timeOf(to)}, which is ahead of this cluster's clock`;
   }
   let after = from;
   for (const segment of steps) {
-    const found = await differenceIn(segment, { after, work });
-    if (found !== undefined) return found;
+    const difference = await differenceIn(segment, { after, context });
+    if (difference !== undefined) return difference;
     after = segment.to;
   }
   return to;
@@ -58,18 +69,18 @@ export async function compareLog(
 
 async function differenceIn(
   segment: Segment,
-  { after, work }: { readonly after: number; readonly work: ComparisonContext },
+  { after, context }: { readonly after: number; readonly context: ComparisonContext },
 ): Promise<string | undefined> {
-  let there: StateSum;
+  let archived: StateSum;
   try {
-    there = await sumOfSegment(segment, { after, work });
+    archived = await sumOfSegment(segment, { after, context });
   } catch (error) {
     if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-    // It may have been gathered into a larger one: a later listing tells.
+    // The segment may have been consolidated since the listing. The caller retries.
     return `cannot be compared: ${error.message}`;
   }
-  const here = new StateSum();
-  const { replica, placed, clock, target: owner } = work;
+  const local = new StateSum();
+  const { replica, placed, clock, target: owner } = context;
   for (let from = after; from < segment.to;) {
     const part = await readLog({ replica, placed, clock, owner }, {
       after: from,
@@ -80,24 +91,25 @@ async function differenceIn(
     }
     if (part.through === from) return "cannot be compared while the data of this node is replaced";
     for (const { key, version, value } of part.writes) {
-      here.add({ key, version, source: value, valueStart: 0, valueEnd: value.length });
+      local.add({ key, version, source: value, valueStart: 0, valueEnd: value.length });
     }
-    addChanges(here, part.changes);
+    addChanges(local, part.changes);
     from = part.through;
   }
-  const isSame = here.hash.keyCount === there.hash.keyCount && here.hash.sum === there.hash.sum;
+  const isSame = local.hash.keyCount === archived.hash.keyCount &&
+    local.hash.sum === archived.hash.sum;
   if (isSame) return undefined;
   return `diverges from the cluster between ${timeOf(after)} and ${timeOf(segment.to)}`;
 }
 
-/** Adds up the writes and the changes of a piece above a version. */
+/** Returns the checksum of a segment's writes and catalog changes after a version. */
 async function sumOfSegment(
   segment: Segment,
-  { after, work }: { readonly after: number; readonly work: ComparisonContext },
+  { after, context }: { readonly after: number; readonly context: ComparisonContext },
 ): Promise<StateSum> {
-  const { scratch, clock } = work;
+  const { scratch, clock } = context;
   const sum = new StateSum();
-  const fetched = await fetchSegment(segment, work);
+  const fetched = await fetchSegment(segment, context);
   try {
     addChanges(sum, changesWithin(fetched.metadata.changes, { after, to: segment.to }));
     const steps = [{ fetched, after, to: segment.to }];
@@ -105,7 +117,7 @@ async function sumOfSegment(
     for (let count = 1; merge.cursor !== undefined; count++) {
       sum.add(merge.cursor);
       merge.next();
-      if (count % entriesPerTurn === 0) await clock.yield();
+      if (count % entriesPerYield === 0) await clock.yield();
     }
   } finally {
     fetched.remove();

@@ -1,59 +1,63 @@
 /**
- * The store of an archive, as long as the archive is in it.
+ * Refuses to use a store that does not contain the cluster's archive.
  *
- * If the disk of an archive is not mounted, its folder is there, and empty. What was put there would fill another
- * disk, and be hidden once the right one is back. So before its first call, and again after each failure, the store
- * must show that it knows the past that it was told of.
+ * The mount point of an unmounted disk looks like an empty archive. Uploads to it would fill the wrong disk and be
+ * hidden by the next mount, and the cluster would miss the promotion record that fences it. A store must therefore
+ * contain a timeline that the cluster knows to be there.
  *
  * @module
  */
 import { ArchiveError, hasTimelineRecord, type ObjectStore } from "../../../storage/mod.ts";
 import { wrapStore } from "../abortable_store.ts";
 
-/** An archive that a store must have. */
+/** The archive that a store must contain. */
 export interface ExpectedArchive {
   readonly target: string;
-  /** Returns the last past that the store was told of; undefined if there was none. */
+  /** Returns a timeline of the archive, or undefined if the archive may be new. */
   knownPast(): string | undefined;
 }
 
-/** Returns a store whose calls reject with `store_unavailable` while it lacks the archive. */
-export function withMountCheck(store: ObjectStore, wanted: ExpectedArchive): ObjectStore {
-  let isFound = false;
+/**
+ * Returns a store whose calls reject with `store_unavailable` while it lacks the archive.
+ *
+ * A directory can be unmounted without any call failing, so it is checked before every call. Requests to a bucket
+ * cost money, so it is checked only before the first call and after a failure.
+ */
+export function withMountCheck(store: ObjectStore, expected: ExpectedArchive): ObjectStore {
+  const isDirectory = expected.target.startsWith("file:");
+  let needsCheck = true;
   return wrapStore(store, async (call) => {
-    if (!isFound && wanted.knownPast() !== undefined) await requireArchive(store, wanted);
+    if (needsCheck) await requireArchive(store, expected);
     try {
       const result = await call();
-      isFound = true;
+      needsCheck = isDirectory;
       return result;
     } catch (error) {
-      isFound = false;
+      needsCheck = true;
       throw error;
     }
   });
 }
 
-/** Checks that a store has the archive. @throws {ArchiveError} `store_unavailable` if it does not. */
+/** Checks that a store contains the archive. @throws {ArchiveError} `store_unavailable` if it does not. */
 export async function requireArchive(
   store: ObjectStore,
   { target, knownPast }: ExpectedArchive,
 ): Promise<void> {
-  const past = knownPast();
-  if (past !== undefined && !await isIn(store, past)) {
-    const advice =
-      "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +
-      "all nodes without it, and run ankylo archive forget";
-    const message = `${target} exists, but does not contain the archive of this cluster: ${advice}`;
-    throw new ArchiveError("store_unavailable", message);
-  }
+  const timeline = knownPast();
+  if (timeline === undefined || await containsTimeline(store, timeline)) return;
+  const message = `${target} exists, but does not contain the archive of this cluster: ` +
+    "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +
+    "all nodes without it, and run ankylo archive forget";
+  throw new ArchiveError("store_unavailable", message);
 }
 
-/** Tells whether a store has a past, perhaps without the facts about it: a rule of the bucket deletes old objects. */
-async function isIn(store: ObjectStore, past: string): Promise<boolean> {
-  const isKnown = await hasTimelineRecord(store, past).catch((error) => {
+/** Accepts any object of the timeline, because a lifecycle rule may have deleted its record. @throws {ArchiveError} */
+export async function containsTimeline(store: ObjectStore, timeline: string): Promise<boolean> {
+  const hasRecord = await hasTimelineRecord(store, timeline).catch((error) => {
     if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-    // It cannot be decrypted, as when the archive began without a key. That waits for an operator.
+    // The record cannot be decrypted, as when the archive began without a key. An operator must correct that.
     throw new ArchiveError("store_refused", error.message, { cause: error });
   });
-  return isKnown || (await store.list(`${past}/`)).length > 0;
+  return hasRecord || (await store.list(`${timeline}/`)).length > 0;
 }

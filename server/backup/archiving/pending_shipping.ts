@@ -12,8 +12,6 @@ import {
   changesWithin,
   listPendingLogs,
   type ObjectStore,
-  type Segment,
-  segmentsIn,
   StorageError,
   versionName,
 } from "../../../storage/mod.ts";
@@ -21,34 +19,30 @@ import {
   isEmptyPart,
   type LogPart,
   pause,
-  readLog,
   ShardError,
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveContext } from "./archive_context.ts";
+import type { TimelineContext } from "./archive_context.ts";
 import { OffsetLog } from "../archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { abortableStore } from "../abortable_store.ts";
-import { compareLog, type ComparisonContext } from "./log_comparison.ts";
+import { compareLog, listLogAfter } from "./log_comparison.ts";
+import type { SegmentSource } from "./segment_source.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
-  readonly work:
-    & ComparisonContext
-    & Pick<ArchiveContext, "folder" | "random" | "logger" | "currentVersion" | "offsets">;
+  readonly context: TimelineContext;
+  readonly source: SegmentSource;
   /** The committed archive position. */
   readonly position: number;
   readonly everyMs: number;
   readonly configuration: ConfigurationLog;
-  /** Returns a closed version. With `wanted` it advances to the present even without writes. */
-  closed(wanted: number | undefined): Promise<number>;
-  encode(segment: Segment, part: LogPart): Promise<Uint8Array>;
 }
 
 const retryMs = 500;
-/** The pause between two pieces while somebody waits for a version. */
-const hurriedPauseMs = 50;
-/** An idle cluster writes a piece this often, so that a clone can tell it from one that has stopped. */
+/** The pause between two segments while somebody waits for a version. */
+export const hurriedPauseMs = 50;
+/** An idle cluster writes a segment this often, so that a clone can tell it from one that has stopped. */
 const heartbeatMs = 15_000;
 /** The previous archiver of the same cluster may go on for this long. */
 const overlapMicrosMax = 10_000_000;
@@ -60,23 +54,26 @@ export class PendingShipping {
   readonly #store: ObjectStore;
   readonly #offsets = new OffsetLog();
   readonly #running: Promise<void>;
-  /** The ends of the written pieces. */
+  /** The ends of the written segments. */
   readonly #ends: number[] = [];
-  /** The end of the last piece that may be in the store. */
+  /** The end of the last segment that may be in the store. */
   #attempted = 0;
+  /** The version of the timeline that this log continues. */
   #base = 0;
+  /** The time at which this log was opened, as a version. */
   #start = Infinity;
   #name = "";
   #writtenAtMs = -Infinity;
   #covered = 0;
   #hasDiverged = false;
+  /** The highest version that a caller is waiting for. */
   #wanted = 0;
-  /** Ends the pause between two pieces. */
-  #resting = new AbortController();
+  /** Ends the pause between two segments. */
+  #wakeUp = new AbortController();
 
   constructor(config: PendingShippingConfig) {
     this.#config = config;
-    this.#store = abortableStore(config.work.store, this.#stopping.signal);
+    this.#store = abortableStore(config.context.store, this.#stopping.signal);
     this.#running = this.#run();
     // `stop` rethrows it.
     this.#running.catch(() => {});
@@ -90,12 +87,12 @@ export class PendingShipping {
   /** Writes the log up to a version without the usual pause. */
   hurry(version: number): void {
     this.#wanted = Math.max(this.#wanted, version);
-    this.#resting.abort();
+    this.#wakeUp.abort();
   }
 
   async stop(): Promise<void> {
     this.#stopping.abort(new ShardError("stopped", "Cannot write the pending log: it is closed"));
-    this.#resting.abort();
+    this.#wakeUp.abort();
     await this.#running;
   }
 
@@ -106,12 +103,12 @@ export class PendingShipping {
    * @throws {ArchiveError}
    */
   async hasEarlierClone(): Promise<boolean> {
-    const { store, folder } = this.#config.work;
+    const { store, folder } = this.#config.context;
     return (await listPendingLogs(store, folder.slice(0, -1)))
       .some(({ name, end }) => name < this.#name && end > this.#start + overlapMicrosMax);
   }
 
-  /** Shortens a part for the timeline to the end of a pending piece. Readers then see that the two logs agree. */
+  /** Shortens a part for the timeline to the end of a pending segment. Readers then see that the two logs agree. */
   aligned(part: LogPart, after: number): LogPart {
     const through = this.#ends.findLast((end) => end > after && end <= part.through);
     if (part.through >= this.#attempted || through === undefined) return part;
@@ -126,8 +123,8 @@ export class PendingShipping {
   }
 
   async #run(): Promise<void> {
-    const { work, everyMs } = this.#config;
-    const { clock, logger, target } = work;
+    const { context, everyMs } = this.#config;
+    const { clock, logger, target } = context;
     const { signal } = this.#stopping;
     let folder: string | undefined;
     let failureCount = 0;
@@ -138,7 +135,7 @@ export class PendingShipping {
         if (await this.#shipNext(folder)) continue;
         failureCount = 0;
       } catch (error) {
-        if (error === signal.reason || error === work.signal.reason) return;
+        if (error === signal.reason || error === context.signal.reason) return;
         const isExpected = error instanceof ArchiveError || error instanceof ShardError ||
           error instanceof StorageError;
         if (!isExpected) throw error;
@@ -150,57 +147,55 @@ export class PendingShipping {
       if (signal.aborted) return;
       const isHurried = failureCount === 0 && this.#wanted > this.#covered;
       const pauseMs = Math.min(nextMs - clock.monotonicMs(), isHurried ? hurriedPauseMs : Infinity);
-      this.#resting = new AbortController();
-      await pause(Math.max(1, pauseMs), { clock, signal: this.#resting.signal });
+      this.#wakeUp = new AbortController();
+      await pause(Math.max(1, pauseMs), { clock, signal: this.#wakeUp.signal });
     }
   }
 
-  /** Determines the base, and returns the folder of the log. */
+  /** Compares the timeline with the cluster to find the base. Returns the folder of the new log. */
   async #open(): Promise<string> {
-    const { work, position: from } = this.#config;
+    const { context, position: from } = this.#config;
     const store = this.#store;
-    const prefix = `${work.folder}log/`;
-    const objects = await store.list(prefix, { after: prefix + versionName(from) });
-    const segments = segmentsIn(objects.map(({ name }) => name)).filter(({ to }) => to > from);
+    const segments = await listLogAfter({ ...context, store }, from);
     const awaitClosed = (version: number): Promise<void> =>
-      unlessAborted(this.#stopping.signal, () => work.awaitClosed(version));
-    const found = await compareLog({ ...work, store, awaitClosed }, { segments, from });
-    this.#hasDiverged = typeof found !== "number";
-    this.#base = typeof found === "number" ? found : from;
-    const currentVersion = await unlessAborted(this.#stopping.signal, work.currentVersion);
-    this.#start = Math.max(currentVersion, work.replica.versionNow);
-    const id = work.random.bytes(4).toHex();
+      unlessAborted(this.#stopping.signal, () => context.awaitClosed(version));
+    const endOrDifference = await compareLog({ ...context, store, awaitClosed }, {
+      segments,
+      from,
+    });
+    this.#hasDiverged = typeof endOrDifference !== "number";
+    this.#base = typeof endOrDifference === "number" ? endOrDifference : from;
+    const currentVersion = await unlessAborted(this.#stopping.signal, context.currentVersion);
+    this.#start = Math.max(currentVersion, context.replica.versionNow);
+    const id = context.random.bytes(4).toHex();
     this.#name = `${versionName(this.#start)}-${versionName(this.#base)}-${id}`;
-    return `${work.folder}pending/${this.#name}/`;
+    return `${context.folder}pending/${this.#name}/`;
   }
 
-  /** Writes the next piece, if one is due. Returns true if more is waiting. */
+  /** Writes the next segment, if one is due. Returns true if more is waiting. */
   async #shipNext(folder: string): Promise<boolean> {
-    const { work, configuration, encode } = this.#config;
+    const { context, configuration, source } = this.#config;
     await configuration.writeRevocations(this.#store);
-    await this.#offsets.write(this.#store, { folder, samples: work.offsets?.samples() ?? [] });
+    await this.#offsets.write(this.#store, { folder, samples: context.offsets?.samples() ?? [] });
     const after = this.#ends.at(-1) ?? this.#base;
     const isDue = this.#wanted > this.#covered || configuration.has(after, Infinity) ||
-      work.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
-    const through = await this.#closed(isDue ? Math.max(after, this.#wanted) : undefined);
+      context.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
+    const wanted = isDue ? Math.max(after, this.#wanted) : undefined;
+    const through = await unlessAborted(this.#stopping.signal, () => source.closeVersion(wanted));
     if (through <= after) return false;
-    const part = await readLog({ ...work, owner: work.target }, { after, through });
+    const part = await source.read({ after, through });
     if (part === undefined || part.through === after) return false;
     const span = { from: after, to: part.through };
     if (!isEmptyPart(part) || isDue) {
-      // Its checksums are those of a piece of the timeline, which is how readers see it.
-      const bytes = await encode({ ...span, folder: work.folder, job: undefined }, part);
+      // Readers treat it as a segment of the timeline, so it is encoded under that name.
+      const { bytes } = await source.encode(part, after);
       await configuration.write(this.#store, { ...span, folder });
       this.#attempted = span.to;
       await this.#store.put(`${folder}${versionName(span.to)}-${versionName(after)}.sst`, bytes);
       this.#ends.push(span.to);
-      this.#writtenAtMs = work.clock.monotonicMs();
+      this.#writtenAtMs = context.clock.monotonicMs();
     }
     this.#covered = span.to;
     return span.to < through;
-  }
-
-  #closed(wanted: number | undefined): Promise<number> {
-    return unlessAborted(this.#stopping.signal, () => this.#config.closed(wanted));
   }
 }

@@ -1,91 +1,91 @@
 /**
- * The schedule of an archive: the job that is due next.
+ * Decides which jobs are due on an archive, in this order of priority:
  *
- * | job                                  | due                                                                  |
- * | ------------------------------------ | -------------------------------------------------------------------- |
- * | full backup                          | while none leads to now, see `archive_jobs.ts`; by its schedule      |
- * | reading back                         | once for each backup                                                 |
- * | `expire`                             | after that                                                           |
- * | incremental and differential backups | by their schedules; a larger backup takes the place of a smaller one |
- * | gathering                            | each hour, or once the log has grown by 32 MiB                       |
- * | drill                                | by its schedule                                                      |
+ * | Job               | Due                                                                     |
+ * | ----------------- | ----------------------------------------------------------------------- |
+ * | Base backup       | If the timeline has none, or the newest writes cannot be restored       |
+ * | Verification      | Once for each backup                                                    |
+ * | Expiry            | After a verification, or a change of the policy                         |
+ * | Scheduled backup  | By the policy. A larger kind of backup also counts for the smaller ones |
+ * | Log consolidation | Every hour, or after 32 MiB of log                                      |
+ * | Drill             | By the policy                                                           |
  *
- * Earlier jobs are known from the archive, and the time is that of versions. So the schedule moves with the
- * archiver, no jump of a clock disturbs it, and what was due while all nodes were down runs once.
+ * Earlier runs are known from the archive, and all times are cluster times. The schedule therefore survives a change of
+ * archiver and a jump of the wall clock, and a job that was missed during a downtime runs once.
  *
  * @module
  */
 
-/** Returns the first due time after a moment, in milliseconds since the Unix epoch; undefined for never. */
+/** Returns the first scheduled time after another, in milliseconds since the Unix epoch; undefined for never. */
 export type NextTime = (afterMs: number) => number | undefined;
 
-/** The schedule of an archive. A job without a time runs by hand only. */
+/** A backup policy with parsed schedules. A job without one runs only on request. */
 export interface BackupSchedule {
   readonly full?: NextTime;
   readonly incremental?: NextTime;
   readonly differential?: NextTime;
   readonly drill?: NextTime;
-  /** The span before the newest moment in the archive that can always be restored. */
-  readonly keepMs: number;
-  /** Full backups that are kept at least. */
+  /** The recovery window; null if it is unknown. */
+  readonly keepMs: number | null;
+  /** The minimum number of base backups to keep. */
   readonly keepFullCount: number;
-  /** Bytes that a full backup reads a second at most; 0 for no limit. */
+  /** The read limit of a base backup; 0 for none. */
   readonly bytesPerSecond: number;
 }
 
 /** Kinds of backups, from the smallest to the largest. */
 const backupKinds = ["incremental", "differential", "full"] as const;
 
-/** Jobs on an archive. `verify` reads a backup back. */
+/** The kinds of jobs, as named in metrics and logs. `gather` is log consolidation. */
 export const jobKinds = [...backupKinds, "verify", "expire", "gather", "drill"] as const;
 
 /** One of {@linkcode jobKinds}. */
 export type JobKind = typeof jobKinds[number];
 
-/** Facts by which the next job is chosen. Times are those of versions, in milliseconds. */
+/** The state of a timeline, from which the due jobs follow. */
 export interface ScheduleFacts {
   readonly nowMs: number;
-  /** A full backup, and the log behind it, lead to now. */
+  /** True if the newest archived writes can be restored. */
   readonly isProtected: boolean;
-  /** Those that can be used. */
+  /** The complete backups that are not known to be corrupt. */
   readonly backups: readonly {
     readonly kind: typeof backupKinds[number];
     readonly atMs: number;
     readonly isVerified: boolean;
   }[];
-  /** A backup was read back, and nothing has expired since. */
+  /** True if a backup was verified, or the policy has changed, since the last expiry. */
   readonly isExpireDue: boolean;
   readonly consolidatedAtMs: number;
-  /** Bytes of the log that were put since. */
+  /** The bytes of log uploaded since the last consolidation. */
   readonly unconsolidatedBytes: number;
   /** The last drill, if there was one. */
   readonly drilledAtMs: number | undefined;
 }
 
-/** Least time from a full backup to one behind a gap. An old listing may hide the first for a minute. */
-export const gapPauseMsMin = 120_000;
+/** The least time between a base backup and another that repairs a gap. A stale listing may hide the first. */
+export const repairPauseMsMin = 120_000;
 
 const hourMs = 3_600_000;
-const gatheredBytesMax = 32 * 1_048_576;
+const unconsolidatedBytesMax = 32 * 1_048_576;
 
-/** Returns the jobs that are due, the first one first. */
+/** Returns the jobs that are due, the most urgent first. */
 export function dueJobs(schedule: BackupSchedule, facts: ScheduleFacts): JobKind[] {
   const { nowMs, backups, consolidatedAtMs, unconsolidatedBytes } = facts;
-  const lastOf = (kinds: readonly string[]) =>
+  const lastBackupMs = (kinds: readonly string[]) =>
     Math.max(...backups.filter(({ kind }) => kinds.includes(kind)).map(({ atMs }) => atMs));
-  const fullAtMs = lastOf(["full"]);
+  const fullAtMs = lastBackupMs(["full"]);
   if (fullAtMs === -Infinity) return ["full"];
   const isDue = (next: NextTime | undefined, lastMs: number) =>
     (next?.(lastMs) ?? Infinity) <= nowMs;
   const due: JobKind[] = [];
-  if (!facts.isProtected && nowMs - fullAtMs >= gapPauseMsMin) due.push("full");
+  if (!facts.isProtected && nowMs - fullAtMs >= repairPauseMsMin) due.push("full");
   if (backups.some(({ isVerified }) => !isVerified)) due.push("verify");
   if (facts.isExpireDue) due.push("expire");
-  const scheduled = backupKinds.findLast((kind, place) =>
-    isDue(schedule[kind], lastOf(backupKinds.slice(place)))
+  const scheduled = backupKinds.findLast((kind, index) =>
+    isDue(schedule[kind], lastBackupMs(backupKinds.slice(index)))
   );
   if (scheduled !== undefined) due.push(scheduled);
-  const isLarge = unconsolidatedBytes >= gatheredBytesMax;
+  const isLarge = unconsolidatedBytes >= unconsolidatedBytesMax;
   if (isLarge || nowMs - consolidatedAtMs >= hourMs) due.push("gather");
   if (isDue(schedule.drill, facts.drilledAtMs ?? fullAtMs)) due.push("drill");
   return due;

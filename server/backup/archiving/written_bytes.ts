@@ -1,5 +1,7 @@
 /**
- * The bytes that were written since a version, as this node has seen it since its start.
+ * Estimates the bytes written since a version, which is the backlog of an archive or a link at that position.
+ *
+ * It samples the size of the Raft log's writes against the newest version, and knows nothing from before the node started.
  *
  * @module
  */
@@ -8,7 +10,7 @@
 export interface WrittenSources {
   /** Returns the bytes written to the log of this node since its start. */
   totalBytes(): number;
-  /** Returns the newest version here. */
+  /** Returns the newest applied version. */
   newestVersion(): number;
 }
 
@@ -19,7 +21,7 @@ interface Sample {
 
 const sampleCountMax = 1_024;
 
-/** Remembers how many bytes were written by which version. */
+/** A bounded series of samples. */
 export class WrittenBytes {
   readonly #sources: WrittenSources;
   #samples: Sample[] = [];
@@ -29,14 +31,14 @@ export class WrittenBytes {
     this.sample();
   }
 
-  /** Takes note of the present. The more often that is done, the closer are the answers. */
+  /** Takes a sample. Frequent samples make the estimates more accurate. */
   sample(): void {
     const version = this.#sources.newestVersion();
     if (version === this.#samples.at(-1)?.version) return;
     this.#samples.push({ version, totalBytes: this.#sources.totalBytes() });
-    // The older they are, the less do they have to be close.
+    // Dropping every second sample leaves the recent ones densest.
     if (this.#samples.length > sampleCountMax) {
-      this.#samples = this.#samples.filter((_, place) => place % 2 === 0);
+      this.#samples = this.#samples.filter((_, index) => index % 2 === 0);
     }
   }
 

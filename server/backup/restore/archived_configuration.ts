@@ -24,6 +24,7 @@ import {
   type MadeToken,
   nothingImported,
 } from "../../../sharding/backup/mod.ts";
+import { inheritedSettings } from "../policy/inheritance.ts";
 
 /** The recovery target whose configuration is read. */
 export interface ConfigurationRequest {
@@ -106,13 +107,13 @@ export async function readConfiguration(
       ...tokenReport(existed.filter(({ id }) => hasEnded(id)), "revoked or replaced since"),
       ...tokenReport(issuedLater, "issued after that time"),
     ];
-  const { settings, quotas } = then ?? nothingImported;
+  const { quotas } = then ?? nothingImported;
   // A feature stays in use for good, so the newest snapshot has all of them.
   const used = (newest ?? then)?.features;
   const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
   const namingKey = (newest ?? then)?.namingKey;
   return {
-    settings,
+    settings: inheritedSettings(then, newest),
     quotas,
     ...features.length > 0 && { features },
     ...isNamingKey(namingKey) && { namingKey },

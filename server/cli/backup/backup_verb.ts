@@ -21,6 +21,7 @@ import {
   withArchive,
   withTarget,
 } from "./archive_options.ts";
+import { defineBackupPolicy } from "./backup_policy_verb.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
@@ -69,6 +70,7 @@ export function defineBackup(command: Command, io: CliIo): void {
     making.action((options: TargetOptions) => runMaking(io, type, options));
   }
   addUpkeep(command, io);
+  defineBackupPolicy(command.command("policy"), io);
 }
 
 function addReading(command: Command, io: CliIo): void {
@@ -111,7 +113,7 @@ function addUpkeep(command: Command, io: CliIo): void {
   const expire = command
     .command("expire")
     .description("delete backups and log segments older than the retention period")
-    .option("--keep <duration>", "retention period (default: the server's --backup-keep)", duration)
+    .option("--keep <duration>", "retention period (default: the backup policy's)", duration)
     .option(
       "--keep-full <n>",
       "minimum number of full backups to keep, regardless of age",

@@ -70,6 +70,8 @@ export function narrowestCommand(
   const hasFronts = config.word("httpWorkers") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
+  // Without --archive, a promoted standby archives where it followed.
+  const adopted = archives.length === 0 ? foldersOf(places) : [];
   // A standby records its position and its promotion there.
   const records = foldersOf(places).flatMap((
     folder,
@@ -103,7 +105,7 @@ export function narrowestCommand(
       ? "--allow-net"
       : allow("net", [...addresses, ...buckets, ...chain?.net ?? []]),
     allow("read", outermost(read)),
-    allow("write", outermost([...written, ...records])),
+    allow("write", outermost([...written, ...adopted, ...records])),
     // All of ours: a variable that may not be read would be ignored without a word.
     allow("env", [
       "ANKYLO_*",

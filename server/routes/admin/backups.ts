@@ -12,6 +12,7 @@ import {
 } from "../../node/mod.ts";
 import { archiveTasks, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
 import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
+import type { KeepTerms } from "../../config/archive_settings.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Archivers } from "../../forwarding/archivers.ts";
@@ -94,7 +95,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       problems: ["not_found", "no_leader"],
       handle: (exchange, { type, target, ...given }) =>
         archivers.answer(exchange, target, (archive) => {
-          const { node, clock, config } = exchange.context;
+          const { node, clock } = exchange.context;
           const { archives } = node;
           const parameters = { type, target: archive.target };
           const making = makings.find((known) => known === type);
@@ -107,7 +108,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
             });
           }
           const store = storeOf(exchange.context, archive);
-          const terms = config.archiveTerms[archive.target];
           const task = type as typeof archiveTasks[number];
           return jobs.start(exchange, {
             kind: "backup",
@@ -121,7 +121,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 clock,
                 past,
                 source: archives.source,
-                terms,
+                terms: task === "expire" ? await keepTermsOf(exchange, archive) : undefined,
                 onProgress,
                 scratch,
               };
@@ -210,6 +210,15 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         }),
     }),
   ]);
+}
+
+/** Returns the limits that the backup policy sets for a manual expiry. */
+async function keepTermsOf(
+  { context, deadlineMs }: { readonly context: AppContext; readonly deadlineMs: number },
+  { target }: ArchiveState,
+): Promise<KeepTerms> {
+  const { values } = await context.node.archives.policy(target, { deadlineMs });
+  return { keepMs: values.keepMs ?? undefined, keepFullCount: values.keepFullCount };
 }
 
 /** Returns the result of a job with times in the place of versions. */

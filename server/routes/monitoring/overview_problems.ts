@@ -32,6 +32,7 @@ export const problemCodes = [
   "replicas_differ",
   "certificate_expired",
   "switchover_unfinished",
+  "not_archiving",
   "disk_full",
   "switched_over",
   "node_silent",

@@ -1,11 +1,10 @@
 /**
- * The state of the archives in the meta group: how far each has the log, and which node works for it.
+ * The replicated state of each archive: its timeline, its position, its backup policy and its archiver.
  *
- * No horizon passes the least `position` (`archive_positions.ts`). So whatever an archive still lacks is there
- * until somebody ships it, whoever that is.
+ * VACUUM never passes the lowest position (`archive_positions.ts`), so any node can still ship what an archive lacks.
  *
- * A change names the state that its author knew, by epoch and past. If another node has changed either, it does
- * nothing. So the word of an archiver ends when the next one claims its place.
+ * A change is a compare-and-set on the epoch and the timeline, so an archiver's changes end with the next claim. All
+ * releases preserve fields that they do not know.
  *
  * @module
  */
@@ -16,34 +15,65 @@ import type { TimelineParent } from "../../../storage/mod.ts";
 export interface ArchiveState {
   /** Its URL without secrets and parameters. */
   readonly target: string;
-  /** The folder in the repository, without "/": one past of this cluster. */
+  /** The name of the current timeline. */
   readonly past: string;
-  /** The beginning of this past. */
+  /** When and why the timeline began. */
   readonly began: PastBeginning;
-  /** The last past that the store was told of. One that does not know it is another store. */
+  /** A timeline that the archive is known to contain. A store without it is unmounted, or another one. */
   readonly knownPast?: string;
-  /** All up to this version is in the archive, but for gaps. */
+  /** The log is archived up to this version, except for gaps. */
   readonly position: number;
-  /**
-   * The archive was compared with the cluster and has got a piece since, and all nodes have not been down at once
-   * since.
-   */
+  /** False from a full restart until the archiver has ruled out a clone, compared the log and uploaded a segment. */
   readonly isCompared: boolean;
-  /** Set if a shard has lost its majority since this past began. It may have commits that the cluster lacks. */
+  /** Set if a shard has lost its majority during this timeline, which may then have commits that the cluster lacks. */
   readonly isAhead?: boolean;
-  /** The archiver: the node that works for it. */
+  /** The node that writes to the archive. */
   readonly archiverId: NodeId;
   /** Rises with each claim. */
   readonly epoch: number;
   /** The time of the last change. */
   readonly atMicros: number;
+  /** Absent until a node of release 0.5.0 or later has been the archiver. */
+  readonly policy?: StoredPolicy;
 }
 
-/** The reason for a past of its own, and the version at which it begins. */
+/** How long an archive keeps backups, and when it takes them. */
+export interface BackupPolicy {
+  /** The recovery window. Null if a predecessor's window is unknown: then nothing expires. */
+  readonly keepMs: number | null;
+  /** The minimum number of base backups to keep. */
+  readonly keepFullCount: number;
+  /** Cron expressions, or "never". */
+  readonly full: string;
+  readonly differential: string;
+  readonly incremental: string;
+  readonly drill: string;
+}
+
+export type PolicyField = keyof BackupPolicy;
+
+/** A policy as the meta group and the archive store it. */
+export interface StoredPolicy {
+  readonly inEffect: BackupPolicy;
+  /** The values of `ankylo backup policy set`, which override flags. */
+  readonly setByCommand: Partial<BackupPolicy>;
+}
+
+/** What a configuration snapshot tells a successor about backups. */
+export interface PolicyHandover {
+  /** The policy of the archive that contains the snapshot. */
+  readonly policy: StoredPolicy;
+  /** All archives of the cluster, beginning with that one. */
+  readonly archives: readonly { readonly target: string; readonly timeline: string }[];
+  /** The archiver's limits for old versions, by flag. They are compared, but not inherited. */
+  readonly historyLimits: Readonly<Record<string, number>>;
+}
+
+/** The first version of a timeline, and the reason for it. */
 export interface PastBeginning {
   readonly at: number;
   readonly reason: "new" | "commits_lost" | "cloned";
-  /** The past before, if there was one. */
+  /** The cluster's previous timeline, if it had one. */
   readonly origin?: string;
   /** Set if it began with a promotion. Known since version 17. */
   readonly parent?: TimelineParent;
@@ -52,7 +82,7 @@ export interface PastBeginning {
 /** A change of one archive. */
 export interface ArchiveChange {
   readonly target: string;
-  /** Those that the author knew: 0 and "" if there was no archive. */
+  /** The expected epoch and timeline: 0 and "" for a new archive. */
   readonly epoch: number;
   readonly past: string;
   /** The fields that change. Without them the archive is forgotten. */
@@ -71,7 +101,7 @@ export function withArchive(
   if (set === undefined) return others;
   // The first change sets every field.
   const changed = { ...known, ...set, target, atMicros } as ArchiveState;
-  // Only another past begins anew.
+  // Within a timeline, the position never falls.
   const isOlder = known !== undefined && known.past === changed.past &&
     known.position > changed.position;
   return [...others, isOlder ? { ...changed, position: known.position } : changed];

@@ -7,6 +7,7 @@
  * @module
  */
 import { accessLimits, type AccessState, type MadeToken, type Quota } from "./access_state.ts";
+import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
 
 /** The part of the meta state that is archived. */
@@ -18,6 +19,8 @@ export interface Configuration {
   readonly features?: readonly string[];
   /** See `MetaState`. Absent in archives of earlier releases. */
   readonly namingKey?: string;
+  /** Only in snapshots, since release 0.5.0. An import carries it as the setting `policyHandover`. */
+  readonly backupPolicy?: PolicyHandover;
 }
 
 /** The gated features that a cluster takes over with the data of an archive (`feature_table.ts`). */

@@ -237,6 +237,10 @@ export interface ClusterSettings {
   readonly splitWritesPerSecond?: number;
   /** Whether the leaders of the shards are on one node; absent for `auto`. */
   readonly leaderLayout?: typeof leaderLayouts[number];
+  /** Internal: the `PolicyHandover` for a new timeline. It is JSON text, because imports compare settings with `===`. */
+  readonly policyHandover?: string;
+  /** Internal: the `ArchiveLocation` that nodes without `--archive` write to, as JSON text; "" or absent for none. */
+  readonly adoptedArchive?: string;
 }
 
 /** The settings of a new cluster. Part of the initial replicated state, so every version must agree on them. */
@@ -327,7 +331,10 @@ export type AdminCommand =
   /** Makes a node take the leadership without the leader's consent. */
   | { readonly kind: "failover"; readonly to: string }
   | { readonly kind: "drain" | "undrain"; readonly name: string; readonly isEmptying?: boolean }
-  | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  | {
+    readonly kind: "set";
+    readonly settings: Partial<Omit<ClusterSettings, "policyHandover" | "adoptedArchive">>;
+  }
   /** Changes tokens or quotas, or keeps a seal of the audit. */
   | { readonly kind: "access"; readonly change: AccessChange }
   /** Begins to cut a shard in two, at a hash or in the middle. */

@@ -4,6 +4,7 @@
  * @module
  */
 import type { ArchiveAdmin, ArchiveState, ArchiveStatus } from "../../../server/node/mod.ts";
+import { defaultPolicy } from "../../../server/node/defaults.ts";
 import { noArchives } from "../../support/server/harness.ts";
 import { december, past, smallArchive } from "./archive_fixture.ts";
 
@@ -55,6 +56,8 @@ export async function smallArchives(work: Partial<ArchiveAdmin> = {}): Promise<A
     states: () => [archiveState()],
     status: (given) => given === target ? archiveStatus() : undefined,
     store: () => store,
+    policy: () =>
+      Promise.resolve({ values: { ...defaultPolicy, keepMs: null }, sources: {} as never }),
     ...work,
   });
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import type { ArchiveContext } from "../../../server/backup/archiving/archive_context.ts";
+import { Coverage } from "../../../server/backup/archiving/coverage.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
@@ -115,7 +116,7 @@ export class DrivenArchive {
   onPresent: () => void = () => {};
   /** Waited for before the log passes a version. */
   shipping: Promise<void> = Promise.resolve();
-  isProtected = true;
+  #coverage: Coverage | undefined;
   /** Events that were told. */
   readonly told: string[] = [];
   position = 0;
@@ -166,6 +167,8 @@ export class DrivenArchive {
   get work(): ArchiveContext {
     const { clock, disk, store, random, replicas, engines } = this;
     const { signal } = this.#abort;
+    const reportEvent: ArchiveContext["reportEvent"] = ({ kind, reason }) =>
+      void this.told.push(`${kind}: ${reason}`);
     return {
       target: "file:///archive",
       store,
@@ -186,7 +189,7 @@ export class DrivenArchive {
       cluster: { clusterId: "c", partition: { kind: "tag" } },
       shippedBytes: 0,
       signal,
-      state: () => ({ position: this.position }) as ArchiveState,
+      state: () => ({ position: this.position, began: {} }) as ArchiveState,
       currentVersion: () => {
         this.onPresent();
         return Promise.resolve(this.close());
@@ -206,8 +209,8 @@ export class DrivenArchive {
         await store.put(segmentName(segment), bytes);
         this.position = to;
       },
-      isProtected: () => Promise.resolve(this.isProtected),
-      reportEvent: ({ kind, reason }) => void this.told.push(`${kind}: ${reason}`),
+      coverage: this.#coverage ??= new Coverage({ clock, reportEvent }, this.position),
+      reportEvent,
     };
   }
 

@@ -240,7 +240,7 @@ export class StoppingCluster {
 
   async #open(name: string): Promise<void> {
     const { names, joiners, shardCount, replicaCount, archiving, older } = this.#layout;
-    const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+    const schedule = { keepMs: 1e9, keepFullCount: 1 };
     const archives = [...this.stores].map(([target, store]) => (
       { target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }
     ));

@@ -1,31 +1,37 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
 import { archiveWarnings, readArchives } from "../../../server/config/archive_settings.ts";
 import { readConfig } from "../../../server/config/config.ts";
+import { defaultPolicy } from "../../../server/node/defaults.ts";
 
 const read = (flags: Record<string, unknown>) => readArchives(readConfig({ flags }));
 /** A Wednesday, by the clock of this machine. */
 const wednesdayMs = new Date(2026, 11, 23, 12).getTime();
 const dayMs = 86_400_000;
 
-Deno.test("readArchives() backs up fully on Sundays, and what has changed on each day", () => {
+Deno.test("readArchives() leaves out defaults, but not a flag that has the default's value", () => {
   const [{ url, everyMs, backlogBytesMax, schedule }] = read({ archive: "file:///backup" });
-  deepEqual([url, everyMs, backlogBytesMax], ["file:///backup", 1_000, 8 * 2 ** 30]);
-  equal(schedule.full?.(wednesdayMs), new Date(2026, 11, 27, 3).getTime());
-  equal(schedule.incremental?.(wednesdayMs), new Date(2026, 11, 24, 3).getTime());
-  deepEqual([schedule.differential, schedule.drill], [undefined, undefined]);
-  equal(schedule.keepMs, 30 * dayMs);
+  deepEqual([url, everyMs, backlogBytesMax, schedule], ["file:///backup", 1_000, 8 * 2 ** 30, {}]);
+  deepEqual(read({ archive: "file:a", backupKeep: "30d" })[0].schedule, { keepMs: 30 * dayMs });
   deepEqual(read({}), []);
 });
 
-Deno.test("readArchives() takes the schedule of one archive from its URL, and leaves the rest there", () => {
+Deno.test("the default policy takes a full backup on Sundays, and an incremental one daily", () => {
+  const [{ nextTime }] = read({ archive: "file:///backup" });
+  equal(nextTime?.(defaultPolicy.full, wednesdayMs), new Date(2026, 11, 27, 3).getTime());
+  equal(nextTime?.(defaultPolicy.incremental, wednesdayMs), new Date(2026, 11, 24, 3).getTime());
+});
+
+Deno.test("readArchives() takes the policy of one archive from its URL, and leaves the rest there", () => {
   const other = "s3://shop/b?region=eu-1&keep=365d&keep_full=12&full=0+4+1+*+*&incremental=never";
   const [first, second] = read({ archive: ["file:///backup", other], backupKeep: "7d" });
-  equal(first.schedule.keepMs, 7 * dayMs);
+  deepEqual([first.schedule, first.urlParameters], [{ keepMs: 7 * dayMs }, {}]);
   equal(second.url, "s3://shop/b?region=eu-1");
-  equal(second.schedule.keepMs, 365 * dayMs);
-  deepEqual([first, second].map(({ schedule }) => schedule.keepFullCount), [1, 12]);
-  equal(second.schedule.full?.(wednesdayMs), new Date(2027, 0, 1, 4).getTime());
-  equal(second.schedule.incremental, undefined);
+  deepEqual(second.urlParameters, {
+    keepMs: 365 * dayMs,
+    keepFullCount: 12,
+    full: "0 4 1 * *",
+    incremental: "never",
+  });
 });
 
 Deno.test("readArchives() keeps the commas of a cron list in a URL", () => {
@@ -33,7 +39,7 @@ Deno.test("readArchives() keeps the commas of a cron list in a URL", () => {
     archive: "s3://a?incremental=0+3,15+*+*+MON,WED&endpoint=http://s,file:b?full=0+0+29+2+*",
   });
   deepEqual(archives.map(({ url }) => url), ["s3://a?endpoint=http%3A%2F%2Fs", "file:b"]);
-  equal(archives[0].schedule.incremental?.(wednesdayMs), new Date(2026, 11, 23, 15).getTime());
+  equal(archives[0].urlParameters?.incremental, "0 3,15 * * MON,WED");
 });
 
 Deno.test("Archive settings without an effect are accepted with a warning", () => {

@@ -22,6 +22,7 @@ import {
 } from "../../support/sharding/entry_building.ts";
 import { TokenNaming } from "../../../server/access/token_naming.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
+import type { MetaProposer } from "../../../sharding/backup/mod.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
 import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
@@ -532,6 +533,31 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     await expectProblem(cluster, "log_shipping", { repair: cluster.allow });
   },
 
+  async timeline_start() {
+    await using primary = await archiving();
+    const mount = new Mount(primary.archive);
+    await using promoted = await standbyOf(primary, mount);
+    await primary.run(5_000);
+    primary.kill("a");
+    mount.refused = /^put past/;
+    const promotion = promoted.node.standby?.promote({ deadlineMs: 1e9 });
+    ok((await primary.world.scheduler.until(Promise.resolve(promotion)))?.isDone);
+    const repair = () => mount.refused = undefined;
+    match(await expectProblem(promoted, "timeline_start", { repair }), /access denied/);
+  },
+
+  async backup_policy() {
+    await using cluster = await archiving();
+    const { node, scheduler } = cluster.member();
+    const archives = [target, "s3://yearly"].map((target) => ({ target, timeline: "t" }));
+    const settings = { autoReplaceAfterMs: 0, policyHandover: JSON.stringify({ archives }) };
+    const control = node.cluster as unknown as MetaProposer;
+    await scheduler.until(control.propose({ kind: "set", settings }, cluster.member().soon));
+    const repair = () =>
+      scheduler.until(node.archives.forget("s3://yearly", cluster.member().soon));
+    match(await expectProblem(cluster, "backup_policy", { repair }), /s3:..yearly/);
+  },
+
   async archive_survey() {
     await using cluster = await archiving();
     await cluster.backUp("drill");
@@ -551,7 +577,7 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     cluster.archive.refused = /^put (?!.*\/log\/)/;
     // The archive is surveyed after each job.
     await cluster.backUp("drill").catch(() => {});
-    await cluster.until(() => cluster.figures().brokenAt !== undefined, 200_000);
+    await cluster.until(() => !cluster.figures().isProtected, 200_000);
     await expectProblem(cluster, "archive_continuity", { repair: cluster.allow, clearMs: 600_000 });
   },
 

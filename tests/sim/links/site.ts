@@ -220,12 +220,7 @@ function newArchive(): ArchiveTarget {
     store: new FolderStore(new MemoryDisk(), "/archive"),
     everyMs: 1_000,
     backlogBytesMax: 2 ** 30,
-    schedule: {
-      full: hourly,
-      incremental: hourly,
-      keepMs: hourMs,
-      keepFullCount: 1,
-      bytesPerSecond: 0,
-    },
+    schedule: { keepMs: hourMs },
+    nextTime: (_cron, afterMs) => hourly(afterMs),
   };
 }

@@ -5,6 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { Node } from "../../../server/node/node.ts";
 import type { NodeConfig } from "../../../server/node/node_config.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
@@ -54,6 +55,9 @@ export interface SiteOptions {
   /** Set for a standby. */
   readonly delayMs?: number;
   readonly isArchiving?: boolean;
+  /** Its `--backup-*` flags. */
+  readonly backupFlags?: ArchiveTarget["schedule"];
+  readonly secondArchive?: ArchiveTarget;
   /** The archive that it writes, and the one that it follows; `archiveUrl` by default. */
   readonly archive?: string;
   readonly follow?: string;
@@ -163,11 +167,12 @@ export class Site {
       archiveEveryMs = 1_000,
       delayMs,
       isArchiving = true,
+      backupFlags: schedule = { keepMs: 1e9 },
+      secondArchive,
       archive: target = archiveUrl,
       follow = archiveUrl,
       ...options
     } = { ...this.#options, ...changed };
-    const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
     const archive = {
       target,
       store: this.#storeOf(target, name),
@@ -186,7 +191,7 @@ export class Site {
         { log: (_, event, fields) => trace(`  ${name} ${event} ${JSON.stringify(fields)}`) },
       ...machine === name ? { founders } : { machine, join: machine },
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
-      archives: isArchiving ? [archive] : [],
+      archives: isArchiving ? [archive].concat(secondArchive ?? []) : [],
       standby: {
         openArchive: (url) => {
           const past = url.startsWith(`${archiveUrl}/`)

@@ -95,6 +95,9 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
     run: nobody,
     archived: nobody,
     forget: nobody,
+    policy: nobody,
+    changePolicy: nobody,
+    prepareForPromotion: nobody,
     ...work,
   };
 }

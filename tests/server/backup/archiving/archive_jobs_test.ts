@@ -17,9 +17,11 @@ const every = (periodMs: number) => (afterMs: number) =>
   (Math.floor(afterMs / periodMs) + 1) * periodMs;
 const byHand: BackupSchedule = { keepMs: 2 * hourMs, keepFullCount: 1, bytesPerSecond: 0 };
 
+const policyOf = (schedule: BackupSchedule) => ({ schedule, confirm: () => Promise.resolve() });
+
 /** Follows a schedule until the test is over, however it ends. */
 function follow(driven: DrivenArchive, schedule: BackupSchedule): ArchiveJobs & AsyncDisposable {
-  const jobs = new ArchiveJobs(driven.work, schedule);
+  const jobs = new ArchiveJobs(driven.work, policyOf(schedule));
   jobs.start();
   const stop = () => {
     driven.stop();
@@ -70,7 +72,7 @@ Deno.test("ArchiveJobs makes a full backup at once, reads it back, and follows t
 Deno.test("ArchiveJobs.run() runs one job at a time, and one of a kind for all that ask", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");
-  const jobs = new ArchiveJobs(driven.work, byHand);
+  const jobs = new ArchiveJobs(driven.work, policyOf(byHand));
   const told: number[] = [];
   const first = jobs.run("full");
   const second = jobs.run("full", ({ doneBytes }) => void told.push(doneBytes));
@@ -122,7 +124,7 @@ Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later whi
   /** Returns the minutes, of virtual time, from a gap to the next full backup. */
   const gap = async () => {
     const [before, startedMs] = [fullCount(), clock.monotonicMs()];
-    driven.isProtected = false;
+    driven.work.coverage.recordGap({ from: driven.position, to: driven.position = driven.close() });
     await until(driven, () => fullCount() > before);
     return Math.floor((clock.monotonicMs() - startedMs) / 60_000);
   };
@@ -130,7 +132,6 @@ Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later whi
   const minutes = [];
   while (minutes.length < 7) minutes.push(await gap());
   deepEqual(minutes, [2, 4, 8, 16, 32, 60, 60]);
-  driven.isProtected = true;
   const calmMs = clock.monotonicMs() + 2 * hourMs;
   await until(driven, () => clock.monotonicMs() >= calmMs);
   ok(await gap() <= 1);
@@ -140,7 +141,7 @@ Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later whi
 Deno.test("ArchiveJobs makes a full backup where an incremental one is not possible", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");
-  const jobs = new ArchiveJobs(driven.work, byHand);
+  const jobs = new ArchiveJobs(driven.work, policyOf(byHand));
   const made = await jobs.run("incremental") as { kind: string; reason: string };
   equal(made.kind, "full");
   match(made.reason, /no full backup/);
@@ -152,7 +153,7 @@ Deno.test("ArchiveJobs makes a full backup where an incremental one is not possi
 Deno.test("ArchiveJobs does not trust a backup that it cannot read back", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");
-  await new ArchiveJobs(driven.work, byHand).run("full");
+  await new ArchiveJobs(driven.work, policyOf(byHand)).run("full");
   const name = driven.store.names.find((name) => name.endsWith(".sst")) ?? "";
   const bytes = await driven.store.get(name);
   bytes?.fill(0xff, 20, 30);
@@ -176,7 +177,7 @@ Deno.test("ArchiveJobs.stop() ends what runs, and what waits", async () => {
         const { signal } = driven.work;
         signal.addEventListener("abort", () => reject(signal.reason));
       }),
-  }, byHand);
+  }, policyOf(byHand));
   jobs.start();
   const drill = jobs.run("drill");
   const refused = rejects(drill);
@@ -291,7 +292,7 @@ Deno.test("ArchiveJobs makes a full backup behind a lost piece of the log, but n
     await using driven = await DrivenArchive.open();
     const { store, work, clock } = driven;
     driven.write("a");
-    await new ArchiveJobs(work, byHand).run("full");
+    await new ArchiveJobs(work, policyOf(byHand)).run("full");
     for (const salt of ["b", "c"]) {
       driven.write(salt);
       await work.archived(await work.currentVersion());
@@ -306,7 +307,7 @@ Deno.test("ArchiveJobs makes a full backup behind a lost piece of the log, but n
     await until(driven, () => clock.monotonicMs() - startedMs > 3 * hourMs);
     const count = Number(isLost);
     deepEqual([jobs.statistics.jobs.full.successCount, driven.told.length], [count, count]);
-    equal(jobs.statistics.brokenAt, undefined);
+    equal(work.coverage.isProtected, true);
   }
 });
 

@@ -1,4 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { ArchiveClaim } from "../../../../server/backup/archiving/archive_claim.ts";
+import { initialPolicy } from "../../../../server/backup/policy/inheritance.ts";
+import { emptyMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
 import { LogShipping } from "../../../../server/backup/archiving/log_shipping.ts";
 import type { WrittenBytes } from "../../../../server/backup/archiving/written_bytes.ts";
 import type { ArchiveState } from "../../../../sharding/cluster/state/archive_state.ts";
@@ -377,7 +380,6 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
     },
   } as Engine;
   const { replica } = leader;
-  const end = new AbortController();
   const state: ArchiveState = {
     target,
     past: "p",
@@ -391,10 +393,20 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
   const changes: Partial<ArchiveState>[] = [];
   const store = new TestStore();
   const settled = replica.lastVersion + 7;
+  const claim = new ArchiveClaim({
+    clock,
+    control: {
+      propose(command) {
+        if (command.kind === "archive") changes.push(command.change.set ?? {});
+        return Promise.resolve({ isDone: true });
+      },
+    },
+  }, state);
+  const end = { abort: (reason?: Error) => claim.end(reason) };
   const shipping = new LogShipping({
     retryScope: () => ({ id: "0123456789abcdef" }),
-    archive: { target, store, everyMs: 1_000, backlogBytesMax: 1_000 },
-    work: {
+    archive: { everyMs: 1_000, backlogBytesMax: 1_000 },
+    context: {
       target,
       store,
       folder: "p/",
@@ -406,21 +418,22 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
       replica,
       shards: () => [{ groupId: 2, group: { isLeader: true }, engine, replica }],
       cluster: { clusterId: "c", partition: { kind: "tag" } },
-      signal: end.signal,
+      signal: claim.signal,
       currentVersion: () => Promise.resolve(settled),
       awaitClosed: () => Promise.resolve(),
       reportEvent: () => {},
     },
-    state,
-    isNew: true,
-    lastWindow: 0,
-    written: { since: backlogBytes, sample: () => {} } as unknown as WrittenBytes,
-    freeBytes: () => Infinity,
-    change: (known, set) => {
-      changes.push(set);
-      return Promise.resolve({ ...known, ...set });
+    claim,
+    policy: {
+      isLoaded: true,
+      load: () => Promise.resolve(),
+      handover: { policy: initialPolicy, archives: [], historyLimits: {} },
     },
-    compared: () => {},
+    machine: { state: emptyMetaState },
+    isNew: true,
+    startupVersionMax: 0,
+    written: { since: backlogBytes, sample: () => {} } as unknown as WrittenBytes,
+    onVerified: () => {},
   });
   return { shipping, scheduler, store, leader, end, changes, settled };
 }
@@ -488,5 +501,17 @@ Deno.test("LogShipping.archived() rejects once the work is over: a job that wait
   shipping.archived(settled + 1).catch((error) => told = error);
   await scheduler.run(1);
   equal(told, reason);
+  await running;
+});
+
+Deno.test("LogShipping gives up a call that hangs, and repeats it", async () => {
+  const { shipping, scheduler, store, end } = shippingAlone({});
+  store.isStalled = true;
+  const running = shipping.run().catch(() => {});
+  await scheduler.run(110_000);
+  store.isStalled = false;
+  await scheduler.run(20_000);
+  deepEqual([shipping.statistics.phase, shipping.statistics.failedCount], ["shipping", 1]);
+  end.abort();
   await running;
 });

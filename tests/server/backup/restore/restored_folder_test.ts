@@ -537,7 +537,7 @@ for (const shardCount of [1, 3]) {
     // Versions begin a second above now: the time would be ahead.
     await scheduler.run(1_000);
     const store = new TestStore(archive.store);
-    const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+    const schedule = { keepMs: 1e9, keepFullCount: 1 };
     const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
     const open = (name: string, image?: DiskImage, join?: string) =>
       scheduler.until(SimMember.open(world, name, image, { archives, join }));

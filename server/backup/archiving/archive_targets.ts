@@ -1,0 +1,102 @@
+/**
+ * The archives that this node writes to: those of `--archive`, or else the one that its cluster has adopted.
+ *
+ * A standby without `--archive` adopts the archive that it followed when it is promoted, so that a failover does not
+ * end the backups. The adoption is a cluster setting, and lasts until `ankylo archive forget` or a demotion.
+ *
+ * @module
+ */
+import type { ObjectStore } from "../../../storage/mod.ts";
+import type { ClusterState } from "../../../sharding/backup/mod.ts";
+import { lazyStore } from "../abortable_store.ts";
+import { backlogBytesDefault } from "../policy/backup_policy.ts";
+import type { ArchiveSettings, ArchiveTarget } from "./archive_context.ts";
+
+/** Dependencies of {@linkcode ArchiveTargets}. */
+export interface TargetsConfig {
+  readonly machine: ClusterState;
+  /** The archives of `--archive`. */
+  readonly targets: readonly ArchiveTarget[];
+  /** This node's settings for an adopted archive. */
+  readonly archiveSettings?: ArchiveSettings;
+  /** Opens a store without contacting it. Absent on a node that holds no data. */
+  openArchive?(url: string): Promise<Partial<ArchiveLocation> & { readonly store: ObjectStore }>;
+}
+
+/** The value of the setting `adoptedArchive`, as JSON. */
+export type ArchiveLocation = Required<Pick<ArchiveTarget, "target" | "url">>;
+
+const defaultSettings: ArchiveSettings = {
+  everyMs: 1_000,
+  backlogBytesMax: backlogBytesDefault,
+  schedule: {},
+};
+
+/** A live view: it changes with the cluster's settings. */
+export class ArchiveTargets {
+  readonly #config: TargetsConfig;
+  /** Keeps one store open for as long as the setting is unchanged. */
+  #cache: { readonly setting?: string; readonly archives: readonly ArchiveTarget[] } = {
+    archives: [],
+  };
+
+  constructor(config: TargetsConfig) {
+    this.#config = config;
+  }
+
+  get all(): readonly ArchiveTarget[] {
+    const { targets, machine } = this.#config;
+    if (targets.length > 0) return targets;
+    const setting = machine.state.settings.adoptedArchive;
+    if (setting !== this.#cache.setting) {
+      this.#cache = { setting, archives: this.adopted ? this.#open(this.adopted) : [] };
+    }
+    return this.#cache.archives;
+  }
+
+  /** The archive that the cluster has adopted, even if this node has `--archive`. */
+  get adopted(): ArchiveLocation | undefined {
+    const setting = this.#config.machine.state.settings.adoptedArchive;
+    return setting ? JSON.parse(setting) : undefined;
+  }
+
+  /** Of two URLs with the same target, the last one counts. */
+  get(target: string): ArchiveTarget | undefined {
+    return this.all.findLast((archive) => archive.target === target);
+  }
+
+  /** Returns the archives that this node would write to if its cluster were promoted. */
+  async afterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]> {
+    const { targets } = this.#config;
+    return targets.length > 0 ? targets : this.#open(await this.locate(followedUrl));
+  }
+
+  /** Tells whether the cluster followed an archive before its promotion. */
+  async wasFollowed(target: string): Promise<boolean> {
+    const url = this.#config.machine.state.standby?.from;
+    return url !== undefined && (await this.locate(url)).target === target;
+  }
+
+  /** Normalizes a URL. It never rejects, because missing credentials must not prevent a failover. */
+  async locate(given: string): Promise<ArchiveLocation> {
+    const asGiven = { target: given.split("?")[0], url: given };
+    try {
+      const { target, url } = { ...asGiven, ...await this.#config.openArchive?.(given) };
+      return { target, url };
+    } catch {
+      return asGiven;
+    }
+  }
+
+  /** A failure to open the store is reported by its calls, like any other outage. */
+  #open(location: ArchiveLocation): ArchiveTarget[] {
+    const { openArchive, archiveSettings = defaultSettings } = this.#config;
+    if (openArchive === undefined) return [];
+    // The opened store replaces the wrapper, which hides its encryption keys and its clock.
+    const open = async (): Promise<ObjectStore> =>
+      archive.store = (await openArchive(location.url)).store;
+    const archive = { ...archiveSettings, ...location, store: lazyStore(open) };
+    open().catch(() => {});
+    return [archive];
+  }
+}

@@ -1,0 +1,151 @@
+/**
+ * Runs the jobs of an archive one at a time, and keeps the record of each kind: its counts, its last failure, and how
+ * long the scheduler must wait before running it again.
+ *
+ * @module
+ */
+import type { JobState } from "../../../storage/env/mod.ts";
+import { ShardError } from "../../../sharding/backup/mod.ts";
+import { eventOf } from "../archive_event.ts";
+import type { JobCounts, JobProgress, JobStatistics } from "./archive_admin.ts";
+import type { TimelineContext } from "./archive_context.ts";
+import { type JobKind, jobKinds } from "./schedule.ts";
+
+export type ProgressListener = (progress: JobProgress) => void;
+
+/** Does the work of a job, and returns its result as plain data. */
+type Execute = (kind: JobKind, onProgress: ProgressListener) => Promise<object>;
+
+interface JobRecord {
+  counts: JobCounts;
+  /** The scheduler does not start the job before this time. An operator can. */
+  notBeforeMs: number;
+  /** Set from a failed run until a successful one. */
+  failure?: { readonly reason: string; readonly backoffMs: number };
+  /** Set while a run is queued or in progress. */
+  run?: { readonly result: Promise<object>; readonly listeners: ProgressListener[] };
+}
+
+const minuteMs = 60_000;
+/** An election or a shard move is over within seconds. */
+const shardBackoffMs = 5_000;
+const backoffMsMax = 60 * minuteMs;
+/** Otherwise a store that corrupts every backup would cause one base backup after another. */
+const baseBackupIntervalMsMin = 30 * minuteMs;
+
+const titles: Readonly<Record<JobKind, string>> = {
+  full: "the full backup",
+  incremental: "the incremental backup",
+  differential: "the differential backup",
+  verify: "backup verification",
+  expire: "deleting old backups",
+  gather: "merging archive segments",
+  drill: "the test restore",
+};
+
+/** The job queue of one timeline. */
+export class JobQueue {
+  readonly #context: TimelineContext;
+  readonly #execute: Execute;
+  readonly #records = byKind((): JobRecord => ({
+    counts: { successCount: 0, failureCount: 0 },
+    notBeforeMs: 0,
+  }));
+  #drained: Promise<unknown> = Promise.resolve();
+  #running: JobStatistics["job"];
+
+  constructor(context: TimelineContext, execute: Execute) {
+    this.#context = context;
+    this.#execute = execute;
+  }
+
+  /** Resolves once the jobs queued so far have ended. Never rejects. */
+  get drained(): Promise<unknown> {
+    return this.#drained;
+  }
+
+  get statistics(): Pick<JobStatistics, "job" | "jobs"> {
+    return { job: this.#running, jobs: byKind((kind) => this.#records[kind].counts) };
+  }
+
+  stateOf(kind: JobKind): JobState {
+    const job = this.#running;
+    const position = job?.kind === kind ? `${job.startedAtMs} ${job.doneBytes}` : undefined;
+    return { failure: this.#records[kind].failure?.reason, position };
+  }
+
+  /** Returns the time until the scheduler may run a job. It is 0 or less if it may now. */
+  waitMs(kind: JobKind): number {
+    return this.#records[kind].notBeforeMs - this.#context.clock.monotonicMs();
+  }
+
+  clearFailure(kind: JobKind): void {
+    this.#records[kind].failure = undefined;
+  }
+
+  /** Queues a job, or joins one of the same kind that is queued or running. */
+  run(kind: JobKind, onProgress?: ProgressListener): Promise<object> {
+    const record = this.#records[kind];
+    if (record.run === undefined) {
+      record.run = { result: this.#drained.then(() => this.#runNow(kind)), listeners: [] };
+      this.#drained = record.run.result.catch(() => {});
+    }
+    if (onProgress !== undefined) record.run.listeners.push(onProgress);
+    return record.run.result;
+  }
+
+  async #runNow(kind: JobKind): Promise<object> {
+    const { clock, logger, signal } = this.#context;
+    const record = this.#records[kind];
+    const startedMs = clock.monotonicMs();
+    const startedAtMs = Math.floor(clock.wallMicros() / 1_000);
+    const onProgress: ProgressListener = (progress) => {
+      this.#running = { kind, startedAtMs, ...progress };
+      for (const listener of record.run?.listeners ?? []) listener(progress);
+    };
+    onProgress({ doneBytes: 0, totalBytes: 0 });
+    try {
+      signal.throwIfAborted();
+      const result = await this.#execute(kind, onProgress);
+      const tookMs = Math.round(clock.monotonicMs() - startedMs);
+      record.counts = {
+        ...record.counts,
+        successCount: record.counts.successCount + 1,
+        lastAtMs: Math.floor(clock.wallMicros() / 1_000),
+        lastTookMs: tookMs,
+        lastSizeBytes: "sizeBytes" in result ? Number(result.sizeBytes) : undefined,
+      };
+      record.failure = undefined;
+      record.notBeforeMs = clock.monotonicMs() +
+        (kind === "full" ? baseBackupIntervalMsMin : minuteMs);
+      logger.log("info", "archive_job_done", { kind, tookMs });
+      return result;
+    } catch (error) {
+      if (!signal.aborted) this.#recordFailure(kind, error);
+      throw error;
+    } finally {
+      this.#running = undefined;
+      record.run = undefined;
+    }
+  }
+
+  /** Backs off exponentially. Only the first failure of a series becomes an event. */
+  #recordFailure(kind: JobKind, error: unknown): void {
+    const { clock, logger, reportEvent } = this.#context;
+    const record = this.#records[kind];
+    const reason = error instanceof Error ? error.message : String(error);
+    const previous = record.failure;
+    const firstBackoffMs = error instanceof ShardError ? shardBackoffMs : minuteMs;
+    const backoffMs = previous ? Math.min(2 * previous.backoffMs, backoffMsMax) : firstBackoffMs;
+    record.counts = { ...record.counts, failureCount: record.counts.failureCount + 1 };
+    record.failure = { reason, backoffMs };
+    record.notBeforeMs = clock.monotonicMs() + backoffMs;
+    logger.log("warn", "archive_job_failed", { kind, reason });
+    if (!previous) reportEvent(eventOf("backup_failed", `${titles[kind]}: ${reason}`));
+  }
+}
+
+function byKind<Value>(valueOf: (kind: JobKind) => Value): Record<JobKind, Value> {
+  const entries = jobKinds.map((kind) => [kind, valueOf(kind)]);
+  return Object.fromEntries(entries);
+}

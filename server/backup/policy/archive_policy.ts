@@ -1,0 +1,149 @@
+/**
+ * The backup policy of one archive, on its archiver.
+ *
+ * The policy is stored in the archive's replicated state, which only the current archiver can change. The archiver
+ * commits it before acting on it, so a node that has been replaced cannot expire backups by an outdated window.
+ *
+ * @module
+ */
+import type { ObjectStore } from "../../../storage/mod.ts";
+import type {
+  BackupPolicy,
+  PolicyField,
+  PolicyHandover,
+  StoredPolicy,
+} from "../../../sharding/backup/mod.ts";
+import { eventOf } from "../archive_event.ts";
+import type { ArchiveClaim } from "../archiving/archive_claim.ts";
+import type { ArchiveTarget, ArchivingNode } from "../archiving/archive_context.ts";
+import type { BackupSchedule, NextTime } from "../archiving/schedule.ts";
+import {
+  type PolicyChange,
+  policyFieldNames,
+  policyFields,
+  type PolicySource,
+  policyValueText,
+  resolvePolicy,
+  sourceOf,
+  withChange,
+} from "./backup_policy.ts";
+import {
+  initialPolicy,
+  missingArchives,
+  readInheritedPolicy,
+  storedHandover,
+} from "./inheritance.ts";
+
+/** A policy as operators see it. */
+export interface PolicyView {
+  readonly values: BackupPolicy;
+  readonly sources: Readonly<Record<PolicyField, PolicySource>>;
+}
+
+const noChange: PolicyChange = { set: {}, reset: [] };
+
+/** Lives as long as a claim. Only `load` may be called until it has succeeded. */
+export class ArchivePolicy {
+  readonly #node: ArchivingNode;
+  readonly #archive: ArchiveTarget;
+  readonly #claim: ArchiveClaim;
+  #policy: StoredPolicy = initialPolicy;
+  #isLoaded = false;
+  /** Serializes commits, so that none undoes another. */
+  #lastCommit: Promise<unknown> = Promise.resolve();
+
+  constructor(node: ArchivingNode, archive: ArchiveTarget, claim: ArchiveClaim) {
+    this.#node = node;
+    this.#archive = archive;
+    this.#claim = claim;
+  }
+
+  get isLoaded(): boolean {
+    return this.#isLoaded;
+  }
+
+  /** The policy in the form that the job scheduler uses. */
+  get schedule(): BackupSchedule {
+    const { nextTime, bytesPerSecond = 0 } = this.#archive;
+    const { full, differential, incremental, drill, ...kept } = this.#policy.inEffect;
+    const timesOf = (cron: string): NextTime => (afterMs) =>
+      cron === "never" ? undefined : nextTime?.(cron, afterMs);
+    return {
+      ...kept,
+      full: timesOf(full),
+      differential: timesOf(differential),
+      incremental: timesOf(incremental),
+      drill: timesOf(drill),
+      bytesPerSecond,
+    };
+  }
+
+  /** What this archive's configuration snapshots tell a successor. */
+  get handover(): PolicyHandover {
+    const { machine: { state }, historyLimits } = this.#node;
+    const own = this.#claim.state;
+    const others = state.archives.filter(({ target }) => target !== own.target)
+      .sort((left, right) => left.target < right.target ? -1 : 1);
+    const missingUrls = missingArchives(state, state.archives);
+    const archives = [
+      ...[own, ...others].map(({ target, past }) => ({ target, timeline: past })),
+      ...storedHandover(state)?.archives.filter(({ target }) => missingUrls.includes(target)) ?? [],
+    ];
+    return { policy: this.#policy, archives, historyLimits };
+  }
+
+  /** Applies this node's flags to the stored or inherited policy. @throws {ArchiveError} @throws {ShardError} */
+  async load(store: ObjectStore): Promise<void> {
+    const { machine, logger } = this.#node;
+    const { policy, knownPast, began } = this.#claim.state;
+    // A timeline that was written without a policy comes from an older release, which used flags and defaults.
+    const isUpgraded = knownPast !== undefined && knownPast !== began.parent?.timeline;
+    this.#policy = policy ??
+      (isUpgraded ? initialPolicy : await readInheritedPolicy(store, machine.state));
+    if (JSON.stringify(this.#resolve(noChange)) !== JSON.stringify(policy)) await this.confirm();
+    this.#isLoaded = true;
+
+    const { values, sources } = this.view();
+    for (const field of policyFields) {
+      const flag = this.#archive.schedule[field] ?? values[field];
+      if (sources[field] !== "command" || flag === values[field]) continue;
+      logger.log("warn", "setting_ignored", {
+        setting: `backup-${policyFieldNames[field]}`,
+        reason: `ankylo backup policy has set it to ${policyValueText(values, field)}`,
+      });
+    }
+  }
+
+  /** Returns the policy in effect, or the one that a change would lead to. */
+  view(change: PolicyChange = noChange): PolicyView {
+    const policy = { ...this.#archive, ...this.#resolve(change) };
+    const sources = policyFields.map((field) => [field, sourceOf(field, policy)]);
+    return { values: policy.inEffect, sources: Object.fromEntries(sources) };
+  }
+
+  /** Commits the policy again, which proves that no other archiver has changed it. @throws {ShardError} */
+  confirm(): Promise<void> {
+    return this.change(noChange);
+  }
+
+  /** Commits a change. @throws {ShardError} */
+  change(change: PolicyChange): Promise<void> {
+    const commit = this.#lastCommit.then(() => this.#commit(this.#resolve(change)));
+    this.#lastCommit = commit.catch(() => {});
+    return commit;
+  }
+
+  #resolve(change: PolicyChange): StoredPolicy {
+    return resolvePolicy(withChange(this.#policy, change), this.#archive);
+  }
+
+  async #commit(policy: StoredPolicy): Promise<void> {
+    const { target, policy: previous = policy } = this.#claim.state;
+    const changes = policyFields
+      .filter((field) => policy.inEffect[field] !== previous.inEffect[field])
+      .map((field) => `${policyFieldNames[field]}=${policyValueText(policy.inEffect, field)}`);
+    const event = eventOf("settings", `backup policy of ${target}: ${changes.join(", ")}`);
+    await this.#claim.commit({ policy }, changes.length > 0 ? event : undefined);
+    this.#policy = policy;
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Passes the backup policy from a cluster to its standbys and restored copies.
+ *
+ * Every configuration snapshot contains the policy of its archive. A successor that continues an archive reads the
+ * policy there, so a delayed or failed import or another mount path cannot make it delete backups. For an archive
+ * that no predecessor has written, it uses the copy that it has imported with the cluster settings.
+ *
+ * @module
+ */
+import {
+  ArchiveError,
+  configurationsIn,
+  getIntactMetadata,
+  listConfigurations,
+  listTimelineRecords,
+  type ObjectStore,
+  type TimelineRecord,
+} from "../../../storage/mod.ts";
+import {
+  type ArchiveState,
+  type ClusterSettings,
+  type Configuration,
+  type MetaState,
+  nothingImported,
+  type PolicyHandover,
+  sourceTimeline,
+  type StoredPolicy,
+  wasRestored,
+} from "../../../sharding/backup/mod.ts";
+import { defaultPolicy } from "./backup_policy.ts";
+
+/** The policy of a cluster without a predecessor. */
+export const initialPolicy: StoredPolicy = { inEffect: defaultPolicy, setByCommand: {} };
+
+/** The policy after a predecessor that has recorded none. It may have kept backups for any length of time. */
+const unknownPolicy: StoredPolicy = {
+  inEffect: { ...defaultPolicy, keepMs: null },
+  setByCommand: {},
+};
+
+/** Returns the cluster settings that belong in a snapshot. */
+export function archivedSettings(settings: ClusterSettings): ClusterSettings {
+  const { policyHandover: _handover, adoptedArchive: _adopted, ...archived } = settings;
+  return archived;
+}
+
+/**
+ * Returns the settings that a standby or a restore takes: those of its recovery target, with the newest policy.
+ * Restoring an old state therefore cannot bring back a shorter window.
+ */
+export function inheritedSettings(
+  atTarget: Configuration | undefined,
+  newest: Configuration | undefined,
+): ClusterSettings {
+  const settings = archivedSettings((atTarget ?? nothingImported).settings);
+  const handover = newest?.backupPolicy;
+  return handover ? { ...settings, policyHandover: JSON.stringify(handover) } : settings;
+}
+
+/** Returns the handover in a cluster's settings, if there is one. */
+export function storedHandover({ settings }: MetaState): PolicyHandover | undefined {
+  return settings.policyHandover ? JSON.parse(settings.policyHandover) : undefined;
+}
+
+/**
+ * Returns the further archives of the predecessor that have no counterpart among `archives`. Paths and credentials
+ * belong to a site, so a successor with as many archives is taken to have replaced them.
+ */
+export function missingArchives(
+  state: MetaState,
+  archives: readonly Pick<ArchiveState, "target">[],
+): string[] {
+  const expected = storedHandover(state)?.archives.map(({ target }) => target) ?? [];
+  if (archives.length >= expected.length) return [];
+  return expected.slice(1).filter((url) => !archives.some(({ target }) => target === url));
+}
+
+/** Returns the policy with which a cluster begins a timeline in an archive. @throws {ArchiveError} */
+export async function readInheritedPolicy(
+  store: ObjectStore,
+  state: MetaState,
+): Promise<StoredPolicy> {
+  const handover = storedHandover(state);
+  const isSuccessor = state.standby !== undefined || wasRestored(state);
+  const fallback = isSuccessor || handover !== undefined ? unknownPolicy : initialPolicy;
+  for (const timeline of await listPredecessors(store, state)) {
+    const name = await newestSnapshotName(store, timeline);
+    if (name !== undefined) return await readPolicy(store, name) ?? fallback;
+  }
+  return handover?.policy ?? fallback;
+}
+
+/** Lists the timelines that this cluster or its predecessor has written in an archive, newest first. */
+async function listPredecessors(store: ObjectStore, state: MetaState): Promise<string[]> {
+  const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
+  const names = new Set([sourceTimeline(state), ...handedOver]);
+  const records: readonly (Partial<TimelineRecord> & Pick<TimelineRecord, "name">)[] =
+    await listTimelineRecords(store, { isLenient: true });
+  return records
+    .filter(({ name, clusterId }) => names.has(name) || clusterId === state.clusterId)
+    .map(({ name }) => name);
+}
+
+/** Includes pending logs, which hold a change of flags for the first minute after the restart. */
+async function newestSnapshotName(
+  store: ObjectStore,
+  timeline: string,
+): Promise<string | undefined> {
+  const snapshots = [
+    ...await listConfigurations(store, `${timeline}/`),
+    ...configurationsIn(await store.list(`${timeline}/pending/`)),
+  ];
+  return snapshots.sort((left, right) => left.version - right.version).at(-1)?.name;
+}
+
+/** Returns undefined for a snapshot that is corrupt, encrypted with a retired key, or from a release before 0.5.0. */
+async function readPolicy(store: ObjectStore, name: string): Promise<StoredPolicy | undefined> {
+  try {
+    return (await getIntactMetadata<Configuration>(store, name))?.backupPolicy?.policy;
+  } catch (error) {
+    if (error instanceof ArchiveError && error.code === "key_missing") return undefined;
+    throw error;
+  }
+}
