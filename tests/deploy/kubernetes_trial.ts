@@ -3,7 +3,8 @@
  * no acknowledged write may be missing, and a majority of the members must have been ready throughout, unless
  * the step takes them down on purpose.
  *
- * Rollouts mostly wait, so the scenarios run side by side, each in its own namespace. Arguments select steps.
+ * Rollouts mostly wait, so one scenario per core runs at a time, each in its own namespace.
+ * Arguments select steps.
  *
  * @module
  */
@@ -49,11 +50,6 @@ interface Scenario {
 
 const scenarios: readonly Scenario[] = [
   {
-    namespace: "chart",
-    network: "ipv4",
-    steps: { install: [installPreviousChart], upgrade: [upgradeChart, scaleToZero] },
-  },
-  {
     namespace: "manifest",
     network: "ipv4",
     steps: {
@@ -76,6 +72,11 @@ const scenarios: readonly Scenario[] = [
       volume: [loseVolume],
     },
   },
+  {
+    namespace: "chart",
+    network: "ipv4",
+    steps: { install: [installPreviousChart], upgrade: [upgradeChart, scaleToZero] },
+  },
 ];
 
 const isSelected = (step: string): boolean => Deno.args.length === 0 || Deno.args.includes(step);
@@ -92,7 +93,11 @@ trial("routine steps on Kubernetes", ["kubectl", "helm", "weed"], async ({ folde
   // The default temporary directory is removed with the cluster.
   const logFolder = Deno.makeTempDirSync({ dir: "/tmp", prefix: "ankylo_kubernetes_logs_" });
   const selected = scenarios.filter(({ steps }) => Object.keys(steps).some(isSelected));
-  const failed = (await Promise.all(selected.map((one) => run(one, { logFolder, store })))).flat();
+  const failed: string[] = [];
+  const remaining = selected.values();
+  await Promise.all(Array.from({ length: navigator.hardwareConcurrency }, async () => {
+    for (const scenario of remaining) failed.push(...await run(scenario, { logFolder, store }));
+  }));
   await sh(`cp "$KUBE"/*.log ${logFolder}`);
   deepEqual(failed, [], `Failed: ${failed.join(", ")}. The logs are in ${logFolder}`);
   Deno.removeSync(logFolder, { recursive: true });
@@ -123,5 +128,7 @@ async function run(
       return [title];
     }
   }
+  await site.suspend();
+  await site.run("kubectl delete statefulset $NAME");
   return [];
 }

@@ -22,7 +22,7 @@ export interface ClusterView {
     readonly alive: boolean;
     readonly zone: string;
     readonly url: string;
-    readonly version: string;
+    readonly version: string | null;
     readonly protocol: number;
   }[];
 }
@@ -150,9 +150,17 @@ export class Installation implements AsyncDisposable {
     return view;
   }
 
-  /** Asks the Service for the members. */
-  view(): Promise<ClusterView> {
-    return this.#get("/v1/cluster");
+  /** Asks the Service for the members, until all have reported in time. */
+  async view(): Promise<ClusterView> {
+    let view!: ClusterView;
+    await eventually(async () => {
+      view = await this.#get("/v1/cluster");
+      ok(
+        view.dataLeader && view.members.every(({ version, url }) => version && url),
+        JSON.stringify(view),
+      );
+    }, waitMsMax);
+    return view;
   }
 
   /** Checks what must hold after every step. @returns A summary of the step's writes. */

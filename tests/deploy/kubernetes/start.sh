@@ -66,6 +66,7 @@ END
   daemon kube-apiserver --etcd-servers http://127.0.0.1:21379 --advertise-address $host --secure-port 21443 \
     --tls-cert-file cert --tls-private-key-file key --token-auth-file tokens --authorization-mode RBAC \
     --service-cluster-ip-range 10.96.0.0/24,fd00:96::/112 --kubelet-preferred-address-types InternalIP \
+    --enable-priority-and-fairness=false --profiling=false \
     --enable-admission-plugins PodNodeSelector --service-account-{key-file=cert,signing-key-file=key,issuer=kube}
   await curl -f --cacert cert -H "Authorization: Bearer $token" https://$host:21443/readyz
 }
