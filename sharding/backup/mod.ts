@@ -268,5 +268,5 @@ export { isClientRecord, requestTreeKey } from "../shard/model/request_memory.ts
 // Errors and cancellation.
 
 export { ShardError } from "../shard/model/errors.ts";
-export { answerMsMax, hasCode, resharding } from "../shard/model/failures.ts";
+export { answerMsMax, hasCode } from "../shard/model/failures.ts";
 export { pause, unlessAborted, untilStopped } from "../shard/model/pause.ts";

@@ -39,7 +39,9 @@ export class ArchiveWatches {
 
   /** Returns the watches of the archives in use now. A promotion may add one. */
   current(): readonly PromotionWatch[] {
-    return this.#watches = this.#config.archives.targets().map((archive) =>
+    // Of two URLs with the same target, only the last one is written.
+    const archives = new Map(this.#config.archives.targets().map((one) => [one.target, one]));
+    return this.#watches = [...archives.values()].map((archive) =>
       this.#watches.find(({ target }) => target === archive.target) ??
         new PromotionWatch(archive, { ...this.#config, wasSuspended: () => this.#wasSuspended })
     );

@@ -5,8 +5,7 @@ import { SiteClients, urlsOf } from "../../sim/switchover/site_clients.ts";
 import { archiveUrl } from "../../sim/switchover/sites.ts";
 import { type Pair, scenario, withPair } from "../backup/switchover/pair.ts";
 
-/** A successor without an archive leaves the old primary nothing to follow. */
-const demoting = { west: { isArchiving: false } };
+const demoting = { staysDemoted: true };
 const key = btoa("k");
 
 const linearizableReads: readonly (readonly [path: string, body?: object])[] = [
@@ -74,6 +73,8 @@ Deno.test("a former primary serves only reads that accept its stale data", () =>
         equal(await caller.outcome(`east0/v1/kv/k?${query}`), "200 former-primary", query);
       }
       equal(await caller.outcome("east0/v1/admin/indexes"), "200 former-primary");
+      const { headers } = await caller.send("east0/v1/kv/k?consistency=eventual");
+      match(headers.get("ankylo-warning") ?? "", /^former_primary: /);
       const stale = { maxStaleness: "any" } as const;
       const reader = caller.connect(["http://east0"]);
       deepEqual([await reader.get("k", stale), await reader.get("k", stale)], [2, 2]);
@@ -305,7 +306,7 @@ test(
     const refusals = new Set<string>();
     let isOver = false;
     const switching = pair.switchOver().finally(() => isOver = true);
-    for (; !isOver; await pair.sites.clock.sleep(1)) {
+    for (; !isOver; await pair.sites.clock.sleep(pair.west.archiveStatus === undefined ? 1 : 500)) {
       const body = { mutations: [{ op: "set", key: "x", value: 1 }] };
       const response = await caller.send("east0/v1/txn", body, { prefer: "role=primary" });
       const { code, header } = await response.json();

@@ -9,6 +9,7 @@ import type {
   SwitchoverPeer,
   SwitchoverStep,
 } from "../../../../server/backup/switchover/switchover_steps.ts";
+import { ArchiveError } from "../../../../storage/mod.ts";
 import { flushingOptions } from "../../../sim/cluster_shapes.ts";
 import { type Site, type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { type identity, putText } from "../../../support/sharding/entry_building.ts";
@@ -53,10 +54,17 @@ export class Pair {
   }
 }
 
+interface PairOptions {
+  readonly east?: SiteOptions;
+  readonly west?: SiteOptions;
+  /** Cuts the old primary off from the archive after a switchover, so that it cannot become a standby. */
+  readonly staysDemoted?: boolean;
+}
+
 /** Declares a test that begins with a {@linkcode Pair}. */
 export function scenario(
   name: string,
-  options: { east?: SiteOptions; west?: SiteOptions; isLong?: boolean },
+  options: PairOptions & { isLong?: boolean },
   test: (pair: Pair) => Promise<void>,
 ) {
   Deno.test(name, { ignore: options.isLong === true && !isLongRun }, () => withPair(options, test));
@@ -64,7 +72,7 @@ export function scenario(
 
 /** Runs a test on a primary that has the key `k`, and its standby. Without `options`, they have tiny memtables. */
 export async function withPair(
-  options: { east?: SiteOptions; west?: SiteOptions },
+  options: PairOptions,
   test: (pair: Pair) => Promise<void>,
 ): Promise<void> {
   const sites = new Sites(1);
@@ -81,6 +89,12 @@ export async function withPair(
       ...options.west,
     });
     await sites.clock.sleep(3_000);
+    if (options.staysDemoted) {
+      east.beforeArchiveCall = () =>
+        east.members.values().some(({ node }) => node.clusterRole.role === "demoted")
+          ? Promise.reject(new ArchiveError("store_unavailable", "Cut off"))
+          : Promise.resolve();
+    }
     await test(new Pair(sites, east, west));
   });
 }

@@ -17,7 +17,7 @@ const acrossShards = transaction({
 // Guarantee: BAK-8
 scenario("the old primary refuses every change, and answers repeats and reads", {
   east: { shardCount: 3 },
-  west: { isArchiving: false },
+  staysDemoted: true,
 }, async (pair) => {
   const { east, west } = pair;
   equal(await write(east, putText("last", "1"), identity(1, 1)), "committed");
