@@ -7,7 +7,10 @@
  * @module
  */
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
-export { type FetchedRoute, fetchRoute, listSegments, planRoute } from "./archive/archive_route.ts";
+export * from "./archive/archive_route.ts";
+export * from "./archive/history.ts";
+export * from "./archive/restore_points.ts";
+export * from "./archive/successors.ts";
 export {
   type CatalogChanges,
   changesWithin,
@@ -20,8 +23,8 @@ export { LogConsolidator } from "./archive/consolidation.ts";
 export { takeIncrementalBackup } from "./archive/incremental_backup.ts";
 export * from "./archive/tree_builder.ts";
 export * from "./archive/inventory.ts";
-export { dropTimeline, expireArchive } from "./archive/expire.ts";
-export { expireTimelines } from "./archive/ended_timelines.ts";
+export { dropTimeline } from "./archive/timeline_objects.ts";
+export { expireTimelines } from "./archive/expire.ts";
 export { getPromotion, type PromotionRecord, putPromotion } from "./archive/promotion_records.ts";
 export {
   putStandbyPosition,
@@ -44,26 +47,18 @@ export {
   type ArchivedTable,
   type Backup,
   encodeManifest,
+  oldestVersionOf,
 } from "./archive/manifest.ts";
 export { createLongTermBackup } from "./archive/long_term_backup.ts";
 export * from "./archive/object_store.ts";
-export {
-  deleteRestorePoint,
-  getRestorePoint,
-  hasTimelineRecord,
-  listRestorePoints,
-  listTimelineRecords,
-  putRestorePoint,
-  putTimelineRecord,
-  type RestorePoint,
-  type TimelineParent,
-  type TimelineRecord,
-} from "./archive/timeline.ts";
+export * from "./archive/timeline.ts";
 export { getIntactMetadata, getMetadata, putMetadata } from "./archive/metadata_object.ts";
 export {
   findRoute,
   isBaseBackup,
+  newestEndOf,
   type Segment,
+  segmentEnd,
   segmentName,
   segmentsIn,
   versionName,
@@ -75,7 +70,7 @@ export { type SegmentWrite, writeLogSegment } from "./archive/log_segment.ts";
 export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";
 export { inParallel } from "./archive/in_parallel.ts";
-export { restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
+export { covers, restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { keyIdOf as archiveKeyIdOf } from "./archive/key_id.ts";

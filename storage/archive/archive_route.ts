@@ -1,252 +1,264 @@
 /**
- * The way through an archive, with the pieces at hand.
+ * Plans and downloads the route to a version through the history of a timeline.
  *
- * A piece that is missing or damaged is left out, and the way found anew from where it was reached. What came
- * before stays: the way takes the piece that gets farthest, and that one was not it. The archive is listed again for
- * it: while a large backup is fetched, the pieces behind it may become part of a larger one.
+ * If a segment turns out to be missing or corrupt, the rest of the route is planned again without it. That needs a new
+ * listing: during a long download, small log segments may have been consolidated into a larger one.
  *
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import type { RetentionRule } from "../model/key_space.ts";
 import { type CatalogChanges, changesOfSteps } from "./catalog_changes.ts";
 import {
   type FetchedSegment,
   fetchManifest,
+  type FetchOptions,
   fetchSegment,
   overlaps,
   removeSegments,
 } from "./fetched_segment.ts";
-import type { ArchivedCluster, Backup } from "./manifest.ts";
-import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
+import { listHistory, readHistory, type SegmentListing } from "./history.ts";
+import type { SegmentMetadata } from "./log_segment.ts";
+import type { ArchivedCluster } from "./manifest.ts";
+import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import {
   findRoute,
-  parseSegmentName,
+  isBaseBackup,
+  type Route,
   type Segment,
+  segmentEnd,
   segmentName,
-  segmentsIn,
   versionName,
 } from "./segment.ts";
-import type { MergeStep } from "./segment_merge.ts";
-import type { SegmentMetadata } from "./log_segment.ts";
-import type { Scratch } from "./scratch.ts";
+import { type MergeStep, SegmentMerge } from "./segment_merge.ts";
 
-/** A way that is wanted. */
+/** The two ends of a route, and preferences for choosing it. */
 export interface RouteRequest {
   readonly store: ObjectStore;
-  /** The folder of a past, or of what `keep` has set aside, with a "/" at its end. */
+  /** The timeline or long-term backup whose history is read, with a trailing "/". */
   readonly folder: string;
-  /** The version whose state the caller has; 0 for none. */
+  /** The version whose state the caller already has; 0 for none. */
   readonly from: number;
   readonly to: number;
-  /** Leaves out tables without tree keys that begin so. */
+  /** Skips the tables that have no tree key with this prefix. */
   readonly prefix?: string;
-  /** Avoids backups, which lack history, if log segments of at most this size continue from `from`. */
+  /** Prefers the log, which has every write, to backups, if it is at most this large and reaches `logEndMin`. */
   readonly logBytesMax?: number;
-  /** The version that those segments must reach. */
   readonly logEndMin?: number;
+  /** Allows the route to start over at a later base backup, if that gets past a gap. */
+  readonly mayRestart?: boolean;
+  /** A recent listing of the history, which saves the first requests. */
+  readonly listing?: SegmentListing;
 }
 
-/** A way as listing and manifests show it. */
-export interface PlannedRoute {
-  readonly steps: readonly Segment[];
-  /** The version that it leads to: `to`, or the last one before it that can be had. */
-  readonly reached: number;
-  /** Bytes to be fetched. */
+/** A route according to the listing and the manifests. */
+export interface PlannedRoute extends Route {
+  /** The size of the download. */
   readonly totalBytes: number;
-  /** The cluster and its retention rules, as of the last backup on the way; undefined without one. */
+  /** The cluster that took the last backup on the route. */
   readonly cluster: ArchivedCluster | undefined;
-  readonly rules: readonly RetentionRule[];
-  /** Reasons why pieces are left out: they are damaged or missing. */
+  /** A message for each corrupt or missing segment that the route avoids. */
   readonly leftOut: readonly string[];
 }
 
-/** A way whose pieces are in the scratch folder. */
-export interface FetchedRoute {
-  /** For `SegmentMerge.open`. */
-  readonly steps: readonly (MergeStep & { readonly fetched: FetchedSegment })[];
-  /** As in {@linkcode PlannedRoute}. */
-  readonly reached: number;
-  readonly leftOut: readonly string[];
-  /** That of the last piece; undefined if there is none. */
+/** A route whose segments are in the scratch directory. */
+export interface FetchedRoute extends Pick<PlannedRoute, "reached" | "leftOut"> {
+  /** The input for `SegmentMerge.open`. */
+  readonly steps: readonly FetchedStep[];
+  /** The metadata of the last segment. */
   readonly metadata: Omit<SegmentMetadata, "changes"> | undefined;
-  /** Those on the whole way; undefined if there is none. */
+  /** The catalog changes along the whole route. */
   readonly changes: CatalogChanges | undefined;
-  /** Bytes that were fetched. */
   readonly readBytes: number;
-  /** Removes the files. */
+  /** Removes the downloaded files. */
   remove(): Promise<void>;
 }
 
-/** Means to follow a way. */
-export interface FetchRouteOptions {
-  readonly scratch: Scratch;
-  /** As in `FetchOptions`. */
-  readonly clock?: Clock;
-  readonly signal?: AbortSignal;
+type FetchedStep = MergeStep & { readonly fetched: FetchedSegment };
+
+/** Options of {@linkcode fetchRoute}. */
+export interface FetchRouteOptions extends Pick<FetchOptions, "scratch" | "clock" | "signal"> {
   onProgress?(done: { readonly readBytes: number; readonly totalBytes: number }): void;
 }
 
-/** Pieces of the log that are fetched at once. */
-const fetchCountMax = 4;
-
-/** The pieces of a past that seem complete, and the sizes of the log's. */
-export interface SegmentListing {
-  readonly segments: readonly Segment[];
-  /** Bytes of all objects of a piece, by its name. */
-  readonly sizes: ReadonlyMap<string, number>;
-}
-
-/** Lists the pieces of a past that end above a version. @throws {ArchiveError} As the store. */
-export async function listSegments(
-  store: ObjectStore,
-  folder: string,
-  { above = 0 }: { readonly above?: number } = {},
-): Promise<SegmentListing> {
-  let objects: readonly StoredObject[] = [];
-  for (const kind of ["backup/", "log/"]) {
-    const prefix = folder + kind;
-    // Names begin with the end of their piece, and "~" is behind all that may follow it.
-    const after = above === 0 ? undefined : `${prefix}${versionName(above)}~`;
-    // Two days of log that was not gathered are more than a call takes as arguments.
-    objects = objects.concat(await store.list(prefix, { after }));
-  }
-  const sizes = new Map<string, number>();
-  for (const { name, sizeBytes } of objects) {
-    const segment = parseSegmentName(name)?.segment;
-    if (segment === undefined) continue;
-    const whole = segmentName(segment);
-    sizes.set(whole, (sizes.get(whole) ?? 0) + sizeBytes);
-  }
-  return { segments: segmentsIn(objects.map(({ name }) => name)), sizes };
-}
+/** The number of log segments that are downloaded at once. */
+const downloadCountMax = 4;
 
 /**
- * Finds a way. Reads listing and manifests only.
+ * Plans a route without reading any table.
  *
- * @param lost Names of pieces that cannot be used. Those that are found are added.
- * @throws {ArchiveError} As the store.
+ * @param unusable The names of segments to avoid. Backups with a corrupt manifest are added.
+ * @throws {ArchiveError}
  */
 export async function planRoute(
   request: RouteRequest,
-  lost: Set<string> = new Set(),
+  unusable: Set<string> = new Set(),
 ): Promise<PlannedRoute> {
-  const { store, folder, prefix } = request;
-  const { segments, sizes } = await listSegments(store, folder, { above: request.from });
-  const leftOut: string[] = [];
-  for (;;) {
-    const usable = segments.filter((segment) => !lost.has(segmentName(segment)));
-    const { steps, reached } = preferredRoute(usable, { ...request, sizes });
-    let totalBytes = 0;
-    let newest: Backup | undefined;
-    const lostCount = lost.size;
-    for (const segment of steps) {
-      const name = segmentName(segment);
-      if (segment.job === undefined) {
-        totalBytes += sizes.get(name) ?? 0;
-        continue;
-      }
-      try {
-        newest = await fetchManifest(name, store);
-      } catch (error) {
-        leftOut.push(damageOf(error));
-        lost.add(name);
-        break;
-      }
-      const wanted = newest.tables.filter(({ meta }) => overlaps(meta, prefix));
-      totalBytes += wanted.reduce((total, { meta }) => total + meta.sizeBytes, 0);
+  const listing = await listingFor(request);
+  const segments = listing.segments.filter((segment) => !unusable.has(segmentName(segment)));
+  const route = chooseRoute({ ...listing, segments }, request);
+  let totalBytes = logBytesOf(route, listing);
+  let cluster: ArchivedCluster | undefined;
+  for (const name of route.steps.filter(({ job }) => job !== undefined).map(segmentName)) {
+    const manifest = await fetchManifest(name, request.store).catch(asCorruption);
+    if (manifest instanceof ArchiveError) {
+      const detour = await planRoute({ ...request, listing }, unusable.add(name));
+      return { ...detour, leftOut: [manifest.message, ...detour.leftOut] };
     }
-    if (lost.size > lostCount) continue;
-    const { cluster, rules = [] } = newest ?? {};
-    return { steps, reached, totalBytes, cluster, rules, leftOut };
+    cluster = manifest.cluster;
+    for (const { meta } of manifest.tables) {
+      if (overlaps(meta, request.prefix)) totalBytes += meta.sizeBytes;
+    }
   }
+  return { ...route, totalBytes, cluster, leftOut: [] };
 }
 
 /**
- * Finds a way and fetches its pieces, all checksums verified. Failed calls of the store are not repeated.
+ * Downloads a route and verifies all its checksums. It ends early at a gap. Failed requests are not retried.
  *
- * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
+ * @throws {ArchiveError} @throws {StorageError} `disk_full` or `io` in the scratch directory.
  */
 export async function fetchRoute(
   request: RouteRequest,
   { scratch, clock, signal, onProgress }: FetchRouteOptions,
 ): Promise<FetchedRoute> {
-  const { store, from, to, prefix } = request;
-  const lost = new Set<string>();
-  const planned = await planRoute(request, lost);
-  const leftOut = [...planned.leftOut];
-  let ahead = [...planned.steps];
-  let reached = from;
+  const { store, prefix } = request;
+  const unusable = new Set<string>();
+  const plan = await planRoute(request, unusable);
+  const leftOut = [...plan.leftOut];
   let readBytes = 0;
-  const onBytes = (sizeBytes: number) => {
+  const onBytes = (sizeBytes: number): void => {
     readBytes += sizeBytes;
-    onProgress?.({ readBytes, totalBytes: Math.max(planned.totalBytes, readBytes) });
+    onProgress?.({ readBytes, totalBytes: Math.max(plan.totalBytes, readBytes) });
   };
-  const fetching = new Map<string, Promise<FetchedSegment>>();
-  const begin = (segment: Segment): Promise<FetchedSegment> => {
-    const name = segmentName(segment);
-    const begun = fetching.get(name);
-    if (begun !== undefined) return begun;
-    const fetched = fetchSegment(segment, { store, scratch, clock, prefix, signal, onBytes });
-    // Reported once it is its turn.
-    fetched.catch(() => {});
-    fetching.set(name, fetched);
-    return fetched;
-  };
-  const steps: FetchedRoute["steps"][number][] = [];
-  const remove = () => removeSegments(steps.map(({ fetched }) => fetched), clock);
+  await using downloads = new Downloads({ store, scratch, clock, prefix, signal, onBytes });
+  const steps: FetchedStep[] = [];
+  const remove = (): Promise<void> => removeSegments(steps.map(({ fetched }) => fetched), clock);
+  let ahead = [...plan.steps];
+  let reached = request.from;
   try {
     for (let segment = ahead.shift(); segment !== undefined; segment = ahead.shift()) {
-      const name = segmentName(segment);
-      const begun = begin(segment);
-      // A backup fetches several tables at once by itself.
-      const backup = ahead.slice(0, fetchCountMax).findIndex(({ job }) => job !== undefined);
-      const logCount = Math.min(fetchCountMax - 1, backup < 0 ? Infinity : backup);
-      if (segment.job === undefined) ahead.slice(0, logCount).forEach(begin);
-      try {
-        const fetched = await begun;
-        steps.push({ fetched, after: reached, to: Math.min(segment.to, to) });
-        reached = Math.min(segment.to, to);
-      } catch (error) {
-        const reason = damageOf(error);
-        lost.add(name);
-        const next = await planRoute({ ...request, from: reached }, lost);
+      const fetched = await downloads.take(segment, ahead).catch(asCorruption);
+      if (fetched instanceof ArchiveError) {
+        const name = segmentName(segment);
+        const rest = { ...request, from: reached, listing: undefined };
+        const next = await planRoute(rest, unusable.add(name));
         ahead = [...next.steps];
         leftOut.push(...next.leftOut);
-        // One that has become part of a larger piece is gone for good.
-        if ((await store.list(name)).length > 0) leftOut.push(reason);
+        // A segment that is no longer listed was consolidated, which is not worth reporting.
+        if ((await store.list(name)).length > 0) leftOut.push(fetched.message);
+        continue;
       }
-      fetching.delete(name);
+      // A base backup replaces everything before it.
+      const after = isBaseBackup(segment) ? 0 : reached;
+      const replaced = after === 0 ? steps.splice(0) : [];
+      reached = Math.min(segmentEnd(segment), request.to);
+      steps.push({ fetched, after, to: reached });
+      await removeSegments(replaced.map((step) => step.fetched), clock);
     }
   } catch (error) {
     await remove();
     throw error;
-  } finally {
-    // Those that were begun for a way that was given up.
-    for (const unused of fetching.values()) (await unused.catch(() => undefined))?.remove();
   }
   const metadata = steps.at(-1)?.fetched.metadata;
   return { steps, reached, leftOut, metadata, changes: changesOfSteps(steps), readBytes, remove };
 }
 
-function preferredRoute(
-  segments: readonly Segment[],
-  { logBytesMax, logEndMin = 0, sizes, ...span }: RouteRequest & Pick<SegmentListing, "sizes">,
-): ReturnType<typeof findRoute> {
-  const shortest = findRoute(segments, span);
-  if (logBytesMax === undefined || span.from === 0) return shortest;
-  const log = findRoute(segments.filter(({ job }) => job === undefined), span);
-  const sizeBytes = log.steps.reduce(
-    (sum, segment) => sum + (sizes.get(segmentName(segment)) ?? 0),
-    0,
-  );
-  // A backup may be archived just before the segment that covers its end.
-  const isLongEnough = log.steps.length > 0 && log.reached >= logEndMin;
-  return isLongEnough && sizeBytes <= logBytesMax ? log : shortest;
+/** Checks that a route has reached its target. @throws {ArchiveError} `not_covered` */
+export function checkReached(
+  { reached, leftOut }: Pick<PlannedRoute, "reached" | "leftOut">,
+  target: number,
+): void {
+  if (reached >= target) return;
+  const end = reached === 0
+    ? "nothing before it is restorable"
+    : `the archive ends at ${versionName(reached)}`;
+  const skipped = leftOut.length === 0 ? "" : `; skipped: ${leftOut.join("; ")}`;
+  throw new ArchiveError("not_covered", `Cannot restore ${versionName(target)}: ${end}${skipped}`);
 }
 
-/** Returns the message of an error that says that an object is damaged or missing. Throws any other one. */
-function damageOf(error: unknown): string {
-  if (error instanceof ArchiveError && error.code === "object_damaged") return error.message;
+/**
+ * Tells whether (from, to] has a write or a catalog change, or cannot be read. The names of the segments do not show
+ * that, because an idle primary archives empty ones.
+ */
+export async function hasWrites(
+  request: RouteRequest,
+  options: FetchRouteOptions & { readonly clock: Clock },
+): Promise<boolean> {
+  const listing = await listingFor(request);
+  let { from } = request;
+  // One segment at a time, since the first write settles the question.
+  for (const segment of findRoute(listing.segments, request).steps) {
+    const to = Math.min(segmentEnd(segment), request.to);
+    const route = await fetchRoute({ ...request, listing, from, to }, options);
+    try {
+      using merge = await SegmentMerge.open(route.steps, { ...options, keeps: "newest" });
+      if (route.reached < to || route.changes || merge.cursor) return true;
+    } finally {
+      await route.remove();
+    }
+    from = to;
+  }
+  return from < request.to;
+}
+
+async function listingFor({ store, folder, from, listing }: RouteRequest): Promise<SegmentListing> {
+  return listing ?? await listHistory(store, await readHistory(store, folder), { above: from });
+}
+
+/** Applies the preferences of a request. They matter only to a caller that already has a state. */
+function chooseRoute(listing: SegmentListing, request: RouteRequest): Route {
+  const { from, to, logBytesMax, logEndMin = 0, mayRestart = false } = request;
+  if (from > 0 && logBytesMax !== undefined) {
+    const log = findRoute(listing.segments.filter(({ job }) => job === undefined), request);
+    const isLongEnough = log.steps.length > 0 && log.reached >= logEndMin;
+    if (isLongEnough && logBytesOf(log, listing) <= logBytesMax) return log;
+  }
+  const direct = findRoute(listing.segments, request);
+  const restarted = mayRestart ? findRoute(listing.segments, { from: 0, to }) : direct;
+  return restarted.reached > direct.reached ? restarted : direct;
+}
+
+function logBytesOf({ steps }: Route, { sizes }: SegmentListing): number {
+  return steps.filter(({ job }) => job === undefined)
+    .reduce((total, segment) => total + (sizes.get(segmentName(segment)) ?? 0), 0);
+}
+
+/** Returns an error about a corrupt or missing object, and throws any other. */
+function asCorruption(error: unknown): ArchiveError {
+  if (error instanceof ArchiveError && error.code === "object_damaged") return error;
   throw error;
+}
+
+/** Downloads log segments before they are needed. Disposing of it removes those that were never taken. */
+class Downloads {
+  readonly #options: FetchOptions;
+  readonly #started = new Map<string, Promise<FetchedSegment>>();
+
+  constructor(options: FetchOptions) {
+    this.#options = options;
+  }
+
+  /** Returns a segment, which the caller must remove, and starts on those that follow it. */
+  take(segment: Segment, following: readonly Segment[]): Promise<FetchedSegment> {
+    const download = this.#start(segment);
+    this.#started.delete(segmentName(segment));
+    for (const next of following.slice(0, downloadCountMax - 1)) {
+      // A backup already downloads several tables at once.
+      if (segment.job !== undefined || next.job !== undefined) break;
+      // A failure is reported when that segment is taken.
+      this.#start(next).catch(() => {});
+    }
+    return download;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const unused of this.#started.values()) (await unused.catch(() => undefined))?.remove();
+  }
+
+  #start(segment: Segment): Promise<FetchedSegment> {
+    const name = segmentName(segment);
+    const download = this.#started.get(name) ?? fetchSegment(segment, this.#options);
+    this.#started.set(name, download);
+    return download;
+  }
 }

@@ -13,7 +13,7 @@
  * @module
  */
 import { type Clock, Slices } from "../env/mod.ts";
-import { listSegments } from "./archive_route.ts";
+import { listSegments } from "./history.ts";
 import { mergeIdempotencyRecords } from "./idempotency_records.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedSegment, fetchSegment, removeSegments } from "./fetched_segment.ts";

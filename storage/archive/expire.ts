@@ -1,260 +1,309 @@
 /**
- * Deleting what no promised moment needs. It may run anywhere, twice at once, and end at any step.
+ * Deletes what the recovery window no longer needs, from the current timeline and the ended ones before it.
  *
- *  1. The window is counted back from the newest moment in the archive: so the backups of a dead cluster stay. Or
- *     from the clock here, or the store's, if that is earlier: versions that ran ahead for a moment would make all
- *     else old. A leap of time is believed only a day later: a node may have started with a wrong clock.
- *  2. The way to the window's start is taken over backups that were read back, and of which all tables are listed.
- *     Without such a way nothing is deleted.
- *  3. Pieces of the log that end at or before its last backup go, and backups that end **before** its first one, the
- *     full one. Others as of the same version stay: another node may rely on them.
+ *  1. The _horizon_ is the start of the window, or earlier if more base backups must be kept.
+ *  2. Each timeline that extends beyond the horizon needs an _oldest backup_: the last verified one in its history
+ *     that is no later than the horizon, or than the position of a standby that has yet to replay it.
+ *  3. The backups on which that one builds stay, and so does everything after it. Without one, the whole history stays.
+ *  4. What no timeline needs is deleted. Long-term backups are never touched.
  *
- * The rest is always a history without its beginning. So two nodes that see different listings do no harm.
- * The mark `verified` goes first, then the manifest: nothing is listed of which a part is gone. Kept moments are not
- * touched.
+ * A history only ever loses its beginning. Expiry may therefore be interrupted at any step, see a stale listing, or
+ * run twice at once.
  *
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import { listConfigurations } from "./configuration_objects.ts";
+import { configurationsIn } from "./configuration_objects.ts";
+import { earlierTimelines, predecessorOf, type RelatedTimeline } from "./ended_timelines.ts";
 import { fetchManifest } from "./fetched_segment.ts";
-import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, ifIntact, type ObjectStore, type StoredObject } from "./object_store.ts";
-import { deleteTimelineRecord, listTimelineRecords } from "./timeline.ts";
-import { listPendingLogs } from "./pending_log.ts";
+import { type History, listHistory, readHistory, segmentsOfHistory } from "./history.ts";
+import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
+import { pendingLogsIn } from "./pending_log.ts";
+import type { Span } from "./restorable_spans.ts";
 import {
   findRoute,
   isBaseBackup,
+  newestEndOf,
   parseSegmentName,
   type Route,
   type Segment,
   segmentName,
+  segmentsIn,
 } from "./segment.ts";
+import { silenceMicrosMax, type StandbyPosition, standbyPositions } from "./standby_positions.ts";
+import {
+  deleteTimelineRecord,
+  isUnreadable,
+  type ListedTimeline,
+  listTimelineRecords,
+} from "./timeline.ts";
+import {
+  deleteObjects,
+  type DeleteOptions,
+  type Deletion,
+  listTimeline,
+} from "./timeline_objects.ts";
 
-/** A past, and the moments that are to stay in it. */
-export interface ExpireRequest {
-  readonly store: ObjectStore;
+/** A timeline and its retention policy. */
+export interface ExpireRequest extends DeleteOptions {
   readonly clock: Clock;
-  /** Its folder, without "/" (default: the newest). */
+  /** The current timeline; the newest by default. */
   readonly timeline?: string;
-  /** Every moment of this span can be restored. */
+  /** The timeline from which its cluster has its data. Records of earlier releases do not name it. */
+  readonly source?: string;
+  /** Leaves all other timelines alone. */
+  readonly isSingleTimeline?: boolean;
+  /** The length of the recovery window, which may be `Infinity`. */
   readonly keepMs: number;
-  /** Full backups that stay at least. */
+  /** The minimum number of verified base backups. */
   readonly keepFullCount: number;
-  /** The log after this version stays, whatever its age. */
-  readonly keepFrom?: number;
-  /** The end of the window, if a later timeline determines it. */
-  readonly nowMicros?: number;
-  /** Only tells what would be deleted. */
-  readonly isDryRun?: boolean;
-  readonly signal?: AbortSignal;
 }
 
-/** The result of {@linkcode expireArchive}. */
-export interface ExpireOutcome {
-  /** Objects that were deleted, or would be. */
-  readonly deletedCount: number;
-  readonly deletedBytes: number;
-  /** Every moment from this version on stays; undefined if nothing may be deleted. */
+/** The result of {@linkcode expireTimelines}. */
+export interface ExpireOutcome extends Deletion {
+  /** The version of the current timeline's oldest backup, since which everything stays. */
   readonly start: number | undefined;
-  /** Why nothing was deleted, in words. */
+  /** The period in which times cease to be restorable. */
+  readonly lost: Span | undefined;
+  /** Why nothing was deleted. */
   readonly reason: string | undefined;
+  /** The timelines that were deleted entirely. */
+  readonly expiredTimelines: readonly string[];
+  /** Why data from before the window stays. */
+  readonly retained: readonly string[];
 }
 
-const leapText =
-  "the clock has jumped: for one day, the recovery window is measured from before the jump";
-const callCountMax = 8;
-/** The archive of a cluster that runs has a newer piece: an idle one puts one a minute. */
-export const liveMicros = 600_000_000;
-/** The pieces of a cluster that runs are no longer, also after gathering. */
+/** What expiry knows about the archive. */
+interface Survey {
+  readonly store: ObjectStore;
+  readonly records: readonly ListedTimeline[];
+  /** The current timeline, and then the earlier ones, newest first. */
+  readonly timelines: readonly RelatedTimeline[];
+  /** The names of all their objects. */
+  readonly names: ReadonlySet<string>;
+  readonly verifiedBackups: readonly Segment[];
+  readonly standbys: readonly StandbyPosition[];
+  readonly windowStart: number;
+  readonly hasClockJumped: boolean;
+}
+
+/** The route to an oldest backup, and the folders whose later segments depend on it. */
+interface Need {
+  readonly route: Route;
+  readonly folders: readonly string[];
+}
+
+const minuteMicros = 60_000_000;
 const dayMicros = 86_400_000_000;
 
-/** Deletes what is older than the window. @throws {ArchiveError} As the store, and `invalid_archive`. */
-export async function expireArchive(request: ExpireRequest): Promise<ExpireOutcome> {
-  const { store, isDryRun = false, signal } = request;
-  const folder = `${request.timeline ?? await newestTimeline(store)}/`;
-  const objects = [...await store.list(`${folder}backup/`), ...await store.list(`${folder}log/`)];
-  const listed = new Set(objects.map(({ name }) => name));
-  const found = await findStart(request, listed);
-  if (typeof found === "string") {
-    return { deletedCount: 0, deletedBytes: 0, start: undefined, reason: found };
+/** Applies the retention policy. @throws {ArchiveError} */
+export async function expireTimelines(request: ExpireRequest): Promise<ExpireOutcome> {
+  const survey = await surveyArchive(request);
+  const horizon = Math.min(survey.windowStart, oldestCountedBackup(survey, request.keepFullCount));
+  const { needs, retained } = await findNeeds(survey, horizon);
+  let obsolete: readonly StoredObject[] = [];
+  const expiredTimelines: string[] = [];
+  /** The timelines of which only the record remains, as of all those before them. Oldest first. */
+  let emptied: readonly string[] = [];
+  for (const timeline of survey.timelines) {
+    const { name, objects, whyInUse } = timeline;
+    const routes = needs.filter(({ folders }) => folders.includes(`${name}/`)).map((need) =>
+      need.route
+    );
+    const isExpired = whyInUse === undefined && routes.length === 0;
+    emptied = isExpired ? [name, ...emptied] : [];
+    if (objects.length === 0) continue;
+    if (isExpired) expiredTimelines.push(name);
+    if (whyInUse) retained.push(`timeline ${name} may belong to a running cluster: ${whyInUse}`);
+    else obsolete = obsolete.concat(isExpired ? objects : objectsBefore(timeline, routes));
   }
-  const { steps: [full], reached: start, hasClockJumped } = found;
-  const isGone = ({ job, to }: Segment) => job === undefined ? to <= start : to < full.to;
-  const gone = objects.filter(({ name }) => {
-    const segment = parseSegmentName(name)?.segment;
-    return segment !== undefined && isGone(segment);
-  });
-  // The last snapshot before the oldest backup is the configuration of that backup.
-  const snapshots = await listConfigurations(store, folder);
-  for (const old of snapshots.filter(({ version }) => version <= full.to).slice(0, -1)) {
-    gone.push(old);
+  const deletion = await deleteObjects(obsolete, request);
+  // Records go last, because the next run finds a timeline only through the records of all later ones.
+  for (const name of request.isDryRun ? [] : emptied) {
+    await deleteTimelineRecord(survey.store, name);
   }
-  for (const log of await listPendingLogs(store, folder.slice(0, -1))) {
-    if (Math.max(log.start, log.end) <= start) gone.push(...log.objects);
+  const start = needs[0].route.reached || undefined;
+  const reason = obsolete.length > 0 ? undefined : whyNothingExpires(survey, start);
+  const lost = lostPeriod(survey, obsolete, start);
+  return { ...deletion, start, lost, reason, expiredTimelines, retained };
+}
+
+async function surveyArchive(request: ExpireRequest): Promise<Survey> {
+  const { store, timeline, source, isSingleTimeline = false } = request;
+  // To choose the newest timeline, all records must be decrypted.
+  const records = await listTimelineRecords(store, { isLenient: timeline !== undefined });
+  const name = timeline ?? records.at(0)?.name;
+  if (name === undefined) {
+    throw new ArchiveError(
+      "invalid_archive",
+      "Cannot find an archive: nothing was archived here yet",
+    );
   }
-  if (!isDryRun) {
-    await deleteSegments(store, gone.map(({ name }) => name), signal);
-  }
-  const needed = "nothing is older than the full backup that the window needs";
-  const reason = gone.length > 0 ? undefined : hasClockJumped ? `${needed}; ${leapText}` : needed;
-  return { deletedCount: gone.length, deletedBytes: sizeOf(gone), start, reason };
+  const current = { source, name, beganAt: 0, ...records.find((one) => one.name === name) };
+  const { segments } = await listHistory(store, await readHistory(store, name, { records }));
+  // An idle cluster archives only once a minute. That must not keep an ended timeline within the window.
+  const idleMicros = records.length > 1 && !isSingleTimeline ? minuteMicros : 0;
+  const { nowMicros, hasClockJumped } = findWindowEnd(request, { segments, idleMicros });
+  const timelines = [
+    { ...await listTimeline(store, `${name}/`), name, end: Infinity, inheritedThrough: Infinity },
+    ...isSingleTimeline ? [] : await earlierTimelines({ store, current, records, nowMicros }),
+  ];
+  const names = new Set(timelines.flatMap(({ objects }) => objects.map((object) => object.name)));
+  const verifiedBackups = segmentsIn(names, "verified").filter(({ job }) => job !== undefined);
+  const isPromoted = ({ clusterId, timeline }: StandbyPosition): boolean =>
+    [current, ...records].some((one) =>
+      one.clusterId === clusterId && predecessorOf(one) === timeline
+    );
+  const standbys = (await standbyPositions(store))
+    .filter((standby) =>
+      nowMicros - standby.publishedAt < silenceMicrosMax && !isPromoted(standby)
+    );
+  const windowStart = nowMicros - request.keepMs * 1_000;
+  return {
+    store,
+    records,
+    timelines,
+    names,
+    verifiedBackups,
+    standbys,
+    windowStart,
+    hasClockJumped,
+  };
 }
 
 /**
- * Deletes a whole past, or a moment that was kept, as `PAST/kept/NAME`. Moments that were kept of a past stay.
- *
- * @throws {ArchiveError} `invalid_archive` if there is none, or a cluster still writes into it.
+ * Returns the time from which the window is counted back. That is the end of the archive, so that the backups of a
+ * dead cluster stay, but never later than the local clock or the store's.
  */
-export async function dropTimeline(
-  request: Pick<ExpireRequest, "store" | "clock" | "isDryRun" | "signal"> & {
-    readonly timeline: string;
-  },
-): Promise<{ readonly deletedCount: number; readonly deletedBytes: number }> {
-  const { store, clock, timeline, isDryRun = false } = request;
-  const refuse = (why: string) =>
-    new ArchiveError("invalid_archive", `Cannot delete the timeline ${timeline}: ${why}`);
-  const listing = await listTimeline(store, timeline);
-  if (listing.objects.length === 0) throw refuse("it does not exist");
-  if (!timeline.includes("/kept/") && listing.end > clock.wallMicros() - liveMicros) {
-    throw refuse("a cluster has written into it in the last ten minutes");
-  }
-  // First its names: nobody looks for it any more.
-  if (!isDryRun) await deleteTimelineRecord(store, timeline);
-  return await deleteTimelineObjects(request, listing);
-}
-
-/** The objects of a timeline, without its kept backups. */
-export interface TimelineListing {
-  readonly objects: readonly StoredObject[];
-  /** The last versions of its segments and backups. */
-  readonly ends: readonly number[];
-  /** Its newest version, including pending logs. */
-  readonly end: number;
-}
-
-/** Lists a timeline. @throws {ArchiveError} */
-export async function listTimeline(store: ObjectStore, timeline: string): Promise<TimelineListing> {
-  const objects = (await store.list(`${timeline}/`))
-    .filter(({ name }) => !name.startsWith(`${timeline}/kept/`));
-  const ends = objects.flatMap(({ name }) => parseSegmentName(name)?.segment.to ?? []);
-  const end = (await listPendingLogs(store, timeline)).flatMap(({ start, end }) => [start, end])
-    .concat(ends).reduce((newest, to) => Math.max(newest, to), 0);
-  return { objects, ends, end };
-}
-
-/** Deletes the listed objects of a timeline, its restore points first. @throws {ArchiveError} */
-export async function deleteTimelineObjects(
-  { store, timeline, isDryRun, signal }: Parameters<typeof dropTimeline>[0],
-  { objects }: TimelineListing,
-): ReturnType<typeof dropTimeline> {
-  const names = isDryRun === true ? [] : objects.map(({ name }) => name);
-  await deleteAll(store, names.filter((name) => name.startsWith(`${timeline}/point/`)), signal);
-  await deleteSegments(store, names, signal);
-  return { deletedCount: objects.length, deletedBytes: sizeOf(objects) };
-}
-
-/** Returns the time from which the window is counted back, at most `idleMicros` after the last of some versions. */
-export function recoveryWindowEnd(
-  { store, clock }: Pick<ExpireRequest, "store" | "clock">,
-  { ends, idleMicros = 0 }: { readonly ends: readonly number[]; readonly idleMicros?: number },
+function findWindowEnd(
+  { store, clock }: ExpireRequest,
+  { segments, idleMicros }: { readonly segments: readonly Segment[]; readonly idleMicros: number },
 ): { readonly nowMicros: number; readonly hasClockJumped: boolean } {
-  const newest = ends.reduce((newest, to) => Math.max(newest, to), 0) + idleMicros;
-  const seen = Math.min(newest, clock.wallMicros(), (store.respondedAtMs ?? Infinity) * 1_000);
-  const nowMicros = beforeLeap(seen, ends);
-  return { nowMicros, hasClockJumped: nowMicros < seen };
+  const newest = newestEndOf(segments) + idleMicros;
+  const apparent = Math.min(newest, clock.wallMicros(), (store.respondedAtMs ?? Infinity) * 1_000);
+  // A node may have started with a wrong clock, so a jump is trusted only a day later. Without a jump, some segment
+  // has ended between two days and one day ago, because even a consolidated one spans at most a day.
+  const dayOld = newestEndOf(segments.filter(({ to }) => to <= apparent - dayMicros));
+  const hasClockJumped = dayOld > 0 && dayOld < apparent - 2 * dayMicros;
+  return { nowMicros: hasClockJumped ? dayOld : apparent, hasClockJumped };
 }
 
-/** Returns the way to the window's start, or why there is none. */
-async function findStart(
-  request: ExpireRequest,
-  listed: ReadonlySet<string>,
-): Promise<Route & { readonly hasClockJumped: boolean } | string> {
-  const { store, keepMs, keepFullCount, keepFrom = Infinity } = request;
-  const parsed = [...listed].map(parseSegmentName).filter((one) => one !== undefined);
-  const log = parsed.filter(({ segment }) => segment.job === undefined).map(({ segment }) =>
-    segment
+/** Returns the version of the oldest among the last `count` base backups, or 0 if there are fewer. */
+function oldestCountedBackup({ timelines, verifiedBackups }: Survey, count: number): number {
+  const versions = timelines.flatMap(({ name, inheritedThrough }) =>
+    verifiedBackups.filter(isBaseBackup)
+      .filter(({ folder, to }) => folder === `${name}/` && to <= inheritedThrough)
+      .map(({ to }) => to).reverse()
   );
-  let backups = parsed.filter(({ part }) => part === "verified").map(({ segment }) => segment);
-  const fullEnds = [...new Set(backups.filter(isBaseBackup).map(({ to }) => to))]
-    .sort((left, right) => left - right);
-  if (fullEnds.length === 0) return "no full backup has been verified yet: verify the archive";
-  const ends = [...log, ...backups].map(({ to }) => to);
-  const { nowMicros, hasClockJumped } = request.nowMicros === undefined
-    ? recoveryWindowEnd(request, { ends })
-    : { nowMicros: request.nowMicros, hasClockJumped: false };
-  const keptFullEnd = keepFullCount === 0 ? Infinity : fullEnds.at(-keepFullCount) ?? 0;
-  const to = Math.min(nowMicros - keepMs * 1_000, keptFullEnd, keepFrom);
-  for (;;) {
-    const route = findRoute(backups, { from: 0, to });
-    if (route.steps.length === 0) {
-      const reason = "no verified full backup is older than the data that must be retained";
-      return hasClockJumped ? `${reason}; ${leapText}` : reason;
+  const counted = [...new Set(versions)].slice(0, count);
+  return counted.length < count ? 0 : Math.min(...counted);
+}
+
+/** Finds the oldest backup of each timeline that must stay restorable. The current timeline comes first. */
+async function findNeeds(
+  survey: Survey,
+  horizon: number,
+): Promise<{ readonly needs: readonly Need[]; readonly retained: string[] }> {
+  const { store, records, windowStart } = survey;
+  const needs: Need[] = [];
+  const retained: string[] = [];
+  // The history of a restored cluster does not reach back to the horizon at first. Until then, its source stays.
+  let isHorizonCovered = false;
+  for (const timeline of survey.timelines.filter(({ whyInUse }) => whyInUse === undefined)) {
+    const history = await readHistory(store, timeline.name, { records });
+    const standbys = survey.standbys.filter((standby) => willReplay(standby, timeline, history));
+    if (isHorizonCovered && timeline.end < horizon && standbys.length === 0) continue;
+    for (const { clusterId } of standbys.filter(({ position }) => position < windowStart)) {
+      retained.push(`the standby ${clusterId} has yet to replay timeline ${timeline.name}`);
     }
-    const flawed = await findFlawed(route.steps, { store, listed });
-    if (flawed === undefined) return { ...route, hasClockJumped };
-    backups = backups.filter((segment) => segment !== flawed);
+    const version = Math.min(horizon, ...standbys.map(({ position }) => position));
+    const route = await routeToOldestBackup(survey, history, version);
+    const folders = history.map(({ folder }) => folder);
+    const base = route.steps.at(0);
+    needs.push({ route, folders: base ? folders.slice(folders.indexOf(base.folder)) : folders });
+    isHorizonCovered ||= base !== undefined && timeline.inheritedThrough > 0;
+  }
+  return { needs, retained };
+}
+
+/** Tells whether a standby depends on the log of a timeline. */
+function willReplay(
+  { timeline: followed, position, isHeld }: StandbyPosition,
+  { name, end }: RelatedTimeline,
+  history: History,
+): boolean {
+  // A standby that has merely fallen behind on the current timeline can start again from a base backup.
+  if (followed === name) return end === Infinity ? isHeld : position < end;
+  const branch = history.find(({ parent }) => parent?.timeline === followed)?.parent;
+  // A standby that has replayed the writes which a failover abandoned never follows the new timeline.
+  return branch !== undefined &&
+    (position <= branch.version || branch.cause === "switchover" || isHeld);
+}
+
+/** Returns the route that gets closest to a version through verified backups that still have all their tables. */
+async function routeToOldestBackup(
+  { store, names, verifiedBackups }: Survey,
+  history: History,
+  version: number,
+): Promise<Route> {
+  // Of two backups of one version, `findRoute` takes the later in the list, which should be the descendant's.
+  const usable = new Set(history.flatMap((part) => segmentsOfHistory([part], verifiedBackups)));
+  for (;;) {
+    const route = findRoute([...usable], { from: 0, to: version });
+    for (const backup of route.steps) {
+      const folder = segmentName(backup);
+      const manifest = await fetchManifest(folder, store).catch((error) => {
+        if (!isUnreadable(error)) throw error;
+      });
+      if (!manifest?.tables.every(({ name }) => names.has(folder + name))) usable.delete(backup);
+    }
+    if (route.steps.every((backup) => usable.has(backup))) return route;
   }
 }
 
-/** Returns now, or the last moment before a leap if no piece has ended between two days and one day ago. */
-function beforeLeap(nowMicros: number, ends: readonly number[]): number {
-  const last = ends.filter((end) => end <= nowMicros - dayMicros)
-    .reduce((last, end) => Math.max(last, end), 0);
-  return last > 0 && last < nowMicros - 2 * dayMicros ? last : nowMicros;
-}
-
-/** Returns the first backup that lacks something in the listing. */
-async function findFlawed(
-  steps: readonly Segment[],
-  { store, listed }: { readonly store: ObjectStore; readonly listed: ReadonlySet<string> },
-): Promise<Segment | undefined> {
-  for (const segment of steps) {
-    const folder = segmentName(segment);
-    const manifest = await ifIntact(fetchManifest(folder, store));
-    if (!manifest?.tables.every(({ name }) => listed.has(folder + name))) return segment;
-  }
-  return undefined;
-}
-
-/** Returns the name of the newest timeline. @throws {ArchiveError} */
-export async function newestTimeline(store: ObjectStore): Promise<string> {
-  const [newest] = await listTimelineRecords(store);
-  if (newest !== undefined) return newest.name;
-  throw new ArchiveError(
-    "invalid_archive",
-    "Cannot find an archive: nothing was archived here yet",
-  );
-}
-
-/** Deletes objects, and of their backups first the marks and manifests, also those that no listing shows. */
-async function deleteSegments(
-  store: ObjectStore,
-  names: readonly string[],
-  signal?: AbortSignal,
-): Promise<void> {
-  const folders = new Set<string>();
-  for (const name of names) {
-    const segment = parseSegmentName(name)?.segment;
-    if (segment?.job !== undefined) folders.add(segmentName(segment));
-  }
-  for (const part of ["verified", "manifest.json"]) {
-    await deleteAll(store, [...folders].map((folder) => folder + part), signal);
-  }
-  await deleteAll(store, names, signal);
-}
-
-async function deleteAll(
-  store: ObjectStore,
-  names: Iterable<string>,
-  signal?: AbortSignal,
-): Promise<void> {
-  await inParallel(names, callCountMax, async (name) => {
-    signal?.throwIfAborted();
-    await store.delete(name);
+/** Returns the objects of a timeline that precede each of some oldest backups. */
+function objectsBefore(
+  { name, objects }: RelatedTimeline,
+  routes: readonly Route[],
+): StoredObject[] {
+  const logStart = Math.min(...routes.map(({ reached }) => reached));
+  const baseVersion = Math.min(...routes.map(({ steps }) => steps.at(0)?.to ?? 0));
+  const segments = objects.filter((object) => {
+    const { job, to = Infinity } = parseSegmentName(object.name)?.segment ?? {};
+    // Other backups of the base's own version stay, because a concurrent expiry may have chosen one of them.
+    return job === undefined ? to <= logStart : to < baseVersion;
   });
+  // The last of these is the configuration of the base backup.
+  const snapshots = configurationsIn(objects)
+    .filter((one) => one.name.startsWith(`${name}/config/`) && one.version <= baseVersion);
+  const pending = pendingLogsIn(objects).filter(({ start, end }) =>
+    Math.max(start, end) <= logStart
+  );
+  return [...segments, ...snapshots.slice(0, -1), ...pending.flatMap((log) => log.objects)];
 }
 
-function sizeOf(objects: readonly StoredObject[]): number {
-  return objects.reduce((total, { sizeBytes }) => total + sizeBytes, 0);
+function lostPeriod(
+  { names }: Survey,
+  obsolete: readonly StoredObject[],
+  start = 0,
+): Span | undefined {
+  const deleted = segmentsIn(obsolete.map(({ name }) => name));
+  const firstDeleted = deleted
+    .reduce((first, { job, from, to }) => Math.min(first, job === undefined ? from : to), Infinity);
+  // The log before the first base backup has never been restorable.
+  const firstBase = Math.min(...segmentsIn(names).filter(isBaseBackup).map(({ to }) => to));
+  const [from, to] = [Math.max(firstDeleted, firstBase), Math.max(newestEndOf(deleted), start)];
+  return from < to ? { from, to } : undefined;
+}
+
+function whyNothingExpires(survey: Survey, start: number | undefined): string {
+  if (!survey.verifiedBackups.some(isBaseBackup)) {
+    return "no full backup has been verified yet: verify the archive";
+  }
+  const reason = start === undefined
+    ? "no verified full backup is older than the data that must be retained"
+    : "nothing is older than the full backup that the window needs";
+  const jump =
+    "the clock has jumped: for one day, the recovery window is measured from before the jump";
+  return survey.hasClockJumped ? `${reason}; ${jump}` : reason;
 }

@@ -14,12 +14,8 @@ import type { Clock } from "../env/mod.ts";
 import { attempt } from "../model/errors.ts";
 import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import { treeOptionsDefault } from "../model/options.ts";
-import {
-  type FetchedRoute,
-  fetchRoute,
-  type FetchRouteOptions,
-  listSegments,
-} from "./archive_route.ts";
+import { type FetchedRoute, fetchRoute, type FetchRouteOptions } from "./archive_route.ts";
+import { listSegments } from "./history.ts";
 import { mergeIdempotencyRecords } from "./idempotency_records.ts";
 import { fetchManifest, removeTables } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";

@@ -1,170 +1,182 @@
 /**
- * A survey of an archive: its backups with what they lack, and the moments that can be restored.
+ * The inventory of an archive: its timelines, their backups, and the versions that each can restore.
  *
- * It reads listing and manifests, and no table: `verify` looks at every byte.
+ * It is based on listings and manifests, so it notices missing objects. Only `verify.ts` notices corrupt tables.
  *
  * @module
  */
-import { type Backup, decodeManifest } from "./manifest.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { isBaseBackup, parseSegmentName, type Segment, segmentName } from "./segment.ts";
+import { fetchManifest } from "./fetched_segment.ts";
+import {
+  type History,
+  listingOf,
+  readHistory,
+  type SegmentListing,
+  segmentsOfHistory,
+} from "./history.ts";
+import { inParallel } from "./in_parallel.ts";
+import type { Backup } from "./manifest.ts";
+import type { ObjectStore } from "./object_store.ts";
 import { restorableSpansOf, type Span } from "./restorable_spans.ts";
+import {
+  isBaseBackup,
+  newestEndOf,
+  parseSegmentName,
+  type Segment,
+  segmentName,
+} from "./segment.ts";
+import { isUnreadable, listTimelineRecords, longTermNameOf, timelineOf } from "./timeline.ts";
 
-/** A backup as the listing shows it. */
+/** A backup, which may be unfinished or damaged. */
 export interface ListedBackup {
   readonly segment: Segment;
-  /** Name of its folder, without those above. */
+  /** The last component of its folder's name. */
   readonly name: string;
   readonly kind: Backup["kind"];
-  /** Of all its objects. */
   readonly sizeBytes: number;
-  /** Wall clock, in milliseconds since the Unix epoch; undefined without a readable manifest. */
+  /** Milliseconds since the Unix epoch; undefined without a readable manifest. */
   readonly startedAtMs: number | undefined;
   readonly tookMs: number | undefined;
-  /** True once every byte was read back. */
+  /** True once every byte has been read back. */
   readonly isVerified: boolean;
-  /** Reason why it cannot be used; undefined for a whole one. */
+  /** The reason why it cannot be used, if any. */
   readonly flaw: string | undefined;
 }
 
-/** One past of a cluster, or what `keep` has set aside of it. */
+/** A timeline or a long-term backup. */
 export interface TimelineInventory {
-  /** Folder with a "/" at its end. */
+  /** With a trailing "/". */
   readonly folder: string;
-  /** Oldest first. */
-  readonly backups: readonly ListedBackup[];
-  /** All versions that can be restored, oldest first. */
+  readonly history: History;
+  /** The versions that the whole history can restore, oldest first. */
   readonly restorableSpans: readonly Span[];
-  /** The newest version in the log; 0 without one. Beyond the reach if a gap lies before it. */
+  /** The backups in this folder, oldest first. */
+  readonly backups: readonly ListedBackup[];
+  /** The end of the log in this folder, or 0. After a gap, it lies beyond the restorable spans. */
   readonly logEnd: number;
-  /** Objects of the log. */
   readonly logCount: number;
   readonly logSizeBytes: number;
 }
 
-/** Manifests that were read, by the folder of their backup. */
+/** Manifests by the folder of their backup. They never change. */
 export type ManifestCache = Map<string, Backup>;
 
-/** Manifests that are read at once. */
+/** Options of {@linkcode readInventory}. */
+export interface InventoryOptions {
+  /** Returns only the folders that begin with this prefix. */
+  readonly prefix?: string;
+  /** Receives the manifests. A caller that passes the same map again saves their download. */
+  readonly manifests?: ManifestCache;
+  /** The names of backups that are known to be corrupt. */
+  readonly damaged?: ReadonlySet<string>;
+}
+
+/** Some timelines, with all objects that their histories need. */
+export interface ArchiveListing extends SegmentListing {
+  readonly names: ReadonlySet<string>;
+  /** By folder. Long-term backups come first, so that the last one is the newest timeline. */
+  readonly histories: ReadonlyMap<string, History>;
+}
+
+/** The number of manifests that are read at once. */
 const readCountMax = 16;
 
-/**
- * Surveys an archive.
- *
- * @param options.manifests Manifests of before, to which those read now are added. They never change, so a
- * caller that surveys often hands in the same map.
- * @param options.prefix Only folders that begin with it.
- * @param options.damaged Names of backups that were found damaged: they lead nowhere.
- * @returns All pasts, the newest last: their names begin with their beginnings. What was kept comes first, so that
- * whoever looks for a moment from the end finds it in a past that goes on.
- * @throws {ArchiveError} `store_unavailable`, `store_refused`, `key_missing`.
- */
+/** Returns the long-term backups and then the timelines, each oldest first. @throws {ArchiveError} */
 export async function readInventory(
   store: ObjectStore,
-  options: {
-    readonly manifests?: ManifestCache;
-    readonly prefix?: string;
-    readonly damaged?: ReadonlySet<string>;
-  } = {},
+  { prefix = "", manifests = new Map(), damaged }: InventoryOptions = {},
 ): Promise<readonly TimelineInventory[]> {
-  const { manifests = new Map(), prefix = "", damaged } = options;
-  const found = new Map<string, PastParts>();
-  for (const { name, sizeBytes } of await store.list(prefix)) {
-    const parsed = parseSegmentName(name);
-    if (parsed === undefined) continue;
-    const { segment, part } = parsed;
-    let timeline = found.get(segment.folder);
-    if (timeline === undefined) {
-      found.set(segment.folder, timeline = { log: [], logSizeBytes: 0, jobs: new Map() });
-    }
-    if (part === undefined) {
-      timeline.log.push(segment);
-      timeline.logSizeBytes += sizeBytes;
-      continue;
-    }
-    const folder = segmentName(segment);
-    let job = timeline.jobs.get(folder);
-    if (job === undefined) {
-      timeline.jobs.set(folder, job = { segment, parts: new Set(), sizeBytes: 0 });
-    }
-    job.parts.add(part);
-    job.sizeBytes += sizeBytes;
-  }
-  await readManifests(store, found, manifests);
-  const isLongTerm = (folder: string) => folder.includes("/kept/");
-  const ordered = [...found].sort(([left], [right]) =>
-    Number(isLongTerm(right)) - Number(isLongTerm(left))
-  );
-  return ordered.map(([folder, { log, logSizeBytes, jobs }]): TimelineInventory => {
-    const backups = [...jobs].map(([name, job]) => surveyed(name, job, manifests.get(name)))
-      .sort((left, right) => left.segment.to - right.segment.to);
-    const usable = backups.filter(({ flaw, name }) =>
-      flaw === undefined && damaged?.has(name) !== true
-    )
-      .map(({ segment }) => segment);
-    const restorableSpans = restorableSpansOf([...usable, ...log]);
-    const logEnd = log.reduce((end, { to }) => Math.max(end, to), 0);
-    return { folder, backups, restorableSpans, logEnd, logCount: log.length, logSizeBytes };
+  const listing = await listArchive(store, prefix);
+  await updateManifests(store, listing, { prefix, manifests });
+  const backups = describeBackups(listing, manifests);
+  const log = listing.segments.filter(({ job }) => job === undefined);
+  const usable = backups.filter(({ flaw, name }) => flaw === undefined && !damaged?.has(name))
+    .map(({ segment }) => segment).concat(log);
+  return [...listing.histories].map(([folder, history]) => {
+    const ownLog = segmentsOfHistory(history.slice(-1), log);
+    const sizes = ownLog.map((segment) => listing.sizes.get(segmentName(segment)) ?? 0);
+    return {
+      folder,
+      history,
+      restorableSpans: restorableSpansOf(segmentsOfHistory(history, usable)),
+      backups: backups.filter(({ segment }) => segment.folder === folder),
+      logEnd: newestEndOf(ownLog),
+      logCount: ownLog.length,
+      logSizeBytes: sizes.reduce((total, size) => total + size, 0),
+    };
   });
 }
 
-interface PastParts {
-  readonly log: Segment[];
-  logSizeBytes: number;
-  /** Backups by their folder. */
-  readonly jobs: Map<string, JobParts>;
+/** Lists the timelines and long-term backups under a prefix, and their ancestors' objects. @throws {ArchiveError} */
+export async function listArchive(store: ObjectStore, prefix = ""): Promise<ArchiveListing> {
+  let objects = await store.list(prefix);
+  const records = await listTimelineRecords(store, { since: timelineOf(prefix), isLenient: true });
+  // A promoted standby has its parent's history even before it has archived a segment.
+  const promoted = records.filter(({ beganAt, parent }) => beganAt === parent?.version);
+  const folders = new Set([
+    ...promoted.map(({ name }) => `${name}/`).filter((folder) => folder.startsWith(prefix)),
+    ...objects.flatMap(({ name }) => /^(.+\/)(?:log|backup|point)\/./.exec(name)?.[1] ?? []),
+  ].sort());
+  const isLongTerm = (folder: string): boolean => longTermNameOf(folder) !== undefined;
+  const ordered = [...folders]
+    .sort((left, right) => Number(isLongTerm(right)) - Number(isLongTerm(left)));
+  const histories = new Map<string, History>();
+  for (const folder of ordered) {
+    histories.set(folder, await readHistory(store, folder, { records }));
+  }
+  const listed = [prefix];
+  for (const folder of [...histories.values()].flat().map((part) => part.folder).sort()) {
+    if (listed.some((outer) => folder.startsWith(outer))) continue;
+    objects = objects.concat(await store.list(folder));
+    listed.push(folder);
+  }
+  return { ...listingOf(objects), names: new Set(objects.map(({ name }) => name)), histories };
 }
 
-interface JobParts {
-  readonly segment: Segment;
-  readonly parts: Set<string>;
-  sizeBytes: number;
-}
-
-/** Reads the manifests that are not known yet, and forgets those of backups that are gone. */
-async function readManifests(
+/** Reads the manifests that are not cached yet, and evicts those of deleted backups. */
+async function updateManifests(
   store: ObjectStore,
-  found: ReadonlyMap<string, PastParts>,
-  manifests: ManifestCache,
+  { segments }: ArchiveListing,
+  { prefix, manifests }: { readonly prefix: string; readonly manifests: ManifestCache },
 ): Promise<void> {
-  const jobs = [...found.values()].flatMap((timeline) => [...timeline.jobs]);
-  const complete = new Set(
-    jobs.filter(([, { parts }]) => parts.has("manifest.json")).map(([folder]) => folder),
-  );
-  for (const folder of manifests.keys()) if (!complete.has(folder)) manifests.delete(folder);
-  const wanted = [...complete].filter((folder) => !manifests.has(folder));
-  const readNext = async (): Promise<void> => {
-    for (let folder = wanted.pop(); folder !== undefined; folder = wanted.pop()) {
-      const name = `${folder}manifest.json`;
-      try {
-        const bytes = await store.get(name);
-        if (bytes !== undefined) manifests.set(folder, decodeManifest(name, bytes));
-      } catch (error) {
-        if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-      }
+  const folders = new Set(segments.filter(({ job }) => job !== undefined).map(segmentName));
+  for (const folder of manifests.keys()) if (!folders.has(folder)) manifests.delete(folder);
+  await inParallel(folders.difference(manifests), readCountMax, async (folder) => {
+    try {
+      manifests.set(folder, await fetchManifest(folder, store));
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      // The key of an ancestor may have been retired, which must not make its descendants unusable.
+      if (error.code === "key_missing" && folder.startsWith(prefix)) throw error;
     }
-  };
-  await Promise.all(Array.from({ length: readCountMax }, readNext));
+  });
 }
 
-function surveyed(folder: string, job: JobParts, manifest: Backup | undefined): ListedBackup {
-  const { segment, parts, sizeBytes } = job;
-  return {
-    segment,
-    name: folder.split("/").at(-2) ?? folder,
-    kind: manifest?.kind ?? (isBaseBackup(segment) ? "full" : "incremental"),
-    sizeBytes,
-    startedAtMs: manifest?.startedAtMs,
-    tookMs: manifest?.tookMs,
-    isVerified: parts.has("verified"),
-    flaw: flawOf(parts, manifest),
-  };
+function describeBackups(
+  { names, sizes }: ArchiveListing,
+  manifests: ManifestCache,
+): ListedBackup[] {
+  // Unlike `segments`, `sizes` also has the backups without a manifest.
+  return [...sizes].flatMap(([folder, sizeBytes]) => {
+    const segment = parseSegmentName(`${folder}manifest.json`)?.segment;
+    if (segment === undefined) return [];
+    const manifest = manifests.get(folder);
+    return {
+      segment,
+      name: folder.split("/").at(-2) ?? folder,
+      kind: manifest?.kind ?? (isBaseBackup(segment) ? "full" : "incremental"),
+      sizeBytes,
+      startedAtMs: manifest?.startedAtMs,
+      tookMs: manifest?.tookMs,
+      isVerified: names.has(`${folder}verified`),
+      flaw: flawOf(manifest, (file) => names.has(folder + file)),
+    };
+  });
 }
 
-function flawOf(parts: ReadonlySet<string>, manifest: Backup | undefined): string | undefined {
-  if (!parts.has("manifest.json")) return "incomplete: it is still running, or was interrupted";
+function flawOf(manifest: Backup | undefined, has: (file: string) => boolean): string | undefined {
+  if (!has("manifest.json")) return "incomplete: it is still running, or was interrupted";
   if (manifest === undefined) return "its manifest is corrupt";
-  const missing = manifest.tables.filter(({ name }) => !parts.has(name));
+  const missing = manifest.tables.filter(({ name }) => !has(name));
   if (missing.length === 0) return undefined;
   return `${missing.length} of its ${manifest.tables.length} tables are missing`;
 }

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { listSegments } from "./archive_route.ts";
+import { listSegments } from "./history.ts";
 import { type ManifestCache, readInventory, type TimelineInventory } from "./inventory.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { listTimelineRecords, type TimelineRecord } from "./timeline.ts";

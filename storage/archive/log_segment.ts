@@ -58,7 +58,7 @@ export const archivedTableOptions = {
 
 /** Returns the seed of a log piece's checksums. A copy that is kept has that of the original. */
 export function segmentSeed(segment: Segment): number {
-  return seedOf(segmentName(segment));
+  return seedOf(segmentName({ ...segment, pendingLog: undefined }));
 }
 
 /** Writes a piece of the log from its writes in order. Ends with `finish` or `abandon`. */

@@ -11,15 +11,16 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import { listSegments } from "./archive_route.ts";
+import { listSegments } from "./history.ts";
 import { configurationName, listConfigurations } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
-import { checkName, getRestorePoint, listTimelineRecords, putRestorePoint } from "./timeline.ts";
+import { checkPointName, getRestorePoint, putRestorePoint } from "./restore_points.ts";
+import { listTimelineRecords } from "./timeline.ts";
 import { findRoute, type Segment, segmentName, versionName } from "./segment.ts";
 import type { Scratch } from "./scratch.ts";
-import { verifyBackup, verifyLog } from "./verify.ts";
+import { verifySegment } from "./verify.ts";
 
 /** A moment that is to stay. */
 export interface LongTermBackupRequest {
@@ -58,7 +59,7 @@ export async function createLongTermBackup(
   request: LongTermBackupRequest,
 ): Promise<LongTermBackup> {
   const { store, name } = request;
-  checkName(name);
+  checkPointName(name);
   const { timeline, version } = await findMoment(request);
   const folder = `${timeline}/kept/${name}/`;
   const taken = await getRestorePoint(store, folder, name);
@@ -139,9 +140,7 @@ async function copyPiece(
   await inParallel(others, copyCountMax, copyPart);
   if (last !== undefined) await copyPart(last);
   const access = { ...request, segment: copy };
-  const { problems } = segment.job === undefined
-    ? await verifyLog(access)
-    : await verifyBackup(access);
+  const problems = await verifySegment(access);
   if (problems.length === 0) return true;
   for (const part of names.toReversed()) await store.delete(segmentName(copy) + part);
   return false;

@@ -91,6 +91,12 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
   return backup;
 }
 
+/** Returns the version of the oldest write in some backups. Restores and promotions preserve versions. */
+export function oldestVersionOf(backups: readonly Backup[]): number {
+  return backups.flatMap(({ tables }) => tables)
+    .reduce((oldest, { meta }) => Math.min(oldest, meta.oldestVersion), Infinity);
+}
+
 function formatOf({ changes }: Pick<Backup, "changes">): number {
   return changes === undefined ? 1 : manifestFormat;
 }

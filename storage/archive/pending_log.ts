@@ -13,8 +13,14 @@
  * @module
  */
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
-import { listTimelineRecords, type TimelineRecord } from "./timeline.ts";
-import { parseSegmentName, parseVersionName, segmentsIn, versionName } from "./segment.ts";
+import { listTimelineRecords, timelineNames, timelineOf } from "./timeline.ts";
+import {
+  parseSegmentName,
+  parseVersionName,
+  type Segment,
+  segmentsIn,
+  versionName,
+} from "./segment.ts";
 
 /** A pending log, as listed. */
 export interface PendingLog {
@@ -42,9 +48,13 @@ const objectPattern = new RegExp(
     String.raw`(?:(${time})-${time}\.sst|(?:config|clock)/${time}\.json)$`,
 );
 
-/** Tells whether an object belongs to a pending log. */
-function isPendingObject(name: string): boolean {
-  return objectPattern.test(name);
+/** Parses the name of a segment in a pending log. Returns undefined for any other object. */
+export function parsePendingSegment(name: string): Segment | undefined {
+  const match = /^(.+\/)pending\/([^/]+)\/([^/]+)$/.exec(name);
+  if (match === null) return undefined;
+  const [, folder, pendingLog, file] = match;
+  const segment = parseSegmentName(`${folder}log/${file}`)?.segment;
+  return segment && { ...segment, pendingLog };
 }
 
 /** Returns the base of a pending log from its name. */
@@ -54,12 +64,16 @@ export function pendingBase(name: string): number {
 
 /** Lists the pending logs of a timeline, oldest first. @throws {ArchiveError} */
 export async function listPendingLogs(store: ObjectStore, timeline: string): Promise<PendingLog[]> {
-  const listed = (await store.list(`${timeline}/pending/`)).filter(({ name }) =>
-    isPendingObject(name)
-  );
+  return pendingLogsIn(await store.list(`${timeline}/pending/`));
+}
+
+/** Returns the pending logs among the objects of one timeline. */
+export function pendingLogsIn(all: readonly StoredObject[]): PendingLog[] {
+  const listed = all.filter(({ name }) => objectPattern.test(name));
   return [...Map.groupBy(listed, ({ name }) => name.split("/")[2])].map(([name, objects]) => {
     const end = objects.reduce((end, object) => Math.max(end, endOf(object)), 0);
     const start = parseVersionName(name.split("-")[0]);
+    const timeline = timelineOf(objects[0].name);
     return { timeline, name, start, base: pendingBase(name), end, objects };
   });
 }
@@ -92,13 +106,7 @@ export async function selectPendingLogs(
   return { selected, ambiguous };
 }
 
-/** Lists the names of the timelines without reading an object. @throws {ArchiveError} */
-export async function timelineNames(store: ObjectStore): Promise<string[]> {
-  return (await store.list("past/")).flatMap(({ name }) =>
-    /^past\/(\w[\w.-]*)\.json$/.exec(name)?.[1] ?? []
-  );
-}
-
+/** Selects among the pending logs of one timeline. */
 async function selectAmong(
   store: ObjectStore,
   logs: readonly PendingLog[],
@@ -116,9 +124,9 @@ async function selectAmong(
   let ahead = logs.filter(({ base, end }) => end > base && shared.every(({ to }) => to < end));
   if (!ahead.every(continues)) {
     // A cluster that has moved to a timeline of its own no longer competes for this one.
-    const all: readonly Partial<TimelineRecord>[] = await listTimelineRecords(store);
+    const all = await listTimelineRecords(store);
     const hasMoved = ({ start }: PendingLog): boolean =>
-      all.some(({ origin, beganAt = 0 }) => origin === timeline && beganAt >= start);
+      all.some(({ origin, beganAt }) => origin === timeline && beganAt >= start);
     ahead = ahead.filter((log) => continues(log) || !hasMoved(log));
   }
   const newest = ahead.toSorted((left, right) => left.end - right.end).at(-1);

@@ -1,9 +1,9 @@
 /**
- * The reach of an archive: all moments that can be restored.
+ * Computes which versions a set of segments can restore: exactly those to which `findRoute` finds a route.
  *
  * @module
  */
-import type { Segment } from "./segment.ts";
+import { newestEndOf, type Segment, segmentEnd } from "./segment.ts";
 
 /** The versions from `from` to `to`, both included. */
 export interface Span {
@@ -11,43 +11,45 @@ export interface Span {
   readonly to: number;
 }
 
-/**
- * Returns the gaps in the log: no version between the two of a span can be restored. Before the first piece, which
- * `expire` may have left, there are single backups.
- */
-export function gapsOf(segments: readonly Segment[]): readonly Span[] {
-  const log = segments.filter(({ job }) => job === undefined);
-  const restorableSpans = restorableSpansOf(segments);
-  if (log.length === 0 || restorableSpans.length === 0) return [];
-  const first = log.reduce((first, segment) => segment.from < first.from ? segment : first);
-  const logEnd = log.reduce((end, { to }) => Math.max(end, to), 0);
-  const starts = [...restorableSpans.slice(1).map(({ from }) => from), logEnd];
-  return restorableSpans.map(({ to }, index) => ({ from: to, to: starts[index] }))
-    .filter(({ from, to }) => from < to && to >= first.to);
+/** Returns the restorable versions as disjoint spans, oldest first. */
+export function restorableSpansOf(segments: readonly Segment[]): readonly Span[] {
+  // Version 0 is the empty state, to which base backups apply.
+  let spans: Span[] = [{ from: 0, to: 0 }];
+  // In this order, every segment comes after all those that could lead to it.
+  for (const segment of segments.toSorted((left, right) => left.from - right.from)) {
+    const to = segmentEnd(segment);
+    const entry = spans.find((span) => span.to >= segment.from);
+    // The earliest restorable version to which the segment can be applied.
+    const start = Math.max(entry?.from ?? to, segment.from);
+    if (start >= to) continue;
+    // A log segment adds every version up to its end, and a backup only the last one.
+    spans = withSpan(spans, { from: segment.job === undefined ? start : to, to });
+  }
+  return spans.filter((span) => span.to > 0);
+}
+
+/** Tells whether one of some spans contains a version. */
+export function covers(spans: readonly Span[], version: number): boolean {
+  return spans.some(({ from, to }) => from <= version && version <= to);
 }
 
 /**
- * Returns all versions to which a route leads (`findRoute` of `segment.ts`), as spans that do not touch, oldest
- * first.
- *
- * Taken in the order of their beginnings, each piece is looked at when all that could lead to it are there:
- * what can be used from a version can be used from every later one.
+ * Returns the intervals of a timeline's log that cannot be restored, each from the last restorable version before it.
+ * The time before the first log segment is no gap, because expiry leaves single backups there.
  */
-export function restorableSpansOf(segments: readonly Segment[]): readonly Span[] {
-  // The empty state, from which full backups lead on.
-  let spans: Span[] = [{ from: 0, to: 0 }];
-  for (const { from, to, job } of [...segments].sort((left, right) => left.from - right.from)) {
-    // The first version from which the piece leads on.
-    const before = spans.find((span) => span.to >= from);
-    const start = Math.max(before?.from ?? to, from);
-    if (start >= to) continue;
-    const added = { from: job === undefined ? start : to, to };
-    const isApart = (span: Span) => span.to < added.from || span.from > added.to;
-    const joined = [added, ...spans.filter((span) => !isApart(span))];
-    spans = [...spans.filter(isApart), {
-      from: Math.min(...joined.map((span) => span.from)),
-      to: Math.max(...joined.map((span) => span.to)),
-    }].sort((left, right) => left.from - right.from);
-  }
-  return spans.filter((span) => span.to > 0);
+export function gapsOf(log: readonly Segment[], spans: readonly Span[]): readonly Span[] {
+  if (log.length === 0) return [];
+  const first = log.reduce((first, segment) => segment.from < first.from ? segment : first);
+  return spans
+    .map((span, index) => ({ from: span.to, to: spans.at(index + 1)?.from ?? newestEndOf(log) }))
+    .filter(({ from, to }) => from < to && to >= first.to);
+}
+
+/** Adds a span, and merges it with those that it touches. */
+function withSpan(spans: readonly Span[], added: Span): Span[] {
+  const before = spans.filter(({ to }) => to < added.from);
+  const after = spans.filter(({ from }) => from > added.to);
+  const touching = [added, ...spans.slice(before.length, spans.length - after.length)];
+  const from = Math.min(...touching.map((span) => span.from));
+  return [...before, { from, to: Math.max(...touching.map((span) => span.to)) }, ...after];
 }

@@ -1,48 +1,52 @@
 /**
- * The pieces of an archive: their names, and the route from one to the next.
+ * Segments: their names, and the search for a route through them.
  *
- * A **piece** tells of the versions in (from, to] over all keys: a piece of the log has every write, a backup
- * the newest write of each key. A full backup begins at 0.
+ * A segment covers the versions in (from, to] of all shards. A log segment has every write of that range, and a backup
+ * the last write of each key. A base backup begins at 0.
  *
  * ```
- * log/<to>-<from>.sst                     a piece of the log
- * backup/<to>-<from>-<job>/manifest.json  a backup, written last and deleted first
- * backup/<to>-<from>-<job>/<table>.sst    its tables
- * backup/<to>-<from>-<job>/verified       its bytes were read back
+ * <timeline>/log/<to>-<from>.sst                     a log segment
+ * <timeline>/backup/<to>-<from>-<job>/<table>.sst    the tables of a backup
+ * <timeline>/backup/<to>-<from>-<job>/manifest.json  written after the tables, and deleted before them
+ * <timeline>/backup/<to>-<from>-<job>/verified       marks a backup that was read back
  * ```
  *
- * A version is a time in microseconds: `20261217T140507.123456`, or `0`. So names sort by `to`. In front of a
- * name stands the folder of its past. On disk since format 1: never change a name.
+ * A version appears as a UTC time, such as `20261217T140507.123456`, so names sort by `to`. They are on disk, and must
+ * never change.
  *
- * **The rule.** Whoever has the state at X, with from ≤ X < to, takes over what is newer than X, and has the
- * state at `to`. So pieces may overlap, come twice, and be of different makers.
+ * Given the state at a version X with from ≤ X < to, applying a segment's writes after X yields the state at `to`.
+ * Segments may therefore overlap, and need not refer to each other.
  *
  * @module
  */
 import { crc32 } from "node:zlib";
 
-/** A piece of an archive. */
+/** A log segment or a backup. */
 export interface Segment {
-  /** The folder of its past, with a "/" at the end. */
+  /** The folder of its timeline or long-term backup, with a trailing "/". */
   readonly folder: string;
   readonly from: number;
   readonly to: number;
-  /** Of a backup, the job that made it: two jobs cut the same state into other tables. Undefined for the log. */
+  /** Undefined for a log segment. For a backup, a random ID that distinguishes it from others of the same range. */
   readonly job: string | undefined;
+  /** Set for a log segment that extends beyond a branch (`history.ts`): its later writes must be ignored. */
+  readonly cutAt?: number;
+  /** Set for a log segment that is stored in a pending log of its timeline. */
+  readonly pendingLog?: string;
 }
 
-/** A way to a version. */
+/** A sequence of segments that leads from one version to another. */
 export interface Route {
-  /** The pieces in order. */
+  /** The segments, in the order in which they are applied. */
   readonly steps: readonly Segment[];
-  /** The version that they lead to. */
+  /** The target, or the closest earlier version if the segments do not reach it. */
   readonly reached: number;
 }
 
 const namePattern =
   /^(.*\/)?(log|backup)\/(0|\d{8}T\d{6}\.\d{6})-(0|\d{8}T\d{6}\.\d{6})(?:\.sst|-([a-z0-9]+)\/(.+))$/;
 
-/** Returns a version as it stands in names. */
+/** Formats a version for use in a name. */
 export function versionName(version: number): string {
   if (version === 0) return "0";
   const millis = Math.floor(version / 1_000);
@@ -50,7 +54,7 @@ export function versionName(version: number): string {
   return text + String(version % 1_000).padStart(3, "0");
 }
 
-/** Reads a version from a name that has the right form. */
+/** Parses the result of {@linkcode versionName}. Returns NaN for any other text. */
 export function parseVersionName(text: string): number {
   if (text === "0") return 0;
   const parts = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)\.(\d{3})(\d{3})$/.exec(text);
@@ -59,13 +63,14 @@ export function parseVersionName(text: string): number {
   return Date.UTC(year, month - 1, day, hour, minute, second, millis) * 1_000 + micros;
 }
 
-/** Returns the name of a piece of the log, or of a backup's folder, with a "/" at its end. */
-export function segmentName({ folder, from, to, job }: Segment): string {
+/** Returns the name of a log segment's object, or of a backup's folder with a trailing "/". */
+export function segmentName({ folder, from, to, job, pendingLog }: Segment): string {
   const span = `${versionName(to)}-${versionName(from)}`;
+  if (pendingLog !== undefined) return `${folder}pending/${pendingLog}/${span}.sst`;
   return job === undefined ? `${folder}log/${span}.sst` : `${folder}backup/${span}-${job}/`;
 }
 
-/** Reads the name of an object. `part` is its name in the backup's folder; undefined for a piece of the log. */
+/** Parses the name of an object. `part` is its file name within a backup, and undefined for a log segment. */
 export function parseSegmentName(
   name: string,
 ): { readonly segment: Segment; readonly part: string | undefined } | undefined {
@@ -76,7 +81,7 @@ export function parseSegmentName(
   return { segment: { folder, from: parseVersionName(from), to: parseVersionName(to), job }, part };
 }
 
-/** Returns the pieces of a listing that are complete: those of the log, and backups with the part `mark`. */
+/** Returns the log segments among some names, and the backups that have the file `mark`. */
 export function segmentsIn(names: Iterable<string>, mark = "manifest.json"): Segment[] {
   const segments: Segment[] = [];
   for (const name of names) {
@@ -87,8 +92,8 @@ export function segmentsIn(names: Iterable<string>, mark = "manifest.json"): Seg
 }
 
 /**
- * Returns the number that the checksums in an object begin with. So one that was swapped, or is of another past,
- * is found out. A copy that `keep` has made has that of the original.
+ * Returns the initial value of an object's checksums. It depends on the name, so a renamed object, or one from another
+ * timeline, fails its check. The copies in a long-term backup keep the seed of the original.
  */
 export function seedOf(name: string): number {
   return crc32(name.replace(/kept\/[^/]+\//, ""));
@@ -99,36 +104,46 @@ export function checksumText(name: string, text: string): string {
   return crc32(text, seedOf(name)).toString(16).padStart(8, "0");
 }
 
-/** Tells whether a piece is a full backup: the first step of a route, or none. */
+/** Tells whether a segment is a base backup. */
 export function isBaseBackup({ from, job }: Segment): boolean {
   return from === 0 && job !== undefined;
 }
 
+/** Returns the last version that may be taken from a segment. */
+export function segmentEnd({ to, cutAt = to }: Segment): number {
+  return cutAt;
+}
+
+/** Returns the last version in any of some segments, or 0. */
+export function newestEndOf(segments: readonly Segment[]): number {
+  return segments.reduce((end, segment) => Math.max(end, segmentEnd(segment)), 0);
+}
+
 /**
- * Finds the way from the state at `from` towards `to`: always the piece that gets farthest. That is never a
- * dead end, because what can be used from a version can be used from every later one. Only the log can be cut
- * inside a piece.
+ * Finds a route from the state at `from` to the state at `to`, by always taking the segment that reaches farthest.
+ * This greedy choice is never a dead end: a segment that applies at one version also applies at all later ones in it.
  */
 export function findRoute(
   segments: readonly Segment[],
   { from, to }: { readonly from: number; readonly to: number },
 ): Route {
-  // Each is looked at once: an hour's log has thousands.
+  // Sorted, so that each segment is examined only once. An hour of log has thousands.
   const sorted = segments.toSorted((left, right) => left.from - right.from);
-  let place = 0;
+  let index = 0;
   const steps: Segment[] = [];
   let reached = from;
   let best: Segment | undefined;
   let bestEnd = from;
   for (;;) {
-    for (; place < sorted.length && sorted[place].from <= reached; place++) {
-      const segment = sorted[place];
+    for (; index < sorted.length && sorted[index].from <= reached; index++) {
+      const segment = sorted[index];
       const isLog = segment.job === undefined;
+      // Only a log segment can be applied in part.
       if (segment.to > to && !isLog) continue;
-      // A full backup lacks the deletes that VACUUM has dropped.
+      // A base backup cannot be applied to an existing state, because it lacks the deletes that VACUUM has removed.
       if (isBaseBackup(segment) && reached > 0) continue;
-      const end = Math.min(segment.to, to);
-      // Of two that get as far, a backup is less to read.
+      const end = Math.min(segmentEnd(segment), to);
+      // In a tie, a backup wins, because it is smaller than the log.
       if (end < bestEnd || end === reached || (end === bestEnd && isLog)) continue;
       best = segment;
       bestEnd = end;

@@ -1,39 +1,37 @@
 /**
- * The names in an archive that people and jobs look for: pasts, and restore points.
+ * Timeline records: who wrote a timeline, and what came before it.
  *
- * ```
- * past/<past>.json        the facts about a past, whose pieces are in the folder <past>/
- * <past>/point/<name>     the version that a restore point means
- * ```
+ * A timeline is the folder of segments that one primary has archived. A cluster begins a new one whenever its data
+ * may differ from what the old one contains: after a promotion, a restore, a cloned disk or a loss of commits.
  *
- * Both are notes (`metadata_object.ts`). On disk since format 1.
+ * Each record is the metadata object `past/<timeline>.json`, and is written before the timeline's first segment.
  *
  * @module
  */
-import { decodeMetadata, getIntactMetadata, getMetadata, putMetadata } from "./metadata_object.ts";
+import { decodeMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { parseVersionName } from "./segment.ts";
 
-/** One history of a cluster. It ends where the cluster has lost commits, and where it is restored. */
+/** The description of a timeline. On disk. */
 export interface TimelineRecord {
-  /** Its folder, without "/". */
+  /** The name of its folder, without "/". It starts with the time of its creation. */
   readonly name: string;
-  /** The version from which on it tells of the cluster. */
+  /** The version at which its log begins. */
   readonly beganAt: number;
   readonly clusterId: string;
-  /** Why it began, as one word of the archiver. */
+  /** Why it began: `new`, `commits_lost` or `cloned`. */
   readonly reason: string;
-  /** The past that the cluster had before. */
+  /** The previous timeline of the same cluster. */
   readonly origin?: string;
   /** The timeline from which the cluster was restored, or which it followed. */
   readonly source?: string;
-  /** Set if it began with a promotion. Absent in archives of releases before 0.4.0. */
+  /** Set if it began with a promotion. Absent before release 0.4.0. */
   readonly parent?: TimelineParent;
   /** Its primary archives a segment as soon as it sees a standby promoted. Absent before release 0.4.0. */
   readonly answersPromotions?: boolean;
 }
 
-/** The point at which a promotion branched a timeline off another. */
+/** The point at which a promotion branched a timeline off another. On disk. */
 export interface TimelineParent {
   readonly timeline: string;
   /** The branch version: the new timeline has the parent's writes up to it, and no later one. */
@@ -42,141 +40,102 @@ export interface TimelineParent {
   /** The time of the promotion, as a version of the promoted cluster. */
   readonly promotedAt: number;
   readonly switchoverId?: number;
+  /** The parent's pending log that the promotion replayed. Absent before release 0.5.0. */
+  readonly pendingLog?: string;
 }
 
-/** A name for a version. */
-export interface RestorePoint {
-  readonly name: string;
-  readonly version: number;
+/** A record. If it is unreadable, only what the timeline's name reveals is known. */
+export type ListedTimeline = Partial<TimelineRecord> & Pick<TimelineRecord, "name" | "beganAt">;
+
+/** Writes a record. @throws {ArchiveError} */
+export async function putTimelineRecord(store: ObjectStore, record: TimelineRecord): Promise<void> {
+  await putMetadata(store, recordName(record.name), record);
 }
 
-const pastFolder = "past/";
-
-/** Tells of a past, before anything is written into it. */
-export async function putTimelineRecord(
-  store: ObjectStore,
-  timeline: TimelineRecord,
-): Promise<void> {
-  await putMetadata(store, `${pastFolder}${timeline.name}.json`, timeline);
-}
-
-/** Tells whether an archive has a sound note on a past. */
+/** Tells whether a timeline has an intact record. @throws {ArchiveError} Also if it cannot be decrypted. */
 export async function hasTimelineRecord(store: ObjectStore, name: string): Promise<boolean> {
-  return typeof await readPast(store, name) === "object";
+  return (await getTimelineRecord(store, name, { isLenient: false }))?.clusterId !== undefined;
 }
 
 /**
- * Returns all pasts of an archive. The newest comes first: of those that have a moment, it counts.
+ * Reads a record. A corrupt one is no error, because the timeline's segments may be intact.
  *
- * @param options.since Leaves out the timelines that began in an earlier second than the one of this name.
- * @param options.isLenient Treats a note that cannot be decrypted as a damaged one.
+ * @param options.isLenient If false, a record that cannot be decrypted is an error: the key may be the wrong one.
+ * @throws {ArchiveError}
+ */
+export async function getTimelineRecord(
+  store: ObjectStore,
+  name: string,
+  { isLenient = true }: { readonly isLenient?: boolean } = {},
+): Promise<ListedTimeline | undefined> {
+  let bytes: Uint8Array | undefined;
+  try {
+    bytes = await store.get(recordName(name));
+    return bytes && decodeMetadata<TimelineRecord>(recordName(name), bytes);
+  } catch (error) {
+    const isDecrypted = bytes !== undefined;
+    if (!isUnreadable(error) || !(isDecrypted || isLenient)) throw error;
+    // The latest possible beginning: the end of the second in its name.
+    return { name, beganAt: creationSecondOf(name) + 999_999 || 0 };
+  }
+}
+
+/**
+ * Reads the records of all timelines, newest first.
+ *
+ * @param options.since Leaves out the timelines that were created in an earlier second than the one of this name.
+ * @throws {ArchiveError} Unless `isLenient` is set, also for a record that cannot be decrypted.
  */
 export async function listTimelineRecords(
   store: ObjectStore,
   { since = "", isLenient = false }: { readonly since?: string; readonly isLenient?: boolean } = {},
-): Promise<readonly Pick<TimelineRecord, "name" | "beganAt">[]> {
-  const found: Pick<TimelineRecord, "name" | "beganAt">[] = [];
-  for (const object of await store.list(pastFolder)) {
-    const name = object.name.slice(pastFolder.length, -".json".length);
+): Promise<readonly ListedTimeline[]> {
+  const records: ListedTimeline[] = [];
+  for (const name of await timelineNames(store)) {
     if (name < since.split("-")[0]) continue;
-    const timeline = await readPast(store, name).catch((error) => {
-      if (isLenient && isUndecryptable(error)) return "damaged" as const;
-      throw error;
-    });
-    if (timeline === undefined) continue;
-    // Its pieces may be sound, and its name tells the second in which it began.
-    const beganAt = parseVersionName(`${name.split("-")[0]}.999999`) || 0;
-    found.push(timeline === "damaged" ? { name, beganAt } : timeline);
+    const record = await getTimelineRecord(store, name, { isLenient });
+    if (record !== undefined) records.push(record);
   }
-  return found.sort((left, right) => right.beganAt - left.beganAt);
+  return records.sort((left, right) => startOf(right) - startOf(left));
 }
 
-/** Forgets a past: from now on no restore looks into its folder. */
+/** Lists the names of the timelines, oldest first, without reading their records. @throws {ArchiveError} */
+export async function timelineNames(store: ObjectStore): Promise<string[]> {
+  const objects = await store.list("past/");
+  return objects.flatMap(({ name }) => /^past\/(\w[\w.-]*)\.json$/.exec(name)?.[1] ?? []);
+}
+
+/** Deletes a record. @throws {ArchiveError} */
 export async function deleteTimelineRecord(store: ObjectStore, name: string): Promise<void> {
-  await store.delete(`${pastFolder}${name}.json`);
+  await store.delete(recordName(name));
 }
 
-/**
- * Gives a version a name.
- *
- * @param folder Of the past, or of a moment that is kept; with a "/" at its end.
- * @throws {ArchiveError} `invalid_archive` for a wrong name, or one that means another version.
- */
-export async function putRestorePoint(
-  store: ObjectStore,
-  folder: string,
-  point: RestorePoint,
-): Promise<void> {
-  const { name, version } = point;
-  checkName(name);
-  const found = await getRestorePoint(store, folder, name);
-  if (found?.version === version) return;
-  if (found !== undefined) {
-    throw new ArchiveError(
-      "invalid_archive",
-      `Cannot create the restore point ${name}: the name is taken`,
-    );
-  }
-  await putMetadata(store, `${folder}point/${name}`, point);
+/** Returns the time at which a timeline came into use. The log of a promoted standby begins earlier, at the branch. */
+export function startOf({ beganAt, parent }: ListedTimeline): number {
+  return Math.max(beganAt, parent?.promotedAt ?? 0);
 }
 
-/** Returns a restore point; undefined if there is none. @throws {ArchiveError} `object_damaged`. */
-export function getRestorePoint(
-  store: ObjectStore,
-  folder: string,
-  name: string,
-): Promise<RestorePoint | undefined> {
-  return getMetadata<RestorePoint>(store, `${folder}point/${name}`);
+/** Returns the time in a timeline's name, as a version. */
+export function creationSecondOf(name: string): number {
+  return parseVersionName(`${name.split("-")[0]}.000000`);
 }
 
-/** Forgets a restore point, also a damaged one. Returns false if there was none. */
-export async function deleteRestorePoint(
-  store: ObjectStore,
-  folder: string,
-  name: string,
-): Promise<boolean> {
-  const path = `${folder}point/${name}`;
-  const isThere = (await store.list(`${folder}point/`)).some((object) => object.name === path);
-  if (isThere) await store.delete(path);
-  return isThere;
+/** Returns the name of the timeline that contains a folder or an object. */
+export function timelineOf(path: string): string {
+  return path.split("/")[0];
 }
 
-/** Returns the sound restore points in the folder of a past, in order of their names. */
-export async function listRestorePoints(
-  store: ObjectStore,
-  folder: string,
-): Promise<readonly RestorePoint[]> {
-  const found: RestorePoint[] = [];
-  for (const { name } of await store.list(`${folder}point/`)) {
-    const point = await getIntactMetadata<RestorePoint>(store, name);
-    if (point !== undefined) found.push(point);
-  }
-  return found;
+/** Returns NAME for a path in `<timeline>/kept/NAME`, the folder of a long-term backup. */
+export function longTermNameOf(path: string): string | undefined {
+  return /^[^/]+\/kept\/([^/]+)/.exec(path)?.[1];
 }
 
-/** Refuses what cannot be a part of an object's name. @throws {ArchiveError} `invalid_archive`. */
-export function checkName(name: string): void {
-  if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$/.test(name)) return;
-  const allowed = "it must have 1 to 100 letters, digits, dots, dashes and underscores";
-  throw new ArchiveError("invalid_archive", `Cannot use the name ${name}: ${allowed}`);
-}
-
-/** Reads the note on a past. One that the store cannot decrypt is an error: the key may be the wrong thing. */
-async function readPast(
-  store: ObjectStore,
-  name: string,
-): Promise<TimelineRecord | "damaged" | undefined> {
-  const path = `${pastFolder}${name}.json`;
-  const bytes = await store.get(path);
-  try {
-    return bytes && decodeMetadata<TimelineRecord>(path, bytes);
-  } catch (error) {
-    if (error instanceof ArchiveError) return "damaged";
-    throw error;
-  }
-}
-
-function isUndecryptable(error: unknown): boolean {
+/** Tells whether an error means that an object is corrupt or cannot be decrypted. */
+export function isUnreadable(error: unknown): error is ArchiveError {
   return error instanceof ArchiveError &&
     (error.code === "key_missing" || error.code === "object_damaged");
+}
+
+function recordName(timeline: string): string {
+  return `past/${timeline}.json`;
 }

@@ -1,179 +1,177 @@
 /**
- * Reading an archive back: every byte is fetched and checked by the code that a restore uses.
+ * Verifies an archive: downloads every byte, and checks it with the code that a restore uses.
  *
- * A backup that is whole gets the mark `verified` beside it, and one that is not loses it. `expire` relies on
- * backups with the mark only.
+ * An intact backup gets the marker object `verified`, and a damaged one loses it. Expiry relies only on backups that
+ * have the marker.
  *
  * @module
  */
 import { type Clock, noKeyId } from "../env/mod.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
-import { checkTable, fetchManifest, fetchSegment } from "./fetched_segment.ts";
+import { checkTable, fetchManifest, type FetchOptions, fetchSegment } from "./fetched_segment.ts";
+import { segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
+import { type ArchiveListing, listArchive } from "./inventory.ts";
 import { getMetadata, isMetadataObject } from "./metadata_object.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { parseSegmentName, type Segment, segmentName, segmentsIn } from "./segment.ts";
+import { ArchiveError } from "./object_store.ts";
+import { covers, gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
+import { findRoute, type Segment, segmentName, segmentsIn } from "./segment.ts";
 import { jobThreadShare } from "./segment_merge.ts";
-import { gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
-import type { Scratch } from "./scratch.ts";
 
-/** The means to read pieces back. */
-export interface VerifyAccess {
-  readonly store: ObjectStore;
+/** Options of a verification. */
+export interface VerifyOptions extends Omit<FetchOptions, "prefix"> {
   readonly clock: Clock;
-  /** Holds a few tables at a time while they are checked. */
-  readonly scratch: Scratch;
-  readonly signal?: AbortSignal;
-  /** Called with the bytes of each object. */
-  onBytes?(sizeBytes: number): void;
-  /** Called with the key of each sound table of a backup. */
+  /** Receives the ID of the encryption key of each intact table. */
   onKey?(keyId: string): void;
-  /** Reads the catalog changes of a piece as a restore does. @throws {ArchiveError} `invalid_archive` */
+  /** Decodes catalog changes as a restore does. @throws {ArchiveError} `invalid_archive` */
   checkChanges?(changes: CatalogChanges | undefined): unknown;
 }
 
-/** An object that is damaged or missing. */
-export interface ArchiveProblem {
+/** A corrupt or missing object. */
+interface Damage {
   readonly name: string;
   readonly reason: string;
-  /** The newest version of its piece; undefined for a note. */
+}
+
+/** A corrupt or missing object, and its effect. */
+export interface ArchiveProblem extends Damage {
+  /** The end of its segment; undefined for a metadata object. */
   readonly version: number | undefined;
-  /** True if another way leads to that version. */
+  /** True if another route leads to that version. */
   readonly isCovered: boolean;
 }
 
-/** The result of reading an archive back. */
+/** The result of {@linkcode verifyArchive}. */
 export interface VerifyReport {
-  /** Pieces of the log, and backups. */
+  /** The number of segments that were read. */
   readonly pieceCount: number;
   readonly readBytes: number;
   readonly problems: readonly ArchiveProblem[];
-  /** Moments inside the log to which nothing leads. */
   readonly gaps: readonly (Span & { readonly folder: string })[];
-  /** The newest version that can be restored from what was found whole. */
+  /** The newest version that the intact segments can restore. */
   readonly lastGood: number | undefined;
-  /** The keys of its tables, which are encrypted as they were on their disk. The store may need more. */
+  /** The keys with which the nodes had encrypted the tables. The store's own encryption may use others. */
   readonly keyIds: readonly string[];
 }
 
-/** An object that is damaged or missing, and why. */
-type Damage = Pick<ArchiveProblem, "name" | "reason">;
-
+/** The number of segments that are verified at once. */
 const readCountMax = 4;
-/** A table is fetched into memory as a whole: one is verified while the next one arrives. */
+/** A table is downloaded into memory as a whole: one is verified while the next one arrives. */
 const tableCountMax = 2;
 
 /**
- * Reads an archive back.
+ * Verifies a whole archive, or one timeline or long-term backup.
  *
- * @param request.timeline One past only, or what is kept of it: a folder without "/" at its end.
- * @throws {ArchiveError} As the store, and `key_missing`. @throws {StorageError} As the scratch folder.
+ * @throws {ArchiveError} Also `key_missing`. @throws {StorageError} If the scratch directory fails.
  */
 export async function verifyArchive(
-  request: Omit<VerifyAccess, "onBytes" | "onKey"> & {
+  request: Omit<VerifyOptions, "onBytes" | "onKey"> & {
     readonly timeline?: string;
     onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
   },
 ): Promise<VerifyReport> {
   const { store, timeline, onProgress } = request;
   const prefix = timeline === undefined ? "" : `${timeline}/`;
-  const objects = await store.list(prefix);
-  const names = objects.map(({ name }) => name);
-  const segments = segmentsIn(names);
-  const complete = new Set(segments.map(segmentName));
-  const totalBytes = objects.filter(({ name }) => complete.has(nameOfSegment(name)))
-    .reduce((total, { sizeBytes }) => total + sizeBytes, 0);
+  const listing = await listArchive(store, prefix);
+  const segments = segmentsToVerify(listing, prefix);
+  const totalBytes = segments.keys().reduce((sum, name) => sum + (listing.sizes.get(name) ?? 0), 0);
   let readBytes = 0;
-  const onBytes = (sizeBytes: number) => {
+  const onBytes = (sizeBytes: number): void => {
     readBytes += sizeBytes;
     onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes });
   };
   const keyIds = new Set<string>();
-  const onKey = (keyId: string) => void keyIds.add(keyId);
-  let damaged = new Map<Segment, readonly Damage[]>();
-  for (const segment of segmentsIn(names, "verified")) {
-    // A backup that was whole, and is not being deleted: that begins with the mark.
-    const folder = segmentName(segment);
-    if (complete.has(folder)) continue;
-    damaged.set(segment, [{ name: `${folder}manifest.json`, reason: "it is missing" }]);
-  }
-  await inParallel(segments, readCountMax, async (segment) => {
-    const access = { ...request, segment, onBytes, onKey };
-    const { problems, keyId } = segment.job === undefined
-      ? await verifyLog(access)
-      : { ...await verifyBackup({ ...access, allowsReadOnlyStore: true }), keyId: undefined };
-    if (keyId !== undefined) keyIds.add(keyId);
+  const onKey = (keyId: string): void => void keyIds.add(keyId);
+  const damaged = new Map<Segment, readonly Damage[]>();
+  await inParallel(segments.values(), readCountMax, async (segment) => {
+    const options = { ...request, segment, onBytes, onKey, allowsReadOnlyStore: true };
+    const problems = await verifySegment(options);
     if (problems.length > 0) damaged.set(segment, problems);
   });
-  if (damaged.size > 0) {
-    // What was deleted meanwhile is not missing.
-    const now = (await store.list(prefix)).map(({ name }) => name);
-    const present = new Set([...segmentsIn(now), ...segmentsIn(now, "verified")].map(segmentName));
-    damaged = new Map([...damaged].filter(([segment]) => present.has(segmentName(segment))));
+  const names = [...listing.names].filter((name) => name.startsWith(prefix));
+  // A deletion removes the marker before the manifest, so a marker without a manifest means damage.
+  for (const segment of segmentsIn(names, "verified")) {
+    const name = `${segmentName(segment)}manifest.json`;
+    if (!segments.has(segmentName(segment))) {
+      damaged.set(segment, [{ name, reason: "it is missing" }]);
+    }
   }
-  const damagedNotes: Damage[] = [];
-  const notes = timeline === undefined ? names : [`past/${timeline}.json`, ...names];
-  await inParallel(notes.filter(isMetadataObject), readCountMax, async (name) => {
-    await unlessDamaged(name, damagedNotes, () => getMetadata(store, name));
+  if (damaged.size > 0) {
+    // A segment that was expired or consolidated in the meantime is not missing.
+    const remaining = (await listArchive(store, prefix)).names;
+    for (const segment of damaged.keys()) {
+      const files = segment.job === undefined ? [""] : ["manifest.json", "verified"];
+      if (!files.some((file) => remaining.has(segmentName(segment) + file))) {
+        damaged.delete(segment);
+      }
+    }
+  }
+  const metadataDamage: Damage[] = [];
+  if (timeline !== undefined) names.push(`past/${timeline}.json`);
+  await inParallel(names.filter(isMetadataObject), readCountMax, async (name) => {
+    await recordDamage(name, metadataDamage, () => getMetadata(store, name));
   });
-  const whole = Map.groupBy(
-    segments.filter((segment) => !damaged.has(segment)),
-    ({ folder }) => folder,
+  const intact = [...segments.values()].filter((segment) => !damaged.has(segment));
+  const { spans, gaps } = coverageOf(listing, intact);
+  const problems = [...damaged].flatMap(([{ folder, to: version }, damage]) =>
+    damage.map((one) => ({ ...one, version, isCovered: covers(spans.get(folder) ?? [], version) }))
   );
-  const reaches = new Map(
-    [...whole].map(([folder, segments]) => [folder, restorableSpansOf(segments)]),
-  );
-  const isCovered = ({ folder, to }: Segment) =>
-    reaches.get(folder)?.some((span) => span.from <= to && to <= span.to) ?? false;
   return {
-    pieceCount: segments.length,
+    pieceCount: segments.size,
     readBytes,
     keyIds: [...keyIds].filter((id) => id !== noKeyId),
     problems: [
-      ...[...damaged].flatMap(([segment, found]) =>
-        found.map((one) => ({ ...one, version: segment.to, isCovered: isCovered(segment) }))
-      ),
-      ...damagedNotes.map((one) => ({ ...one, version: undefined, isCovered: false })),
+      ...problems,
+      ...metadataDamage.map((one) => ({ ...one, version: undefined, isCovered: false })),
     ],
-    gaps: [...whole].flatMap(([folder, segments]) =>
-      gapsOf(segments).map((gap) => ({ folder, ...gap }))
-    ),
-    lastGood: [...reaches.values()].map((restorableSpans) => restorableSpans.at(-1)?.to ?? 0)
-      .reduce((newest, to) => Math.max(newest, to), 0) || undefined,
+    gaps,
+    lastGood: Math.max(0, ...spans.values().map((own) => own.at(-1)?.to ?? 0)) || undefined,
   };
 }
 
+/** Verifies a log segment or a backup, and returns its damaged objects. @throws {ArchiveError} */
+export async function verifySegment(
+  request: VerifyOptions & { readonly segment: Segment },
+): Promise<readonly Damage[]> {
+  const { segment } = request;
+  if (segment.job !== undefined) return (await verifyBackup(request)).problems;
+  const problems: Damage[] = [];
+  await recordDamage(segmentName(segment), problems, async () => {
+    const fetched = await fetchSegment(segment, request);
+    fetched.remove();
+    request.checkChanges?.(fetched.metadata.changes);
+    request.onKey?.(fetched.tables[0].keyId ?? noKeyId);
+  });
+  return problems;
+}
+
 /**
- * Reads a backup back, and marks it if it is whole.
+ * Verifies a backup, and sets or removes its marker.
  *
- * @param request.allowsReadOnlyStore Set if the result counts also where the store refuses the mark.
- * @throws {ArchiveError} As the store, and `key_missing`.
+ * @param request.allowsReadOnlyStore Ignores the store's refusal to change the marker.
+ * @throws {ArchiveError} Also `key_missing`.
  */
 export async function verifyBackup(
-  request: VerifyAccess & { readonly segment: Segment; readonly allowsReadOnlyStore?: boolean },
+  request: VerifyOptions & { readonly segment: Segment; readonly allowsReadOnlyStore?: boolean },
 ): Promise<{ readonly problems: readonly Damage[] }> {
   const { store, segment } = request;
   const folder = segmentName(segment);
   const problems: Damage[] = [];
-  const tables = await unlessDamaged(
-    `${folder}manifest.json`,
-    problems,
-    async () => {
-      const { tables, changes } = await fetchManifest(folder, store);
-      request.checkChanges?.(changes);
-      return tables;
-    },
-  );
-  const options = { ...request, threadShare: jobThreadShare };
-  await inParallel(tables ?? [], tableCountMax, async (table) => {
-    const check = () => checkTable(folder, table, options);
-    const keyId = await unlessDamaged(folder + table.name, problems, check);
-    if (keyId !== undefined) request.onKey?.(keyId);
+  const tables = await recordDamage(`${folder}manifest.json`, problems, async () => {
+    const { tables, changes } = await fetchManifest(folder, store);
+    request.checkChanges?.(changes);
+    return tables;
   });
-  const mark = `${folder}verified`;
+  await inParallel(tables ?? [], tableCountMax, async (table) => {
+    await recordDamage(folder + table.name, problems, async () => {
+      const keyId = await checkTable(folder, table, { ...request, threadShare: jobThreadShare });
+      request.onKey?.(keyId);
+    });
+  });
+  const marker = `${folder}verified`;
   try {
-    if (problems.length === 0) await store.put(mark, new Uint8Array(0));
-    else await store.delete(mark);
+    if (problems.length === 0) await store.put(marker, new Uint8Array(0));
+    else await store.delete(marker);
   } catch (error) {
     const isRefused = error instanceof ArchiveError && error.code === "store_refused";
     if (!isRefused || request.allowsReadOnlyStore !== true) throw error;
@@ -181,23 +179,37 @@ export async function verifyBackup(
   return { problems };
 }
 
-/** Reads a piece of the log back. */
-export async function verifyLog(
-  request: VerifyAccess & { readonly segment: Segment },
-): Promise<{ readonly problems: readonly Damage[]; readonly keyId?: string }> {
-  const { segment, ...access } = request;
-  const problems: Damage[] = [];
-  const keyId = await unlessDamaged(segmentName(segment), problems, async () => {
-    const fetched = await fetchSegment(segment, access);
-    fetched.remove();
-    request.checkChanges?.(fetched.metadata.changes);
-    return fetched.tables[0].keyId;
-  });
-  return { problems, ...keyId !== undefined && keyId !== noKeyId && { keyId } };
+/** Returns, by name, the segments under a prefix and those of ancestors on which the latest state depends. */
+function segmentsToVerify(listing: ArchiveListing, prefix: string): ReadonlyMap<string, Segment> {
+  const selected = new Set<Segment>();
+  for (const history of listing.histories.values()) {
+    const segments = segmentsOfHistory(history, listing.segments);
+    for (const one of segments) if (one.folder.startsWith(prefix)) selected.add(one);
+    for (const one of findRoute(segments, { from: 0, to: Infinity }).steps) selected.add(one);
+  }
+  // Where a segment is cut depends on the history, and several histories may share it.
+  return new Map(selected.values().map((one) => [segmentName(one), { ...one, cutAt: undefined }]));
 }
 
-/** Runs a read. Notes an object that is damaged or missing, and then returns undefined. */
-async function unlessDamaged<Result>(
+/** Returns the versions that the intact segments can restore, by folder, and the gaps in each folder's log. */
+function coverageOf(
+  { histories }: ArchiveListing,
+  intact: readonly Segment[],
+): { readonly spans: ReadonlyMap<string, readonly Span[]>; readonly gaps: VerifyReport["gaps"] } {
+  const spans = new Map<string, readonly Span[]>();
+  const gaps: (Span & { folder: string })[] = [];
+  for (const [folder, history] of histories) {
+    const segments = segmentsOfHistory(history, intact);
+    const restorable = restorableSpansOf(segments);
+    const log = segments.filter((one) => one.folder === folder && one.job === undefined);
+    spans.set(folder, restorable);
+    gaps.push(...gapsOf(log, restorable).map((gap) => ({ folder, ...gap })));
+  }
+  return { spans, gaps };
+}
+
+/** Runs a read. If the object is corrupt or missing, adds it to `problems` and returns undefined. */
+async function recordDamage<Result>(
   name: string,
   problems: Damage[],
   read: () => Promise<Result>,
@@ -210,9 +222,4 @@ async function unlessDamaged<Result>(
     problems.push({ name, reason: error.message });
     return undefined;
   }
-}
-
-function nameOfSegment(name: string): string {
-  const segment = parseSegmentName(name)?.segment;
-  return segment === undefined ? "" : segmentName(segment);
 }

@@ -15,39 +15,39 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire deletes what begins before the full backup, not what ends before it",
-    find: "({ job, to }: Segment) => job === undefined ? to <= start : to < full.to;",
-    replace: `({ job, from, to }: Segment) =>
-      job === undefined ? to <= start : from < full.to && to !== full.to;`,
+    find: ": to < baseVersion;",
+    replace:
+      ": (parseSegmentName(object.name)?.segment.from ?? to) < baseVersion && to !== baseVersion;",
   },
   {
     ...source("expire"),
     name: "expire deletes the log up to the window, not up to a backup before it",
-    find: "return { ...route, hasClockJumped };",
-    replace: "return { ...route, hasClockJumped, reached: to };",
+    find: "usable.has(backup))) return route;",
+    replace: "usable.has(backup))) return { ...route, reached: version };",
   },
   {
     ...source("expire"),
     name: "expire trusts a backup that nobody has read back",
-    find: 'part === "verified"',
-    replace: 'part === "manifest.json"',
+    find: 'segmentsIn(names, "verified")',
+    replace: 'segmentsIn(names, "manifest.json")',
   },
   {
     ...source("expire"),
     name: "expire relies on a backup of which a table is gone",
-    find: "!manifest?.tables.every(({ name }) => listed.has(folder + name))",
+    find: "!manifest?.tables.every(({ name }) => names.has(folder + name))",
     replace: "!manifest?.tables.length",
   },
   {
     ...source("expire"),
     name: "expire keeps the newest full backup only, whatever the window says",
-    find: "Math.min(nowMicros - keepMs * 1_000, keptFullEnd,",
-    replace: "Math.min(nowMicros, keptFullEnd,",
+    find: "nowMicros - request.keepMs * 1_000",
+    replace: "nowMicros",
   },
   {
     ...source("expire"),
     name: "expire keeps one of two full backups of the same version",
-    find: ": to < full.to;",
-    replace: ": to <= full.to && job !== full.job;",
+    find: ": to < baseVersion;",
+    replace: ": to <= baseVersion && job !== routes[0].steps[0]?.job;",
   },
   {
     ...source("expire"),
@@ -58,14 +58,15 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire believes a node that has started with its clock a year ahead",
-    find: "beforeLeap(seen, ends);",
-    replace: "seen;",
+    find: "hasClockJumped ? dayOld : apparent",
+    replace: "apparent",
   },
   {
     ...source("expire"),
     name: "expire deletes tables that a manifest still names",
-    find: 'for (const part of ["verified", "manifest.json"]) {',
-    replace: 'for (const part of ["verified"]) {',
+    file: "storage/archive/timeline_objects.ts",
+    find: "backups.map((folder) => `${folder}manifest.json`),",
+    replace: "",
   },
   {
     ...source("long_term_backup"),
@@ -83,7 +84,7 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("verify"),
     name: "a backup that has gone bad still counts as read back",
-    find: "else await store.delete(mark);",
+    find: "else await store.delete(marker);",
     replace: "",
   },
   {

@@ -279,8 +279,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a restore goes on behind a gap",
     file: "storage/archive/segment.ts",
-    find: "sorted[place].from <= reached",
-    replace: "sorted[place].from <= to",
+    find: "sorted[index].from <= reached",
+    replace: "sorted[index].from <= to",
     tests: ["tests/storage/archive/segment_test.ts"],
   },
   {
@@ -300,7 +300,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a piece of the log is taken for another one",
     file: "storage/archive/log_segment.ts",
-    find: "return seedOf(segmentName(segment));",
+    find: "return seedOf(segmentName({ ...segment, pendingLog: undefined }));",
     replace: "return 7;",
     tests: damages,
   },

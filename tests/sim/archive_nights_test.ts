@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { expireArchive } from "../../storage/mod.ts";
+import { expireTimelines } from "../../storage/mod.ts";
 import { segmentsIn } from "../../storage/archive/segment.ts";
 import { restorableSpansOf } from "../../storage/archive/restorable_spans.ts";
 import { restoredState } from "../support/restored_state.ts";
@@ -152,7 +152,14 @@ Deno.test("moments from before a clock was a year ahead for a minute stay, whate
   await history.archived();
   const { past } = cluster.state();
   const expired = await scheduler.until(
-    expireArchive({ store: cluster.store, clock, timeline: past, keepMs: dayMs, keepFullCount: 1 }),
+    expireTimelines({
+      isSingleTimeline: true,
+      store: cluster.store,
+      clock,
+      timeline: past,
+      keepMs: dayMs,
+      keepFullCount: 1,
+    }),
   );
   const oldest = await history.judge();
   ok(oldest <= before, `${JSON.stringify(expired)} has left nothing before ${oldest}`);

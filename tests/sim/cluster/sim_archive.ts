@@ -6,7 +6,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
-import { expireArchive } from "../../../storage/archive/expire.ts";
+import { expireTimelines } from "../../../storage/archive/expire.ts";
 import { LogConsolidator } from "../../../storage/archive/consolidation.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
@@ -164,7 +164,14 @@ export async function runArchiveJobs(stage: ClusterStage, archive: SimArchive): 
       const { past, position } = state;
       if (archive.isExpiring && choice === 1) {
         await borne(
-          expireArchive({ store, clock, timeline: past, keepMs: keptMs, keepFullCount: 1 }),
+          expireTimelines({
+            isSingleTimeline: true,
+            store,
+            clock,
+            timeline: past,
+            keepMs: keptMs,
+            keepFullCount: 1,
+          }),
         );
         continue;
       }

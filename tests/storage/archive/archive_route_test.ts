@@ -1,6 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
-import { fetchRoute, listSegments, planRoute } from "../../../storage/archive/archive_route.ts";
+import { fetchRoute, planRoute } from "../../../storage/archive/archive_route.ts";
+import { listSegments } from "../../../storage/archive/history.ts";
 import { segmentName } from "../../../storage/archive/segment.ts";
 import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
 import { cluster, drain, folder, TestArchive, write } from "./archive_fixture.ts";

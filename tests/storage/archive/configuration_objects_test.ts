@@ -6,7 +6,7 @@ import {
 import { SystemClock } from "../../../storage/env/mod.ts";
 import {
   createLongTermBackup,
-  expireArchive,
+  expireTimelines,
   getIntactMetadata,
   listPendingLogs,
   listRevocations,
@@ -37,7 +37,7 @@ Deno.test("configuration snapshots are verified, kept and expired with their bac
   const { problems } = await verifyArchive(request);
   deepEqual(problems.map(({ name }) => name), [configurationName(folder, 50)]);
   const kept = await createLongTermBackup({ ...request, name: "old", at: 10 });
-  await expireArchive({ ...request, keepMs: 0, keepFullCount: 1 });
+  await expireTimelines({ ...request, keepMs: 0, keepFullCount: 1 });
   deepEqual((await listConfigurations(store, folder)).map(({ version }) => version), [20, 40, 50]);
   deepEqual((await listPendingLogs(store, timeline)).map(({ end }) => end), [35]);
   deepEqual(await getIntactMetadata(store, configurationName(kept.folder, 5)), { version: 5 });

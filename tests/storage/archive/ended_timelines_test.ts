@@ -1,10 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { withoutForeignObjects } from "../../../storage/archive/archive_layout.ts";
 import { readInventory } from "../../../storage/archive/inventory.ts";
-import {
-  expireTimelines,
-  type TimelinesRequest,
-} from "../../../storage/archive/ended_timelines.ts";
+import { type ExpireRequest, expireTimelines } from "../../../storage/archive/expire.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import {
@@ -59,15 +56,19 @@ class Archive {
 
   expire(
     hours: number,
-    request: Partial<TimelinesRequest> = {},
+    request: Partial<ExpireRequest> = {},
   ): ReturnType<typeof expireTimelines> {
     const terms = { keepMs: hours * hour / 1_000, keepFullCount: 1 };
     return expireTimelines({ store: this.store, clock: new SystemClock(), ...terms, ...request });
   }
 
-  /** Returns the hours that can be restored. */
+  /** Returns the hours that can be restored, of each timeline those after its branch. */
   async restorableSpans(): Promise<string> {
-    return (await readInventory(this.store)).flatMap(({ restorableSpans }) => restorableSpans)
+    return (await readInventory(this.store)).flatMap(({ history, restorableSpans }) => {
+      const branch = history.at(-2)?.through ?? 0;
+      return restorableSpans.filter(({ to }) => to > branch)
+        .map(({ from, to }) => ({ from: Math.max(from, branch), to }));
+    })
       .map(({ from, to }) => `${from / hour}-${to / hour}`).join(" ");
   }
 }
@@ -167,7 +168,7 @@ Deno.test("the branch point stays restorable until the successor has a backup", 
     await archive.store.delete(name);
   }
   await archive.expire(1);
-  equal(await archive.restorableSpans(), "20-40");
+  equal(await archive.restorableSpans(), "20-40 25-60");
 });
 
 Deno.test("a standby that has passed the branch point retains nothing of the new timeline", async () => {

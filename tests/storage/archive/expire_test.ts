@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { dropTimeline, expireArchive } from "../../../storage/archive/expire.ts";
+import { dropTimeline } from "../../../storage/archive/timeline_objects.ts";
+import { expireTimelines } from "../../../storage/archive/expire.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
 import { listTimelineRecords, putTimelineRecord } from "../../../storage/archive/timeline.ts";
@@ -45,7 +46,7 @@ const policy = (micros: number, keepFullCount = 0) => ({
   keepFullCount,
 });
 
-Deno.test("expireArchive() keeps what the window's start needs, and deletes all before it", async () => {
+Deno.test("expireTimelines() keeps what the window's start needs, and deletes all before it", async () => {
   const segments = [
     ...[
       backup(0, 10),
@@ -58,9 +59,9 @@ Deno.test("expireArchive() keeps what the window's start needs, and deletes all 
     ...[log(1, 12), log(12, 21), log(21, 25), log(25, 28), log(28, 40)],
   ];
   const store = await storeWith(segments);
-  const dry = await expireArchive({ store, ...policy(12), isDryRun: true });
+  const dry = await expireTimelines({ store, ...policy(12), isDryRun: true });
   equal((await left(store)).length, segments.length, "a dry run deletes nothing");
-  const outcome = await expireArchive({ store, ...policy(12) });
+  const outcome = await expireTimelines({ store, ...policy(12) });
   deepEqual(outcome, dry);
   deepEqual([outcome.start, outcome.reason], [25, undefined]);
   deepEqual(await left(store), ["0-20a1", "15-22a1", "20-25a1", "25-28", "25-30a1", "28-40"]);
@@ -68,42 +69,42 @@ Deno.test("expireArchive() keeps what the window's start needs, and deletes all 
     parseSegmentName(name)?.segment.to ?? 0
   );
   ok(Math.min(...names) >= 20, "no table of a deleted backup is left");
-  const { deletedCount, reason } = await expireArchive({ store, ...policy(12) });
+  const { deletedCount, reason } = await expireTimelines({ store, ...policy(12) });
   equal(deletedCount, 0);
   match(reason ?? "", /^nothing is older/);
 });
 
-Deno.test("expireArchive() keeps as many full backups as it is told", async () => {
+Deno.test("expireTimelines() keeps as many full backups as it is told", async () => {
   const store = await storeWith([backup(0, 10), backup(0, 20), backup(0, 30), log(1, 40)]);
   match(
-    (await expireArchive({ store, ...policy(0, 4) })).reason ?? "",
+    (await expireTimelines({ store, ...policy(0, 4) })).reason ?? "",
     /is older than the data that must be retained/,
   );
-  await expireArchive({ store, ...policy(0, 2) });
+  await expireTimelines({ store, ...policy(0, 2) });
   deepEqual(await left(store), ["0-20a1", "0-30a1", "1-40"]);
 });
 
-Deno.test("expireArchive() keeps another full backup of the same version: another node may keep that one", async () => {
+Deno.test("expireTimelines() keeps another full backup of the same version: another node may keep that one", async () => {
   const store = await storeWith([backup(0, 20, "a"), backup(0, 20, "b"), log(1, 40)]);
-  await expireArchive({ store, ...policy(5) });
+  await expireTimelines({ store, ...policy(5) });
   deepEqual(await left(store), ["0-20a", "0-20b", "1-40"]);
 });
 
-Deno.test("expireArchive() relies on no backup that was not read back or lacks a table", async () => {
+Deno.test("expireTimelines() relies on no backup that was not read back or lacks a table", async () => {
   const [old, unread, torn] = [backup(0, 10), backup(0, 20), backup(0, 25)];
   const segments = [old, unread, torn, log(1, 11), log(11, 40)];
   const store = await storeWith(segments, [unread]);
   await store.delete(`${segmentName(torn)}1.sst`);
-  await expireArchive({ store, ...policy(5) });
+  await expireTimelines({ store, ...policy(5) });
   equal((await left(store)).length, segments.length);
   await store.delete(`${segmentName(old)}verified`);
   await store.delete(`${segmentName(torn)}verified`);
-  match((await expireArchive({ store, ...policy(5) })).reason ?? "", /verify the archive/);
+  match((await expireTimelines({ store, ...policy(5) })).reason ?? "", /verify the archive/);
 });
 
-Deno.test("expireArchive() counts from the newest moment, and from no moment that is to come", async () => {
+Deno.test("expireTimelines() counts from the newest moment, and from no moment that is to come", async () => {
   const dead = await storeWith([backup(0, 10), backup(0, 20), log(1, 22)]);
-  await expireArchive({ store: dead, ...policy(12) });
+  await expireTimelines({ store: dead, ...policy(12) });
   equal((await left(dead)).length, 3, "the backups of a dead cluster stay");
   const nowMicros = clock.wallMicros();
   const yearMicros = 31_536_000_000_000;
@@ -113,16 +114,16 @@ Deno.test("expireArchive() counts from the newest moment, and from no moment tha
   const logs = [log(nowMicros - 300, leapEnd), log(leapEnd, nowMicros + yearMicros)];
   const ahead = await storeWith([...segments, ...logs]);
   const late = () => ({ ...policy(yearMicros / 2), store: ahead });
-  await expireArchive(late());
+  await expireTimelines(late());
   equal((await left(ahead)).length, 4, "versions ran ahead by a year");
   // The clock here runs ahead as well, and the store's does not.
   const fast = Object.assign(new SystemClock(), { wallMicros: () => nowMicros + yearMicros });
   const store = Object.assign(ahead, { respondedAtMs: nowMicros / 1_000 });
-  await expireArchive({ ...late(), store, clock: fast });
+  await expireTimelines({ ...late(), store, clock: fast });
   equal((await left(ahead)).length, 4, "the clock here ran ahead");
 });
 
-Deno.test("expireArchive() believes a leap of time only a day later", async () => {
+Deno.test("expireTimelines() believes a leap of time only a day later", async () => {
   const day = 86_400_000_000;
   const days = (from: number, to: number) =>
     Array.from({ length: to - from }, (_, at) => log((from + at) * day, (from + at + 1) * day));
@@ -130,13 +131,16 @@ Deno.test("expireArchive() believes a leap of time only a day later", async () =
   const before = [backup(0, day), backup(0, 5 * day), backup(0, 20 * day), ...days(1, 40)];
   const leap = [log(40 * day, 400 * day), backup(0, 400 * day)];
   const store = await storeWith([...before, ...leap]);
-  equal((await expireArchive({ store, ...policy(30 * day) })).start, 5 * day);
-  match((await expireArchive({ store, ...policy(30 * day) })).reason ?? "", /the clock has jumped/);
+  equal((await expireTimelines({ store, ...policy(30 * day) })).start, 5 * day);
+  match(
+    (await expireTimelines({ store, ...policy(30 * day) })).reason ?? "",
+    /the clock has jumped/,
+  );
   await putPieces(store, days(400, 401));
-  equal((await expireArchive({ store, ...policy(30 * day) })).start, 20 * day);
+  equal((await expireTimelines({ store, ...policy(30 * day) })).start, 20 * day);
 });
 
-Deno.test("expireArchive() deletes the mark and the manifest of a backup before its tables", async () => {
+Deno.test("expireTimelines() deletes the mark and the manifest of a backup before its tables", async () => {
   const store = await storeWith([backup(0, 10), backup(0, 20), log(1, 40)]);
   const deleted: string[] = [];
   const remove = store.delete.bind(store);
@@ -144,12 +148,12 @@ Deno.test("expireArchive() deletes the mark and the manifest of a backup before 
     deleted.push(name.slice(name.lastIndexOf("/") + 1));
     await remove(name);
   };
-  await expireArchive({ store, ...policy(5) });
+  await expireTimelines({ store, ...policy(5) });
   deepEqual([...new Set(deleted)], ["verified", "manifest.json", "1.sst"]);
 });
 
 // Guarantee: BAK-3
-Deno.test("expireArchive() never takes a moment of the window, however often it runs, fails, and sees old listings", async () => {
+Deno.test("expireTimelines() never takes a moment of the window, however often it runs, fails, and sees old listings", async () => {
   const span = fc.tuple(fc.integer({ min: 0, max: 28 }), fc.integer({ min: 1, max: 10 }));
   const segment = fc.tuple(span, fc.constantFrom("log", "full", "newer"), fc.constantFrom("a", "b"))
     .map(([[from, length], kind, job]) => {
@@ -174,7 +178,7 @@ Deno.test("expireArchive() never takes a moment of the window, however often it 
       const before = await present();
       const runs = windows.map(async ([micros, keepFullCount]) => {
         for (let count = 0; count < 3; count++) {
-          await expireArchive({ store, ...policy(micros, keepFullCount) }).catch((error) => {
+          await expireTimelines({ store, ...policy(micros, keepFullCount) }).catch((error) => {
             if (!(error instanceof ArchiveError)) throw error;
           });
         }

@@ -25,8 +25,9 @@ Deno.test("restorableSpansOf() has each version to which a route leads, and no o
 Deno.test("gapsOf() has what is missing behind the beginning of the log, and nothing before it", () => {
   const log = (from: number, to: number): Segment => ({ folder: "p/", from, to, job: undefined });
   const full = (to: number): Segment => ({ folder: "p/", from: 0, to, job: "a1" });
-  deepEqual(gapsOf([full(5), log(7, 9), log(9, 20), full(14)]), [{ from: 5, to: 14 }]);
-  deepEqual(gapsOf([full(5), full(14), log(12, 20), log(21, 30)]), [{ from: 20, to: 30 }]);
-  deepEqual(gapsOf([full(5), full(8), log(7, 20)]), []);
-  deepEqual([gapsOf([full(5), full(8)]), gapsOf([log(1, 5)])], [[], []]);
+  const gaps = (all: Segment[]) => gapsOf(all.filter(({ job }) => !job), restorableSpansOf(all));
+  deepEqual(gaps([full(5), log(7, 9), log(9, 20), full(14)]), [{ from: 5, to: 14 }]);
+  deepEqual(gaps([full(5), full(14), log(12, 20), log(21, 30)]), [{ from: 20, to: 30 }]);
+  deepEqual(gaps([full(5), full(8), log(7, 20)]), []);
+  deepEqual([gaps([full(5), full(8)]), gaps([log(1, 5)])], [[], []]);
 });

@@ -3,12 +3,14 @@ import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import {
   deleteRestorePoint,
-  deleteTimelineRecord,
   getRestorePoint,
-  hasTimelineRecord,
   listRestorePoints,
-  listTimelineRecords,
   putRestorePoint,
+} from "../../../storage/archive/restore_points.ts";
+import {
+  deleteTimelineRecord,
+  hasTimelineRecord,
+  listTimelineRecords,
   putTimelineRecord,
   type TimelineRecord,
 } from "../../../storage/archive/timeline.ts";
