@@ -17,7 +17,6 @@ export {
   mergeCatalogChanges,
 } from "./archive/catalog_changes.ts";
 export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
-export { unrelatedTimelines, whyNotLatest } from "./archive/lineage.ts";
 export { probeRestore } from "./archive/restore_probe.ts";
 export { LogConsolidator } from "./archive/consolidation.ts";
 export { takeIncrementalBackup } from "./archive/incremental_backup.ts";

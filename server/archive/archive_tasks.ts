@@ -13,6 +13,7 @@ import {
   expireTimelines,
   type ObjectStore,
   probeRestore,
+  RecoveryTargets,
   type Scratch,
   verifyArchive,
   versionOfWallTime,
@@ -145,16 +146,14 @@ export async function runArchiveTask(
           timeline: past,
         })
         : given.at?.micros;
-      const request = {
+      const targets = await RecoveryTargets.read({
         store,
-        clock,
-        scratch: tools.scratch(),
-        name,
-        at,
-        timeline: past,
+        past: past ?? (at === undefined ? tools.past : undefined),
         own: tools.past,
-      };
-      const { version, sizeBytes } = await createLongTermBackup(request);
+      });
+      const { timeline: { folder }, version } = await targets.resolve(at);
+      const request = { store, clock, name, timeline: folder.slice(0, -1), version };
+      const { sizeBytes } = await createLongTermBackup({ ...request, scratch: tools.scratch() });
       return { name, time: timeText(version), sizeBytes };
     }
     case "check": {

@@ -8,12 +8,14 @@
 import {
   type ListedBackup,
   listRestorePoints,
+  longTermNameOf,
   type ManifestCache,
   type ObjectStore,
   readInventory,
   type RestorePoint,
   type Span,
   type TimelineInventory,
+  timelineOf,
 } from "../node/mod.ts";
 import {
   described,
@@ -78,16 +80,6 @@ export interface BackupsView extends PastView {
   readonly older: readonly PastView[];
 }
 
-/** Survey of an archive, and its restore points by the folder of their past. */
-interface ArchiveFindings {
-  readonly target: string;
-  readonly past: string | undefined;
-  readonly pasts: readonly TimelineInventory[];
-  readonly points: ReadonlyMap<string, readonly RestorePoint[]>;
-}
-
-const keptPattern = /^(.*\/)kept\/([^/]+)\/$/;
-
 const spanSchema = objectSchema("Span", { from: time, to: time });
 const nullableTime = nullable(time);
 const pastProperties = {
@@ -148,22 +140,26 @@ export async function readBackups(
 ): Promise<Required<BackupsView>> {
   const manifests = manifestsRead.get(store) ?? new Map() as ManifestCache;
   manifestsRead.set(store, manifests);
-  const pasts = await readInventory(store, { manifests });
-  const named = await Promise.all(
-    pasts.map(async ({ folder }) => [folder, await listRestorePoints(store, folder)] as const),
+  const inventory = await readInventory(store, { manifests });
+  const points = new Map(
+    await Promise.all(
+      inventory.map(async ({ folder }) =>
+        [folder, await listRestorePoints(store, folder)] as const
+      ),
+    ),
   );
-  return { ...backupsView({ target, past, pasts, points: new Map(named) }), url };
-}
-
-function backupsView(
-  { target, past: own, pasts, points }: ArchiveFindings,
-): BackupsView {
-  const views = pasts.filter(({ folder }) => !keptPattern.test(folder))
-    .map((past) => pastView(past, pasts, points.get(past.folder) ?? []))
-    .reverse();
-  const [newest = emptyPast] = views;
-  const shown = views.find(({ past }) => past === own) ?? newest;
-  return { target, ...shown, older: views.filter((view) => view !== shown) };
+  // A timeline that has expired is still shown while it has long-term backups.
+  const views = [...new Set(inventory.map(({ folder }) => timelineOf(folder)))].sort().reverse()
+    .flatMap((name) => {
+      const timeline = inventory.find(({ folder }) => folder === `${name}/`);
+      const kept = longTermBackups(name, inventory, points);
+      if (timeline === undefined) {
+        return kept.length === 0 ? [] : { ...emptyPast, past: name, kept };
+      }
+      return { ...timelineView(timeline, points.get(timeline.folder) ?? []), kept };
+    });
+  const shown = views.find((view) => view.past === past) ?? views.at(0) ?? emptyPast;
+  return { target, ...shown, older: views.filter((view) => view !== shown), url };
 }
 
 const emptyPast: PastView = {
@@ -177,11 +173,10 @@ const emptyPast: PastView = {
   kept: [],
 };
 
-function pastView(
+function timelineView(
   { folder, backups, restorableSpans, logSizeBytes }: TimelineInventory,
-  all: readonly TimelineInventory[],
   points: readonly RestorePoint[],
-): PastView {
+): Omit<PastView, "kept"> {
   const [first, last] = [restorableSpans.at(0), restorableSpans.at(-1)];
   return {
     past: folder.replace(/\/$/, ""),
@@ -194,14 +189,34 @@ function pastView(
     backups: backups.map((backup) => backupView(backup, restorableSpans)),
     logSizeBytes,
     points: points.map(({ name, version }) => ({ name, time: timeText(version) })),
-    kept: all.flatMap((other) => {
-      const [, parent, name] = keptPattern.exec(other.folder) ?? [];
-      const to = other.restorableSpans.at(-1)?.to;
-      if (parent !== folder || to === undefined) return [];
-      const sizeBytes = other.backups.reduce((sum, backup) => sum + backup.sizeBytes, 0);
-      return [{ name, time: timeText(to), sizeBytes: sizeBytes + other.logSizeBytes }];
-    }),
   };
+}
+
+/** Describes the long-term backups of a timeline. One that crosses a promotion also has folders in the ancestors. */
+function longTermBackups(
+  timeline: string,
+  inventory: readonly TimelineInventory[],
+  points: ReadonlyMap<string, readonly RestorePoint[]>,
+): PastView["kept"] {
+  const ancestors = inventory.flatMap(({ history }) =>
+    history.slice(0, -1).map(({ folder }) => folder)
+  );
+  return inventory.flatMap(({ folder, history, restorableSpans }) => {
+    const name = longTermNameOf(folder);
+    const end = restorableSpans.at(-1)?.to;
+    if (name === undefined || end === undefined) return [];
+    if (timelineOf(folder) !== timeline || ancestors.includes(folder)) return [];
+    const sizeBytes = inventory.filter((one) => history.some((part) => part.folder === one.folder))
+      .flatMap((
+        { backups, logSizeBytes },
+      ) => [logSizeBytes, ...backups.map((one) => one.sizeBytes)])
+      .reduce((sum, size) => sum + size, 0);
+    return {
+      name,
+      time: timeText(Math.min(end, points.get(folder)?.at(0)?.version ?? end)),
+      sizeBytes,
+    };
+  });
 }
 
 function backupView(backup: ListedBackup, restorableSpans: readonly Span[]): BackupView {

@@ -1,12 +1,15 @@
 /**
- * Archives the offset between cluster time and the wall clocks, and translates recovery targets by it.
+ * Translates a time of day into a version, for a cluster whose clocks have been changed.
+ *
+ * A version is normally the time of its commit. Versions never decrease, though, so after a step of the wall clocks
+ * the two differ by an offset. The archiver records each change of that offset as a _sample_:
  *
  * ```
  * <timeline>/clock/<version>.json   {"samples":[…]}, named after the last one
  * ```
  *
- * A timeline has these notes only if its clocks have stepped. Older releases do not list them. A pending log has its
- * own, since its writer may be a clone with other clocks.
+ * After a step backwards, one time of day has several meanings. A pending log has its own samples, since its writer may
+ * be a clone with other clocks.
  *
  * @module
  */
@@ -19,14 +22,17 @@ import {
 } from "../../consensus/mod.ts";
 import {
   ArchiveError,
+  covers,
   getMetadata,
-  listTimelineRecords,
   type ObjectStore,
   putMetadata,
-  readInventory,
+  readHistory,
   type TimelineInventory,
+  timelineNames,
+  timelineOf,
   versionName,
 } from "../../storage/mod.ts";
+import { RecoveryTargets } from "./restore/recovery_target.ts";
 
 /** A wall time in one timeline. */
 export interface TranslatedTime {
@@ -69,10 +75,9 @@ export async function translateTime(
   { folder, restorableSpans }: Pick<TimelineInventory, "folder" | "restorableSpans">,
   wallMicros: number,
 ): Promise<TranslatedTime> {
-  const samples = await readOffsets(store, folder.replace(/kept\/[^/]+\/$/, ""));
+  const samples = await readOffsets(store, `${timelineOf(folder)}/`);
   const meanings = meaningsOf(samples, wallMicros);
-  const isAvailable = (version: number) =>
-    restorableSpans.some(({ from, to }) => from <= version && version <= to);
+  const isAvailable = (version: number): boolean => covers(restorableSpans, version);
   const versions = distinctVersions(likelyVersions(meanings, { wallMicros, isAvailable }));
   return { versions, corrected: meanings.corrected, hasSteps: samples.length > 0 };
 }
@@ -81,7 +86,7 @@ export async function translateTime(
  * Returns the version of a wall time, for callers that cannot show a warning.
  *
  * @param options.mayBeCommitTime The untranslated time is another meaning, if it is restorable.
- * @param options.timeline The only timeline to look at.
+ * @param options.timeline Limits the search to the history of this timeline.
  * @throws {ArchiveError} `invalid_archive` if the time has several meanings; as the store.
  */
 export async function versionOfWallTime(
@@ -92,26 +97,24 @@ export async function versionOfWallTime(
     readonly timeline?: string;
   },
 ): Promise<number> {
-  const names = timeline === undefined
-    ? (await listTimelineRecords(store)).map(({ name }) => name)
-    : [timeline];
-  const histories = await Promise.all(names.map((name) => readOffsets(store, `${name}/`)));
-  const history = histories.find((samples) => samples.length > 0);
-  if (history === undefined) return wallMicros;
+  const folders = timeline === undefined
+    ? (await timelineNames(store)).map((name) => `${name}/`)
+    : (await readHistory(store, timeline)).map(({ folder }) => folder);
+  const offsets = await Promise.all(folders.map((folder) => readOffsets(store, folder)));
+  const newest = offsets.findLast((samples) => samples.length > 0);
+  if (newest === undefined) return wallMicros;
   const found: number[] = [];
-  for (
-    const one of await readInventory(store, {
-      prefix: timeline === undefined ? "" : `${timeline}/`,
-    })
-  ) {
-    const isRestorable = one.restorableSpans.some(({ from, to }) =>
-      from <= wallMicros && wallMicros <= to
-    );
-    if (mayBeCommitTime && isRestorable) found.unshift(wallMicros);
-    found.push(...(await translateTime(store, one, wallMicros)).versions);
+  // Each primary had its own clocks.
+  for (const period of (await RecoveryTargets.read({ store, past: timeline })).periods) {
+    if (mayBeCommitTime && covers(period.restorableSpans, wallMicros)) found.unshift(wallMicros);
+    found.push(...(await translateTime(store, period, wallMicros)).versions);
   }
   const versions = distinctVersions(found);
-  if (versions.length < 2) return versions.at(0) ?? meaningsOf(history, wallMicros).corrected;
+  if (versions.length < 2) {
+    return versions.at(0) ??
+      meaningsOf(timeline === undefined ? newest : offsets[offsets.length - 1], wallMicros)
+        .corrected;
+  }
   const stamps = versions.map((version) => `${version.toString(16).padStart(16, "0")}0000`);
   throw new ArchiveError(
     "invalid_archive",

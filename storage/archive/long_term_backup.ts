@@ -1,161 +1,139 @@
 /**
- * Keeping a moment: the way to it is copied into a folder that `expire` does not touch.
+ * Long-term backups (`ankylo backup keep`): copies of the route to one version, in a folder that expiry never touches.
  *
  * ```
- * <past>/kept/<name>/log/…, backup/…    the pieces, under their names
- * <past>/kept/<name>/point/<name>       the version, written last
+ * <timeline>/kept/<name>/log/…, backup/…, config/…   the copies, laid out like a timeline
+ * <timeline>/kept/<name>/point/<name>                the version, written last
  * ```
  *
- * The folder is a past in small: it is restored and verified like every other one.
+ * A segment's checksums depend on the name of its timeline. If the route crosses a promotion, each segment is
+ * therefore copied to `kept/<name>/` in its own timeline, and the restore point lists the promotions.
  *
  * @module
  */
-import type { Clock } from "../env/mod.ts";
-import { listSegments } from "./history.ts";
-import { configurationName, listConfigurations } from "./configuration_objects.ts";
+import { checkReached, planRoute } from "./archive_route.ts";
+import { configurationName } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_segment.ts";
+import { type History, listHistoryConfigurations, readHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
+import { listArchive } from "./inventory.ts";
+import { getIntactMetadata, putMetadata } from "./metadata_object.ts";
+import { ArchiveError, ifIntact } from "./object_store.ts";
 import { checkPointName, getRestorePoint, putRestorePoint } from "./restore_points.ts";
-import { listTimelineRecords } from "./timeline.ts";
-import { findRoute, type Segment, segmentName, versionName } from "./segment.ts";
-import type { Scratch } from "./scratch.ts";
-import { verifySegment } from "./verify.ts";
+import { type Segment, segmentName, versionName } from "./segment.ts";
+import { timelineOf } from "./timeline.ts";
+import { type VerifyOptions, verifySegment } from "./verify.ts";
 
-/** A moment that is to stay. */
-export interface LongTermBackupRequest {
-  readonly store: ObjectStore;
-  readonly clock: Clock;
-  /** Holds pieces of the log while their copies are checked. */
-  readonly scratch: Scratch;
+/** A version to keep, and the name for it. */
+export interface LongTermBackupRequest extends VerifyOptions {
   readonly name: string;
-  /** The version (default: the newest one in the archive). */
-  readonly at?: number;
-  /** Folder of a past, without "/" (default: the newest that has the version). */
-  readonly timeline?: string;
-  /** The past of the cluster that asks. It comes before newer ones: those may be of a copy. */
-  readonly own?: string;
-  readonly signal?: AbortSignal;
+  /** The timeline whose history has the version. */
+  readonly timeline: string;
+  readonly version: number;
 }
 
-/** A moment that was kept. */
+/** A completed long-term backup. */
 export interface LongTermBackup {
-  readonly name: string;
-  readonly version: number;
-  /** The folder with its pieces, with a "/" at its end. */
+  /** The folder with its restore point, with a trailing "/". */
   readonly folder: string;
   readonly sizeBytes: number;
 }
 
+/** The number of tables that are copied at once. */
 const copyCountMax = 4;
 
 /**
- * Keeps a moment. After a failure the same call goes on.
+ * Creates a long-term backup. After a failure, the same request can be repeated.
  *
- * @throws {ArchiveError} `not_covered` if nothing leads to it, `invalid_archive` if the name is taken, and as the
- * store.
+ * @throws {ArchiveError} `not_covered` if no route leads to the version, `invalid_archive` if the name is taken.
  */
 export async function createLongTermBackup(
   request: LongTermBackupRequest,
 ): Promise<LongTermBackup> {
-  const { store, name } = request;
+  const { store, name, timeline, version } = request;
   checkPointName(name);
-  const { timeline, version } = await findMoment(request);
-  const folder = `${timeline}/kept/${name}/`;
-  const taken = await getRestorePoint(store, folder, name);
-  if (taken !== undefined && taken.version !== version) {
-    const message = `Cannot keep ${name}: the name is taken by ${versionName(taken.version)}`;
+  const folder = keptFolder(timeline, name);
+  const history = await readHistory(store, timeline);
+  const parts = await copyRoute(history, request);
+  const snapshot = (await listHistoryConfigurations(store, history, version))
+    .findLast((listed) => listed.version <= version);
+  const content = snapshot && await getIntactMetadata<object>(store, snapshot.name);
+  if (content) await putMetadata(store, configurationName(folder, snapshot.version), content);
+  const parents = parts.slice(1).map(({ parent }) => parent).reverse();
+  await putRestorePoint(store, folder, { name, version, ...parents.length > 0 && { parents } });
+  let sizeBytes = 0;
+  for (const part of parts) {
+    for (const object of await store.list(keptFolder(part.folder, name))) {
+      sizeBytes += object.sizeBytes;
+    }
+  }
+  return { folder, sizeBytes };
+}
+
+function keptFolder(path: string, name: string): string {
+  return `${timelineOf(path)}/kept/${name}/`;
+}
+
+/** Copies a route, avoiding segments that turn out to be damaged. Returns the parts of the history that it spans. */
+async function copyRoute(history: History, request: LongTermBackupRequest): Promise<History> {
+  const { store, timeline, version } = request;
+  const copied = new Set<string>();
+  const unusable = new Set<string>();
+  for (;;) {
+    const route = await planRoute(
+      { store, folder: `${timeline}/`, from: 0, to: version },
+      unusable,
+    );
+    checkReached(route, version);
+    const parts = history.slice(
+      history.findIndex(({ folder }) => folder === route.steps[0].folder),
+    );
+    await checkNameIsFree(parts, request);
+    for (const segment of route.steps.filter((step) => !copied.has(segmentName(step)))) {
+      const outcome = await copySegment(segment, request) ? copied : unusable;
+      outcome.add(segmentName(segment));
+    }
+    if (route.steps.every((step) => copied.has(segmentName(step)))) return parts;
+  }
+}
+
+/** Refuses to share a folder with another long-term backup, because dropping one would then damage the other. */
+async function checkNameIsFree(parts: History, request: LongTermBackupRequest): Promise<void> {
+  const { store, name, timeline, version } = request;
+  const folders = parts.map(({ folder }) => keptFolder(folder, name));
+  for (const [other, history] of (await listArchive(store)).histories) {
+    if (!history.some(({ folder }) => folders.includes(folder))) continue;
+    const point = await getRestorePoint(store, other, name);
+    const isRepetition = other === keptFolder(timeline, name) && point?.version === version;
+    if (point === undefined || isRepetition) continue;
+    const message = `Cannot keep ${name}: the name is taken by ${versionName(point.version)}`;
     throw new ArchiveError("invalid_archive", message);
   }
-  const copied = new Set<string>();
-  for (const lost = new Set<string>();;) {
-    // A piece that was lost may have become part of a larger one meanwhile.
-    const { segments } = await listSegments(store, `${timeline}/`);
-    const usable = segments.filter((segment) => !lost.has(segmentName(segment)));
-    const { steps, reached } = findRoute(usable, { from: 0, to: version });
-    if (reached !== version) throw notCovered(version, reached);
-    const damaged = await copyRoute(steps, { ...request, folder, copied });
-    if (damaged === undefined) break;
-    lost.add(segmentName(damaged));
-  }
-  const snapshot = (await listConfigurations(store, `${timeline}/`))
-    .findLast((listed) => listed.version <= version);
-  const bytes = snapshot && await ifIntact(store.get(snapshot.name));
-  if (snapshot && bytes) await store.put(configurationName(folder, snapshot.version), bytes);
-  await putRestorePoint(store, folder, { name, version });
-  const sizeBytes = (await store.list(folder)).reduce((sum, object) => sum + object.sizeBytes, 0);
-  return { name, version, folder, sizeBytes };
 }
 
-/** Finds a past that has the moment: the own one, or else the newest. */
-async function findMoment(
-  { store, at, timeline, own }: LongTermBackupRequest,
-): Promise<{ readonly timeline: string; readonly version: number }> {
-  let nearest = 0;
-  // The newest moment of a cluster is in no other past.
-  const only = timeline ?? (at === undefined ? own : undefined);
-  const names = only === undefined
-    ? (await listTimelineRecords(store)).map(({ name }) => name)
-    : [only];
-  for (const name of names.sort((left, right) => Number(right === own) - Number(left === own))) {
-    const { segments } = await listSegments(store, `${name}/`);
-    const { reached } = findRoute(segments, { from: 0, to: at ?? Infinity });
-    if (reached > 0 && reached === (at ?? reached)) return { timeline: name, version: reached };
-    nearest = Math.max(nearest, reached);
-  }
-  throw notCovered(at, nearest);
-}
-
-/** Copies the pieces that are not among `copied`, and adds them. Returns the first one that is damaged. */
-async function copyRoute(
-  steps: readonly Segment[],
-  request: LongTermBackupRequest & { readonly folder: string; readonly copied: Set<string> },
-): Promise<Segment | undefined> {
-  for (const segment of steps) {
-    if (request.copied.has(segmentName(segment))) continue;
-    if (!await copyPiece(segment, request)) return segment;
-    request.copied.add(segmentName(segment));
-  }
-  return undefined;
-}
-
-/** Copies a piece and reads the copy back. False if it is damaged: then no copy stays. */
-async function copyPiece(
-  segment: Segment,
-  request: LongTermBackupRequest & { readonly folder: string },
-): Promise<boolean> {
-  const { store, signal, folder } = request;
-  const name = segmentName(segment);
-  const copy = { ...segment, folder };
-  const names = segment.job === undefined ? [""] : await partNames(name, store);
-  // Reading the copy back finds what it lacks.
-  const copyPart = async (part: string) => {
+/** Copies a segment and verifies the copy. If that is damaged, deletes it and returns false. */
+async function copySegment(segment: Segment, request: LongTermBackupRequest): Promise<boolean> {
+  const { store, signal, name } = request;
+  const copy = { ...segment, folder: keptFolder(segment.folder, name) };
+  const [source, target] = [segmentName(segment), segmentName(copy)];
+  // A repeated request may find that only its own copy still has the version.
+  if (source === target) return true;
+  // A missing or corrupt file is skipped here, and noticed by the verification.
+  const copyFile = async (file: string): Promise<void> => {
     signal?.throwIfAborted();
-    const target = segmentName(copy) + part;
-    if (store.copy !== undefined) return await store.copy(name + part, target);
-    const bytes = await ifIntact(store.get(name + part));
-    if (bytes !== undefined) await store.put(target, bytes);
+    if (store.copy !== undefined) return await store.copy(source + file, target + file);
+    const bytes = await ifIntact(store.get(source + file));
+    if (bytes !== undefined) await store.put(target + file, bytes);
   };
-  const [last, ...others] = names.toReversed();
-  await inParallel(others, copyCountMax, copyPart);
-  if (last !== undefined) await copyPart(last);
-  const access = { ...request, segment: copy };
-  const problems = await verifySegment(access);
+  const isLog = segment.job === undefined;
+  const manifest = isLog ? undefined : await ifIntact(fetchManifest(source, store));
+  const tables = manifest?.tables.map((table) => table.name) ?? [];
+  // A log segment is a single object. A backup becomes visible with its manifest, so that comes last.
+  const lastFile = isLog ? "" : "manifest.json";
+  await inParallel(tables, copyCountMax, copyFile);
+  await copyFile(lastFile);
+  const problems = await verifySegment({ ...request, segment: copy });
   if (problems.length === 0) return true;
-  for (const part of names.toReversed()) await store.delete(segmentName(copy) + part);
+  for (const file of [lastFile, ...tables]) await store.delete(target + file);
   return false;
-}
-
-/** Returns the names of a backup's objects, the manifest last; none if that is damaged. */
-async function partNames(folder: string, store: ObjectStore): Promise<string[]> {
-  const manifest = await ifIntact(fetchManifest(folder, store));
-  return manifest ? [...manifest.tables.map(({ name }) => name), "manifest.json"] : [];
-}
-
-function notCovered(version: number | undefined, reached: number): ArchiveError {
-  const wanted = version === undefined ? "a point in time" : versionName(version);
-  const found = reached === 0
-    ? "no full backup covers it"
-    : `the closest earlier restorable time is ${versionName(reached)}`;
-  return new ArchiveError("not_covered", `Cannot keep ${wanted}: ${found}`);
 }

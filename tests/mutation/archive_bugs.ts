@@ -184,16 +184,16 @@ export const archiveBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restore takes the data of a copy for that of the cluster",
-    file: "server/cli/backup/archive_moment.ts",
-    find: "...pasts.filter(isOwn)];",
-    replace: "];",
+    file: "server/backup/restore/recovery_target.ts",
+    find: "return preferred ?? remaining.at(-1);",
+    replace: "return remaining.at(-1);",
     tests: ["tests/server/cli/backup/archive_moment_test.ts"],
   },
   {
     name: "a restore guesses between two living clusters",
-    file: "server/cli/backup/archive_moment.ts",
-    find: "distinct.length < 2",
-    replace: "distinct.length < 3",
+    file: "server/backup/restore/recovery_target.ts",
+    find: "distinct.size < 2",
+    replace: "distinct.size < 3",
     tests: ["tests/server/cli/backup/archive_moment_test.ts"],
   },
 ];

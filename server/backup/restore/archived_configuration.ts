@@ -11,11 +11,13 @@ import {
   getIntactMetadata,
   listConfigurations,
   type ListedConfiguration,
+  listHistoryConfigurations,
   listPendingLogs,
   listRevocations,
   type ObjectStore,
-  pendingBase,
+  readHistory,
   timelineNames,
+  timelineOf,
 } from "../../../storage/mod.ts";
 import {
   type Configuration,
@@ -135,19 +137,16 @@ export function tokenReport(tokens: readonly MadeToken[], reason: string): strin
 
 /** Lists the snapshots of the target's history, oldest first. */
 async function snapshotsOf(
-  { store, folder, pendingLog }: ConfigurationRequest,
+  { store, folder, pendingLog, to }: ConfigurationRequest,
 ): Promise<readonly ListedConfiguration[]> {
-  const timeline = `${folder.split("/")[0]}/`;
-  const own = await listConfigurations(store, timeline);
-  if (folder !== timeline) {
-    return [...await listConfigurations(store, folder), ...own]
-      .sort((left, right) => left.version - right.version);
-  }
-  if (pendingLog === undefined) return own;
-  return [
-    ...own.filter(({ version }) => version <= pendingBase(pendingLog)),
-    ...await listConfigurations(store, `${folder}pending/${pendingLog}/`),
-  ];
+  const timeline = timelineOf(folder);
+  const history = await readHistory(store, timeline, { pendingLog });
+  const snapshots = await listHistoryConfigurations(store, history, to);
+  if (folder === `${timeline}/`) return snapshots;
+  // A long-term backup has a copy of its snapshot, and its timeline may still have later ones.
+  return [...await listConfigurations(store, folder), ...snapshots].sort((left, right) =>
+    left.version - right.version
+  );
 }
 
 /** Lists the last snapshot of every timeline and pending log. */

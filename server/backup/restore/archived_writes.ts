@@ -1,8 +1,7 @@
 /**
- * The search for writes in the archived log, to find the moment before one.
+ * Searches the archived log for the writes to a key range, for `ankylo archive find`.
  *
- * The log is read from its end backwards, some pieces at a time, until enough is found. Pieces may overlap: each
- * version is taken from one of them.
+ * It takes the route through the log, and reads it backwards, a few segments at a time, until it has found enough.
  *
  * @module
  */
@@ -11,11 +10,14 @@ import {
   EntryKind,
   type FetchedSegment,
   fetchSegment,
+  findRoute,
   ifIntact,
+  listHistory,
+  newestEndOf,
   openScratch,
   type Segment,
+  segmentEnd,
   SegmentMerge,
-  segmentsIn,
   type Span,
   touchesPrefix,
 } from "../../../storage/mod.ts";
@@ -32,20 +34,23 @@ import type { ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A write in the archived log. */
 export interface ArchivedWrite extends WriterNames {
-  /** Of a drop, its prefix. */
+  /** The key, or the prefix of a drop. */
   readonly key: string;
   readonly version: number;
   readonly kind: "put" | "delete" | "drop";
 }
 
-/** The writes that are looked for. */
+/** The criteria of a search. */
 export interface WriteSearch {
   readonly range: KeyRange;
   /** All kinds by default. A drop counts as a delete too. */
   readonly kind?: ArchivedWrite["kind"];
   /** Only those above this version. */
   readonly after: number;
-  /** Most writes to return, from 1. */
+  /** The part of the timeline that belongs to the searched history, as in `HistoryPart`; all of it by default. */
+  readonly through?: number;
+  readonly pendingLog?: string;
+  /** The maximum number of results, at least 1. */
   readonly limit: number;
 }
 
@@ -53,44 +58,47 @@ export interface WriteSearch {
 export interface FoundWrites {
   /** Newest first. */
   readonly writes: readonly ArchivedWrite[];
-  /** Versions of which the archive has no readable log, newest first: those in (from, to]. */
+  /** The ranges (from, to] whose log is missing or corrupt, newest first. */
   readonly gaps: readonly Span[];
 }
 
-/** Pieces that are fetched at once. */
-const pieceCountMax = 16;
+/** The number of segments that are downloaded at once. */
+const downloadCountMax = 16;
 
-/** A piece, and the versions that are taken from it: those in (after, to]. */
+/** A segment, and the versions (after, to] that are read from it. */
 interface SearchStep {
   readonly segment: Segment;
   readonly after: number;
   readonly to: number;
 }
 
-/** Finds the newest writes of a range. @throws {ArchiveError} What the store throws, but for damaged pieces. */
+/** Finds the newest matching writes. A corrupt segment is reported as a gap. @throws {ArchiveError} */
 export async function findWrites(
   reading: ArchiveReadOptions,
   search: WriteSearch,
 ): Promise<FoundWrites> {
   const { store, folder, disk, scratchDirectory: directory, signal, onProgress } = reading;
-  const names = (await store.list(`${folder}log/`)).map(({ name }) => name);
-  const { steps, gaps } = stepsBack(segmentsIn(names), search.after);
+  const { after, through = Infinity, pendingLog } = search;
+  const { segments } = await listHistory(store, [{ folder, through, pendingLog }], {
+    above: after,
+  });
+  const { steps, gaps } = routeThroughLog(segments.filter(({ job }) => job === undefined), after);
   const scratch = openScratch({ disk, directory });
   const writes: ArchivedWrite[] = [];
   let searchedAfter = steps.at(0)?.to ?? search.after;
   try {
     for (let start = 0; start < steps.length && writes.length < search.limit;) {
-      const few = steps.slice(start, start + pieceCountMax);
-      start += few.length;
-      const fetched = await Promise.all(few.map(async (step) => {
+      const batch = steps.slice(start, start + downloadCountMax);
+      start += batch.length;
+      const fetched = await Promise.all(batch.map(async (step) => {
         const segment = await ifIntact(fetchSegment(step.segment, { store, scratch, signal }));
         if (segment === undefined) gaps.push({ from: step.after, to: step.to });
         return segment && { ...step, fetched: segment };
       }));
-      const sound = fetched.filter((step) => step !== undefined);
-      writes.push(...await writesIn(sound, { scratch, reading, search }));
-      for (const step of sound) step.fetched.remove();
-      searchedAfter = few[few.length - 1].after;
+      const intact = fetched.filter((step) => step !== undefined);
+      writes.push(...await writesIn(intact, { scratch, reading, search }));
+      for (const step of intact) step.fetched.remove();
+      searchedAfter = batch[batch.length - 1].after;
       onProgress?.({ readBytes: start, totalBytes: steps.length });
     }
   } finally {
@@ -103,37 +111,30 @@ export async function findWrites(
   };
 }
 
-/** Returns the way from the end of the log back to a version, and what no piece has on it. */
-function stepsBack(
-  segments: readonly Segment[],
+/** Returns the steps from a version to the end of the log, newest first, and the gaps between them. */
+function routeThroughLog(
+  log: readonly Segment[],
   after: number,
 ): { readonly steps: readonly SearchStep[]; readonly gaps: Span[] } {
   const steps: SearchStep[] = [];
   const gaps: Span[] = [];
-  // From the newest end on: of those that reach as far, the longest comes first.
-  const sorted = segments.filter(({ from, to }) => to > from && to > after)
-    .sort((left, right) => right.to - left.to || left.from - right.from);
-  let end = sorted.at(0)?.to ?? after;
-  for (let next = 0; end > after;) {
-    let best: Segment | undefined;
-    for (; next < sorted.length && sorted[next].to >= end; next++) {
-      if (sorted[next].from < (best?.from ?? end)) best = sorted[next];
+  const end = newestEndOf(log);
+  for (let position = after; position < end;) {
+    for (const segment of findRoute(log, { from: position, to: end }).steps) {
+      steps.push({ segment, after: position, to: segmentEnd(segment) });
+      position = segmentEnd(segment);
     }
-    if (best !== undefined) {
-      const start = Math.max(best.from, after);
-      steps.push({ segment: best, after: start, to: end });
-      end = start;
-    } else {
-      const start = sorted.at(next)?.to ?? after;
-      gaps.push({ from: start, to: end });
-      if (next === sorted.length) break;
-      end = start;
-    }
+    const resumesAt = log.filter(({ from }) => from > position).reduce(
+      (first, { from }) => Math.min(first, from),
+      end,
+    );
+    if (position < resumesAt) gaps.push({ from: position, to: resumesAt });
+    position = resumesAt;
   }
-  return { steps, gaps };
+  return { steps: steps.reverse(), gaps };
 }
 
-/** Returns the newest writes in some pieces, newest first. */
+/** Returns the newest matching writes and drops in some segments, newest first. */
 async function writesIn(
   steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
   { scratch, reading, search }: {
@@ -145,7 +146,7 @@ async function writesIn(
   const { clock } = reading;
   const { limit, kind: wanted } = search;
   const range = treeRange(search.range);
-  const merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
+  using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
   let found: ArchivedWrite[] = (wanted === "put" ? [] : steps)
     .flatMap((step) => changesWithin(step.fetched.metadata.changes, step)?.drops ?? [])
     .filter(({ prefix }) => touchesPrefix(range, prefix))
@@ -155,25 +156,21 @@ async function writesIn(
       kind: "drop",
       ...writerNames(""),
     }));
-  const cut = () => {
+  const keepNewest = () => {
     found.sort((left, right) => right.version - left.version || (left.key < right.key ? -1 : 1));
     found = found.slice(0, limit);
   };
-  try {
-    for (; merge.cursor !== undefined; merge.next()) {
-      const { key, version, source, valueStart, valueEnd } = merge.cursor;
-      const kind = merge.cursor.kind === EntryKind.tombstone ? "delete" : "put";
-      if (wanted !== undefined && kind !== wanted) continue;
-      const writer = kind === "put"
-        ? valueWriter(source, valueStart, valueEnd)
-        : decodeTombstone(source, valueStart, valueEnd).writer;
-      found.push({ key: userKeyOf(key), version, kind, ...writerNames(writer) });
-      // A wide range may have very many: few are kept at a time.
-      if (found.length >= 2 * limit + 1_024) cut();
-    }
-  } finally {
-    merge.close();
+  for (; merge.cursor !== undefined; merge.next()) {
+    const { key, version, source, valueStart, valueEnd } = merge.cursor;
+    const kind = merge.cursor.kind === EntryKind.tombstone ? "delete" : "put";
+    if (wanted !== undefined && kind !== wanted) continue;
+    const writer = kind === "put"
+      ? valueWriter(source, valueStart, valueEnd)
+      : decodeTombstone(source, valueStart, valueEnd).writer;
+    found.push({ key: userKeyOf(key), version, kind, ...writerNames(writer) });
+    // The merge is in key order, so all matches must be seen. This bounds the memory that they take.
+    if (found.length >= 2 * limit + 1_024) keepNewest();
   }
-  cut();
+  keepNewest();
   return found;
 }

@@ -31,7 +31,7 @@ const notedMicrosMin = 1_000;
  */
 export async function placeTime(
   store: ObjectStore,
-  past: TimelineInventory,
+  past: Pick<TimelineInventory, "folder" | "restorableSpans">,
   asked: { readonly text: string; readonly version: number },
 ): Promise<PlacedTime> {
   const text = asked.text.trim();

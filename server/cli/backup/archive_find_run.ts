@@ -3,13 +3,22 @@
  *
  * @module
  */
-import { type ArchivedWrite, findWrites, type FoundWrites, prefixRange } from "../../node/mod.ts";
+import {
+  type ArchivedWrite,
+  findWrites,
+  type FoundWrites,
+  type Period,
+  periodsOf,
+  prefixRange,
+  readInventory,
+  supersedes,
+  type TimelineInventory,
+} from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { timelineUrl } from "../../config/archive_url.ts";
 import { keyJson } from "../../wire/entries.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { type PlacedTime, placeTime } from "./archive_clock.ts";
-import { surveyPasts } from "./archive_moment.ts";
 import { type ArchiveOptions, keyFileOptions, openForReading } from "./archive_options.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -38,7 +47,9 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const range = key === undefined ? prefixRange(named) : { start: named, end: `${named}\0` };
   const since = sinceOf(options.since);
   const archive = await openForReading(io, options);
-  const pasts = await surveyPasts(archive);
+  const timelines = await readInventory(archive.store, {
+    prefix: archive.past && `${archive.past}/`,
+  });
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
   const progress = new Progress(io, { unit: "bytes", total: 1 });
   const reading = {
@@ -53,17 +64,28 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const gaps: FoundWrites["gaps"][number][] = [];
   let timeline = "";
   try {
-    for (const past of pasts.toReversed()) {
-      const { folder } = past;
-      // What is kept there is a copy.
-      if (folder.includes("/kept/") || writes.length >= limit) continue;
+    for (const period of periodsToSearch(timelines, archive.own)) {
+      const { folder, through, pendingLog } = period;
+      if (writes.length >= limit) break;
       const { version: after, clockNote }: PlacedTime = options.since === undefined
         ? { version: 0 }
-        : await placeTime(archive.store, past, { text: options.since, version: since });
+        : await placeTime(archive.store, period, { text: options.since, version: since });
       if (clockNote !== undefined) io.writeError(`${clockNote}\n`);
-      const search = { range, kind, after, limit: limit - writes.length };
+      const logEnd = timelines.find((one) => one.folder === folder)?.logEnd ?? 0;
+      const isFailover = period.timeline.history.some(({ parent }) =>
+        parent?.version === through && parent.cause === "failover"
+      );
+      if (isFailover && logEnd > Math.max(through, after)) {
+        const from = shellOptions({ from: timelineUrl(archive.url, folder) });
+        io.writeError(
+          `a failover abandoned the log after ${
+            localTimeText(through)
+          }; to search it, use${from}\n`,
+        );
+      }
+      const search = { range, kind, after, through, pendingLog, limit: limit - writes.length };
       const found = await findWrites({ ...reading, folder }, search);
-      if (writes.length === 0) timeline = folder;
+      if (writes.length === 0) timeline = period.timeline.folder;
       writes.push(...found.writes);
       gaps.push(...found.gaps);
     }
@@ -105,7 +127,7 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   if (newest === undefined) {
     return io.writeError("no matching writes in the archived log\n");
   }
-  const hasOthers = pasts.some(({ folder }) => !folder.startsWith(timeline));
+  const hasOthers = timelines.some(({ folder }) => !folder.startsWith(timeline));
   const source = hasOthers
     ? { from: timelineUrl(archive.url, timeline) }
     : { from: options.from, target: options.target };
@@ -122,6 +144,23 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   await io.write(
     "to preview undoing the latest write: ankylo " +
       `restore${keyFileOptions(options)}${flags}${isBase64 ? " --key-base64" : ""} --diff\n`,
+  );
+}
+
+/** Returns the periods of the cluster's history, newest first, and then those of the other histories. */
+function periodsToSearch(
+  timelines: readonly TimelineInventory[],
+  own: string | undefined,
+): readonly Period[] {
+  // A long-term backup has only copies.
+  const originals = timelines.filter(({ folder }) => !folder.includes("/kept/"));
+  const leaves = originals.filter((one) => !originals.some((other) => supersedes(other, one)))
+    .sort((left, right) => left.logEnd - right.logEnd);
+  const periods = [...leaves, ...originals.filter(({ folder }) => folder === `${own}/`)].flatMap(
+    periodsOf,
+  ).reverse();
+  return periods.filter((period) =>
+    period === periods.find(({ folder }) => folder === period.folder)
   );
 }
 

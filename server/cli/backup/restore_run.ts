@@ -129,7 +129,13 @@ async function restoreInto(
     );
   }
   const tookMs = Math.round(performance.now() - startMs);
-  if (options.output === "json") return await printJson(io, { ...report, notRestored, tookMs });
+  if (options.output === "json") {
+    return await printJson(io, {
+      ...report,
+      notRestored: [...moment.missing, ...notRestored],
+      tookMs,
+    });
+  }
   const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
   await io.write(
     `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +

@@ -4,13 +4,7 @@
  * @module
  */
 import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../node/mod.ts";
-import {
-  choicesText,
-  findMoment,
-  type FoundMoment,
-  type OpenArchive,
-  unrelatedTo,
-} from "./archive_moment.ts";
+import { choicesText, findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -44,11 +38,11 @@ export async function openRestoreSource(
   const opened = await openArchive(io, options);
   const { store, moment, pendingLog } = await findRestoreSource(io, opened, options);
   const archive = { ...opened, store };
-  const { version, past } = moment;
+  const { version, past, unrelated, missing } = moment;
   io.writeError(
     `recovery target ${localTimeText(version)}, from ${past.folder || archive.target}\n`,
   );
-  const unrelated = await unrelatedTo(archive, past);
+  for (const writes of missing) io.writeError(`not restored: ${writes}\n`);
   if (unrelated.length > 0) {
     io.writeError(
       `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,

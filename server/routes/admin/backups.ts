@@ -6,7 +6,7 @@
 import {
   type ArchiveState,
   deleteRestorePoint,
-  listRestorePoints,
+  listHistoryPoints,
   type ObjectStore,
   putRestorePoint,
 } from "../../node/mod.ts";
@@ -149,9 +149,9 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       problems: ["not_found", "no_leader", "archive_failed"],
       handle: (exchange, { target }) =>
         archivers.answer(exchange, target, async (archive) => {
-          const found = await listRestorePoints(
+          const found = await listHistoryPoints(
             storeOf(exchange.context, archive),
-            `${archive.past}/`,
+            archive.past,
           );
           return exchange.answerObject({
             points: found.map(({ name, version }) => ({ name, time: timeText(version) })),
@@ -179,7 +179,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           if (before?.isProtected !== true) {
             throw refused("the first full backup has not completed");
           }
-          if ((await listRestorePoints(store, folder)).some((point) => point.name === name)) {
+          if ((await listHistoryPoints(store, archive.past)).some((point) => point.name === name)) {
             throw refused(`${name} already exists; delete it first`);
           }
           const version = await archives.archived(archive.target, { deadlineMs });
@@ -205,7 +205,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       handle: (exchange, { name, target }) =>
         archivers.answer(exchange, target, async (archive) => {
           const store = storeOf(exchange.context, archive);
-          const deleted = await deleteRestorePoint(store, `${archive.past}/`, name);
+          const deleted = await deleteRestorePoint(store, archive.past, name);
           return exchange.answerObject({ deleted });
         }),
     }),

@@ -6,7 +6,7 @@
  *
  * Checks: those of `switchover_clients.ts`, `late_retries.ts` and `role_probes.ts`. The last primary has its indexes
  * and the leased key. The other cluster accepts no write, also after a restart of all its nodes; as a standby, it has
- * the same data.
+ * the same data. Restores to random times match the record of `restores.ts`.
  *
  * @module
  */
@@ -22,6 +22,7 @@ import { failOver, failoverNames, rebuildStandby } from "./failover.ts";
 import { Faults } from "./faults.ts";
 import { Operator } from "./operator.ts";
 import { drawPlan, strikeNames } from "./plan.ts";
+import { Restores } from "./restores.ts";
 import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import type { Stage } from "./stage.ts";
@@ -38,7 +39,8 @@ export async function simulateSwitchover(
   seed: number,
   tell?: (line: string) => void,
 ): Promise<Map<string, number>> {
-  const sites = new Sites(seed, new SortedStore());
+  const store = new SortedStore();
+  const sites = new Sites(seed, store);
   const plan = drawPlan(sites.random.fork("plan"));
   const counts = new Map([...strikeNames, ...failoverNames].map((name) => [name, 0]));
   const trace = (line: string): void => tell?.(`${Math.round(sites.clock.monotonicMs())} ${line}`);
@@ -62,7 +64,7 @@ export async function simulateSwitchover(
     const standby = await sites.open("west", { ...plan.west, delayMs: 0 });
     await sites.until(() => standby.hasReplayed());
     const stage: Stage = { sites, plan, clients, primary, standby, note, trace };
-    await Promise.race([play(stage, lease), clients.failure]);
+    await Promise.race([play(stage, lease, new Restores(stage, store)), clients.failure]);
   });
   count("simulated seconds", Math.round(sites.clock.monotonicMs() / 1_000));
   return counts;
@@ -95,9 +97,10 @@ async function putLeased(
   return granted.id;
 }
 
-async function play(stage: Stage, lease: string): Promise<void> {
+async function play(stage: Stage, lease: string, restores: Restores): Promise<void> {
   const { sites, plan, clients } = stage;
   const faults = new Faults(stage);
+  await restores.record();
   await clients.start(stage.primary);
   for (const [at, change] of plan.changes.entries()) {
     if (plan.changes[at - 1] === "failover") await rebuildStandby(stage);
@@ -106,9 +109,15 @@ async function play(stage: Stage, lease: string): Promise<void> {
       if (sites.random.below(2) === 0) faults.strike();
       clients.burst();
       await sites.clock.sleep(sites.random.below(1_500));
+      await restores.record();
     }
+    if (sites.random.below(2) === 0) await restores.expire();
+    await restores.check(1);
     await changePrimary(stage, { change, faults, lease });
+    if (change === "failover") await restores.noteFailover();
+    await restores.record();
     await clients.repeatWrites(stage.primary);
+    await restores.check(1);
   }
   stage.trace("final checks");
   const { primary, standby } = stage;
@@ -132,6 +141,7 @@ async function play(stage: Stage, lease: string): Promise<void> {
   }
   await checkPrimary(stage, lease);
   if (standby.members.size > 0) await checkReadOnly(standby);
+  await restores.finish();
 }
 
 /** Probes both clusters during a change, and swaps them if the standby has taken over. */

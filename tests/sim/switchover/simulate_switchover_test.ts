@@ -8,7 +8,7 @@ Deno.test(
   withShare({ few: 1, sweep: 2 }, async (share) => {
     for (const seed of share.of(numbersTo(300))) {
       const counts = await simulateSwitchover(seed);
-      ok(["writes", "late retries"].every((name) => counts.get(name)), `Seed ${seed}`);
+      ok(["writes", "late retries", "restores"].every((name) => counts.get(name)), `Seed ${seed}`);
     }
   }),
 );

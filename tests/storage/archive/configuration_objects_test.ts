@@ -36,7 +36,12 @@ Deno.test("configuration snapshots are verified, kept and expired with their bac
   const request = { store, scratch, clock: new SystemClock(), timeline };
   const { problems } = await verifyArchive(request);
   deepEqual(problems.map(({ name }) => name), [configurationName(folder, 50)]);
-  const kept = await createLongTermBackup({ ...request, name: "old", at: 10 });
+  const kept = await createLongTermBackup({
+    ...request,
+    name: "old",
+    timeline: folder.slice(0, -1),
+    version: 10,
+  });
   await expireTimelines({ ...request, keepMs: 0, keepFullCount: 1 });
   deepEqual((await listConfigurations(store, folder)).map(({ version }) => version), [20, 40, 50]);
   deepEqual((await listPendingLogs(store, timeline)).map(({ end }) => end), [35]);

@@ -33,8 +33,8 @@ function failsWith(code: string): (error: unknown) => boolean {
 Deno.test("createLongTermBackup() keeps all that a restore needs, though everything else is gone", async () => {
   const archive = await filled();
   const { store, scratch, clock } = archive;
-  const kept = await createLongTermBackup({ ...archive, name: "year", at: 12 });
-  deepEqual([kept.version, kept.folder], [12, `${folder}kept/year/`]);
+  const kept = await createLongTermBackup({ ...archive, timeline, name: "year", version: 12 });
+  equal(kept.folder, `${folder}kept/year/`);
   deepEqual(await listRestorePoints(store, kept.folder), [{ name: "year", version: 12 }]);
   for (const { name } of await store.list("")) {
     if (!name.startsWith(kept.folder)) await store.delete(name);
@@ -56,14 +56,14 @@ Deno.test("createLongTermBackup() takes another way around a piece that is damag
   const { store } = archive;
   const damaged = segmentName({ folder, from: 5, to: 10, job: "b2" });
   await store.put(`${damaged}0-000001.sst`, new Uint8Array(9));
-  const kept = await createLongTermBackup({ ...archive, name: "year", at: 10 });
+  const kept = await createLongTermBackup({ ...archive, timeline, name: "year", version: 10 });
   const names = (await store.list(kept.folder)).map(({ name }) => name.slice(kept.folder.length));
   deepEqual(names.filter((name) => name.includes("-b2/")), [], "no half of a backup is kept");
   equal(names.filter((name) => name.startsWith("log/")).length, 1);
   const log = segmentName({ folder, from: 4, to: 10, job: undefined });
   await store.delete(log);
   await rejects(
-    createLongTermBackup({ ...archive, name: "other", at: 10 }),
+    createLongTermBackup({ ...archive, timeline, name: "other", version: 10 }),
     failsWith("not_covered"),
   );
   deepEqual(await listRestorePoints(store, `${folder}kept/other/`), []);
@@ -78,16 +78,25 @@ Deno.test("createLongTermBackup() goes on after a failure, and never gives a nam
     if (++count === 3) throw new ArchiveError("store_unavailable", "away");
     await put(name, bytes);
   };
-  await rejects(createLongTermBackup({ ...archive, name: "year" }), failsWith("store_unavailable"));
-  deepEqual(await listRestorePoints(store, `${folder}kept/year/`), [], "it is not kept yet");
-  equal((await createLongTermBackup({ ...archive, name: "year" })).version, 15);
   await rejects(
-    createLongTermBackup({ ...archive, name: "year", at: 14 }),
+    createLongTermBackup({ ...archive, timeline, name: "year", version: 15 }),
+    failsWith("store_unavailable"),
+  );
+  deepEqual(await listRestorePoints(store, `${folder}kept/year/`), [], "it is not kept yet");
+  equal(
+    (await createLongTermBackup({ ...archive, timeline, name: "year", version: 15 })).folder,
+    `${folder}kept/year/`,
+  );
+  await rejects(
+    createLongTermBackup({ ...archive, timeline, name: "year", version: 14 }),
     failsWith("invalid_archive"),
   );
-  await rejects(createLongTermBackup({ ...archive, name: "a/b" }), failsWith("invalid_archive"));
   await rejects(
-    createLongTermBackup({ ...archive, name: "late", at: 16 }),
+    createLongTermBackup({ ...archive, timeline, name: "a/b", version: 15 }),
+    failsWith("invalid_archive"),
+  );
+  await rejects(
+    createLongTermBackup({ ...archive, timeline, name: "late", version: 16 }),
     failsWith("not_covered"),
   );
 });
@@ -103,15 +112,18 @@ Deno.test("createLongTermBackup() finds the log though it is gathered while a ba
     }
     await copy?.call(store, name, target);
   };
-  equal((await createLongTermBackup({ ...archive, name: "year", at: 12 })).version, 12);
+  equal(
+    (await createLongTermBackup({ ...archive, timeline, name: "year", version: 12 })).folder,
+    `${folder}kept/year/`,
+  );
 });
 
 Deno.test("createLongTermBackup() adds nothing to a kept moment whose note is damaged", async () => {
   const archive = await filled();
-  const kept = await createLongTermBackup({ ...archive, name: "year", at: 5 });
+  const kept = await createLongTermBackup({ ...archive, timeline, name: "year", version: 5 });
   await archive.store.put(`${kept.folder}point/year`, new Uint8Array(2));
   const before = await archive.store.list(kept.folder);
-  await rejects(createLongTermBackup({ ...archive, name: "year", at: 15 }), {
+  await rejects(createLongTermBackup({ ...archive, timeline, name: "year", version: 15 }), {
     code: "object_damaged",
   });
   deepEqual(await archive.store.list(kept.folder), before);

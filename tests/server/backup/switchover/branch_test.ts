@@ -1,4 +1,4 @@
-import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, fail, ok } from "node:assert/strict";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
 import {
   ArchiveError,
@@ -107,19 +107,13 @@ scenario(
     await pair.switchOver();
     await commit(west, putText("k", "west"));
     await sites.clock.sleep(3_000);
-    deepEqual([await restored(before), await restored(versionMax)], ["east", "not_covered"]);
+    deepEqual([await restored(before), await restored(versionMax)], ["east", "west"]);
     const { name: parent } = (await listTimelineRecords(sites.store)).at(-1) ?? fail();
-    await rejects(findMoment(archive, "latest"), {
-      code: "not_covered",
-      message: new RegExp(parent),
-    });
-    ok((await findMoment({ ...archive, past: parent }, "latest")).version >= before);
-    // As the message advises.
-    const rescue = await sites.open("rescue", { isArchiving: false });
-    await rescue.insist((node, options) =>
-      standbyOf(node).follow({ from: archiveUrl, past: parent }, options)
-    );
-    await assertFollow(sites, [west, rescue]);
+    deepEqual((await findMoment(archive, "latest")).missing, []);
+    const named = await findMoment({ ...archive, past: parent }, "latest");
+    ok(named.version >= before && named.missing.length === 1);
+    const third = await sites.open("third", { isArchiving: false, delayMs: 0 });
+    await assertFollow(sites, [west, third]);
     resume();
     await west.backedUp();
     const after = await commit(west, putText("k", "later"));

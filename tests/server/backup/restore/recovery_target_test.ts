@@ -1,9 +1,9 @@
 import { deepEqual } from "node:assert/strict";
-import { unrelatedTimelines } from "../../../storage/archive/lineage.ts";
-import { putTimelineRecord } from "../../../storage/archive/timeline.ts";
-import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
+import { RecoveryTargets } from "../../../../server/backup/restore/recovery_target.ts";
+import { putTimelineRecord } from "../../../../storage/mod.ts";
+import { folder, HandArchive, write } from "../hand_archive.ts";
 
-Deno.test("unrelatedTimelines() tells a cluster that started empty from a restored or recovered one", async () => {
+Deno.test("RecoveryTargets.unrelatedTo() tells a cluster that started empty from a restored or recovered one", async () => {
   const [before, after] = [23, 24].map((day) => Date.UTC(2026, 11, day, 12) * 1_000);
   const [old, recent] = [write("a", before, "1"), write("b", after, "2")];
   const past = "20261224T000000-00000002/";
@@ -33,7 +33,10 @@ Deno.test("unrelatedTimelines() tells a cluster that started empty from a restor
         parent,
       });
     }
-    deepEqual((await unrelatedTimelines(archive.store, past)).map((one) => one.folder), unrelated);
-    deepEqual(await unrelatedTimelines(archive.store, folder), []);
+    const targets = await RecoveryTargets.read(archive);
+    const found = targets.timelines.map((one) =>
+      targets.unrelatedTo(one).map((other) => other.folder)
+    );
+    deepEqual(found, [[], unrelated]);
   }
 });

@@ -1,0 +1,270 @@
+/**
+ * Decides which timeline and version a recovery target means. Restores, new standbys and `backup keep` all use it.
+ *
+ * A version means the timeline that was the primary's at that time, and `latest` the end of the last successor. If
+ * two clusters were archiving at once, only the operator knows which is meant, so the target is refused.
+ *
+ * @module
+ */
+import {
+  ArchiveError,
+  covers,
+  creationSecondOf,
+  type HistoryPart,
+  idleMicrosMax,
+  listTimelineRecords,
+  type ManifestCache,
+  type ObjectStore,
+  oldestVersionOf,
+  outlivesPromotion,
+  readInventory,
+  type Span,
+  successorsOf,
+  type TimelineInventory,
+  timelineOf,
+  versionName,
+} from "../../../storage/mod.ts";
+
+/** The archive in which a target is looked for. */
+export interface TargetScope {
+  readonly store: ObjectStore;
+  /** The timeline that the operator has named, as in `ARCHIVE/TIMELINE`. Only its history counts. */
+  readonly past?: string;
+  /** The timeline of the running cluster that asks. Its history takes precedence. */
+  readonly own?: string;
+}
+
+/** A restorable version, and the timeline or long-term backup through whose history it is read. */
+export interface RecoveryTarget {
+  readonly timeline: TimelineInventory;
+  readonly version: number;
+  /** For `latest`: descriptions of later writes that it lacks. */
+  readonly missing: readonly string[];
+}
+
+/** One primary's period within a history. */
+export interface Period extends HistoryPart {
+  /** The restorable versions from its own branch version up to `through`. */
+  readonly restorableSpans: readonly Span[];
+  /** The timeline whose history this is. */
+  readonly timeline: TimelineInventory;
+}
+
+/** A target that the operator must settle by naming one of some timelines. */
+export class TimelineChoiceError extends ArchiveError {
+  readonly reason: string;
+  readonly choices: readonly TimelineInventory[];
+
+  constructor(reason: string, choices: readonly TimelineInventory[]) {
+    const names = choices.map(({ folder }) => timelineOf(folder)).join(" or ");
+    super(
+      "not_covered",
+      `${reason}; append the timeline ${names} to the path of the archive's URL`,
+    );
+    this.reason = reason;
+    this.choices = choices;
+  }
+}
+
+/** The recovery targets that an archive offers. All methods throw {@linkcode ArchiveError}. */
+export class RecoveryTargets {
+  /** The long-term backups and then the timelines, each oldest first. */
+  readonly timelines: readonly TimelineInventory[];
+  /** The periods of all their histories. An ancestor that several share appears once. */
+  readonly periods: readonly Period[];
+  readonly #scope: TargetScope;
+  readonly #manifests: ManifestCache;
+
+  private constructor(
+    scope: TargetScope,
+    timelines: readonly TimelineInventory[],
+    manifests: ManifestCache,
+  ) {
+    this.#scope = scope;
+    this.#manifests = manifests;
+    this.timelines = timelines;
+    const listed = new Set(timelines.map(({ folder }) => folder));
+    // A listed ancestor stands for itself, but only its descendant knows which pending log continues it.
+    this.periods = timelines.flatMap(periodsOf).filter(({ folder, timeline, pendingLog }) =>
+      folder === timeline.folder || !listed.has(folder) || pendingLog !== undefined
+    );
+  }
+
+  static async read(scope: TargetScope): Promise<RecoveryTargets> {
+    const { store, past } = scope;
+    const manifests: ManifestCache = new Map();
+    const timelines = await readInventory(store, { prefix: past && `${past}/`, manifests });
+    // With a wrong key, every backup looks corrupt. Reading the records gives the better error.
+    if (!timelines.some(isRestorable)) await listTimelineRecords(store);
+    return new RecoveryTargets(scope, timelines, manifests);
+  }
+
+  /** Resolves a version, or `latest` for undefined. */
+  async resolve(version: number | undefined): Promise<RecoveryTarget> {
+    if (version === undefined) return await this.latest();
+    const period = this.choose(this.periods.map((period) => ({ ...period, version })));
+    if (period !== undefined) return { timeline: period.timeline, version, missing: [] };
+    const message = `The archive does not cover that time: ${
+      describeNearest(this.periods, version)
+    }`;
+    throw new ArchiveError("not_covered", message);
+  }
+
+  /**
+   * Chooses the period that a target means, or returns undefined if none can restore it. Each candidate has its own
+   * version, because a time of day depends on the clocks of each cluster.
+   */
+  choose<Candidate extends Period & { readonly version: number }>(
+    candidates: readonly Candidate[],
+  ): Candidate | undefined {
+    const covering = candidates.filter((one) => covers(one.restorableSpans, one.version));
+    // Until a failover, the parent was the primary, and it has the writes that the failover abandoned.
+    const isPremature = ({ parent, version, timeline, folder }: Candidate): boolean =>
+      parent !== undefined &&
+      version <= (parent.cause === "failover" ? parent.promotedAt : parent.version) &&
+      covering.some((other) =>
+        timelineOf(other.folder) !== timelineOf(folder) && hasInHistory(timeline, other.folder)
+      );
+    const promoted = covering.filter((one) => !isPremature(one));
+    const inOffice = promoted.length > 0 ? promoted : covering;
+    const remaining = inOffice
+      .filter((one) => !inOffice.some((other) => supersedes(other.timeline, one.timeline)));
+    const own = this.#own;
+    const preferred = remaining.findLast(({ folder }) => own && hasInHistory(own, folder));
+    if (preferred === undefined) refuseSeveral(remaining);
+    return preferred ?? remaining.at(-1);
+  }
+
+  /** Resolves `latest`. Unless a timeline is named, it fails if the writes of a promoted standby would be missing. */
+  async latest(): Promise<RecoveryTarget> {
+    const { past, store } = this.#scope;
+    const own = this.#own;
+    const timeline = own !== undefined && isRestorable(own) ? own : this.#lastPrimary();
+    const version = restorableEnd(timeline);
+    const unrelated = this.unrelatedTo(timeline);
+    if (unrelated.length > 0) {
+      const reason =
+        `Ambiguous timeline: ${timeline.folder} is not known to continue the earlier ` +
+        "ones, which happens when a node restarts with an empty data directory";
+      throw new TimelineChoiceError(reason, [...unrelated, timeline]);
+    }
+    const name = timelineOf(timeline.folder);
+    const end = Math.max(version, timeline.logEnd);
+    const missing: string[] = [];
+    for (const next of timeline === own ? [] : await successorsOf(store, { timeline: name, end })) {
+      const { parent, beganAt, isConcurrent } = next;
+      const isChild = parent?.timeline === name;
+      if (isChild ? outlivesPromotion(end, parent) : isConcurrent) continue;
+      const writes = `the writes since ${versionName(parent?.promotedAt ?? beganAt)} ` +
+        (next.timeline === undefined
+          ? `of the promoted standby ${next.url}, which has not archived here`
+          : `in timeline ${next.timeline}`);
+      if (isChild && past === undefined) {
+        const reason = `The latest state is incomplete: the archive cannot restore ${writes}. ` +
+          "Use the new primary's archive if it has another, or accept the loss";
+        throw new TimelineChoiceError(reason, [timeline]);
+      }
+      missing.push(writes);
+    }
+    return { timeline, version, missing };
+  }
+
+  /**
+   * Returns the earlier timelines from which nothing suggests that one descends. A node that restarts with an empty
+   * disk founds a new cluster, whose timeline is the newest in the archive but lacks all the data.
+   */
+  unrelatedTo(timeline: TimelineInventory): readonly TimelineInventory[] {
+    if (this.#scope.past !== undefined) return [];
+    const manifestsOf = (one: TimelineInventory) =>
+      [...this.#manifests].flatMap(([name, manifest]) => hasInHistory(one, name) ? manifest : []);
+    const clusterIds = new Set(manifestsOf(timeline).map(({ cluster }) => cluster.clusterId));
+    const oldestWrite = oldestVersionOf(manifestsOf(timeline));
+    const createdAt = creationSecondOf(timeline.folder);
+    return this.timelines.filter(isRestorable).filter((other) => {
+      if (other.folder.includes("/kept/") || creationSecondOf(other.folder) > createdAt) {
+        return false;
+      }
+      // Records before release 0.4.0 name no predecessor, but inherited data is older than the timeline itself.
+      const hasItsData = oldestWrite < createdAt && oldestWrite <= restorableEnd(other);
+      return !hasItsData &&
+        !manifestsOf(other).some((one) => clusterIds.has(one.cluster.clusterId));
+    });
+  }
+
+  get #own(): TimelineInventory | undefined {
+    return this.timelines.find(({ folder }) => folder === `${this.#scope.own}/`);
+  }
+
+  /** Returns the timeline that was written last. A newer one may belong to a copy that was only tried out. */
+  #lastPrimary(): TimelineInventory {
+    const usable = this.timelines.filter(isRestorable);
+    const leaves = usable.filter((one) => !usable.some((other) => supersedes(other, one)));
+    const last = leaves.sort((left, right) => restorableEnd(left) - restorableEnd(right)).at(-1);
+    if (last === undefined) {
+      throw new ArchiveError("not_covered", "The archive has no full backup to start from");
+    }
+    const { version: branch = 0, promotedAt = 0 } = last.history.at(-1)?.parent ?? {};
+    const firstOwn = last.restorableSpans.find(({ to }) => to > branch)?.from ?? 0;
+    // A rival was written while this timeline was in use, and may only be idle at its end.
+    const rivalEnd = Math.max(promotedAt, firstOwn, restorableEnd(last) - idleMicrosMax);
+    const running = leaves.filter((one) => one === last || restorableEnd(one) > rivalEnd);
+    refuseSeveral(running.map((timeline) => ({ folder: timeline.folder, timeline })));
+    return last;
+  }
+}
+
+/** Returns the last restorable version of a history, or 0. */
+export function restorableEnd({ restorableSpans }: TimelineInventory): number {
+  return restorableSpans.at(-1)?.to ?? 0;
+}
+
+/** Tells whether one timeline descends from another, which stopped at that promotion. */
+export function supersedes(later: TimelineInventory, earlier: TimelineInventory): boolean {
+  return later.history.some(({ parent }) =>
+    parent?.timeline === timelineOf(earlier.folder) && !outlivesPromotion(earlier.logEnd, parent)
+  );
+}
+
+/** Divides the history of a timeline into periods, oldest first. */
+export function periodsOf(timeline: TimelineInventory): readonly Period[] {
+  return timeline.history.map((part) => {
+    const branch = part.parent?.version ?? 0;
+    const restorableSpans = timeline.restorableSpans
+      .map(({ from, to }) => ({ from: Math.max(from, branch), to: Math.min(to, part.through) }))
+      .filter(({ from, to }) => from <= to);
+    return { ...part, restorableSpans, timeline };
+  });
+}
+
+/** Names the restorable versions on both sides of one that is not restorable. */
+export function describeNearest(periods: readonly Period[], version: number): string {
+  const spans = periods.flatMap(({ restorableSpans }) => restorableSpans);
+  const before = Math.max(...spans.map(({ to }) => to).filter((to) => to < version));
+  const after = Math.min(...spans.map(({ from }) => from).filter((from) => from > version));
+  return [
+    before > 0 ? `the last one before it is ${versionName(before)}` : "there is none before it",
+    after < Infinity ? `the first one after it is ${versionName(after)}` : "none after it",
+  ].join(", ");
+}
+
+/** Tells whether a route leads into the timeline itself, or to its beginning if it has no log yet. */
+function isRestorable(timeline: TimelineInventory): boolean {
+  const branch = timeline.history.at(-1)?.parent?.version;
+  const end = restorableEnd(timeline);
+  return end > (branch ?? 0) || (end === branch && timeline.logEnd <= branch);
+}
+
+function hasInHistory({ history }: TimelineInventory, path: string): boolean {
+  return history.some(({ folder }) => timelineOf(folder) === timelineOf(path));
+}
+
+/** Refuses candidates from more than one timeline. A long-term backup counts as the timeline that it copies. */
+function refuseSeveral(candidates: readonly Pick<Period, "folder" | "timeline">[]): void {
+  const distinct = new Map(
+    candidates.map(({ folder, timeline }) => [timelineOf(folder), timeline]),
+  );
+  if (distinct.size < 2) return;
+  const reason =
+    `Ambiguous timeline: ${distinct.size} clusters were writing to the archive at that time`;
+  throw new TimelineChoiceError(reason, [...distinct.values()]);
+}
