@@ -64,13 +64,13 @@ Deno.test(
   "Python: mypy --strict accepts the client and a program that uses it",
   needsPython,
   async () => {
-    const paths = ["client/python/ankylo", `${testFolder}/shop.py`];
+    const paths = ["client/python/ankylo", `${testFolder}/shop.py`, `${testFolder}/typed_use.py`];
     await programsIn(root).run([
       python,
       "-m",
       "mypy",
       "--strict",
-      "--cache-dir=/dev/null",
+      `--config-file=${testFolder}/mypy.ini`,
       ...paths,
     ]);
   },

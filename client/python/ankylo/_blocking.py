@@ -1,33 +1,30 @@
 """The blocking interface. Methods take their signatures and documentation from the core."""
 
-import copy
 import functools
 import inspect
-import ssl
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from collections.abc import Awaitable, Callable, Iterator
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 import httpx
 
-from ._blocking_runtime import BlockingRuntime, run
-from ._core import commit, lease, lock, queue, transaction, watch, worker
-from ._core.clock import Duration
-from ._core.connection import Connection
-from ._core.database import Database
+from . import asyncio as core
+from ._core.commit import Writes
+from ._core.database import BaseClient, Database
 from ._core.errors import InvalidError
-from ._core.events import Change
-from ._core.ranges import Entries
-from ._core.renewal import Holding, Renewal
+from ._core.watch import Change
 from ._core.wire import Entry
+from ._runtimes import BlockingRuntime, run
+
+__all__ = ["Atomic", "Client", "Lease", "Lock", "Transaction", "Watch", "Worker"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Core = TypeVar("Core")
-Self = TypeVar("Self", bound="_Context[Any]")
+Result = TypeVar("Result")
+Self = TypeVar("Self", bound="_Context")
 
 
-def _converted(
-    method: Callable[Concatenate[Any, P], Core], convert: Callable[[Core], T]
+def _method(
+    method: Callable[Concatenate[Any, P], Result], convert: Callable[[Result], T]
 ) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -38,202 +35,103 @@ def _converted(
     return call
 
 
-def _blocking(
-    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate[Any, P], T]:
-    return _converted(method, run)
+class _Wrapper:
+    """Has the attributes of an object of the core. Subclasses declare their types."""
+
+    def __init__(self, wrapped: Any) -> None:
+        self._core = wrapped
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            return getattr(object.__getattribute__(self, "_core"), name)
 
 
-def _iterate(entries: Entries) -> Iterator[Entry]:
-    while (page := run(entries.next_page())) is not None:
-        yield from page
-
-
-class _Context(Generic[Core]):
-    def __init__(self, core: Core) -> None:
-        self._core = core
-
+class _Context(_Wrapper):
     def __enter__(self: Self) -> Self:
         run(self._core.__aenter__())
         return self
 
-    def __exit__(self: Self, *exception: object) -> None:
+    def __exit__(self, *exception: object) -> None:
         run(self._core.__aexit__(*exception))
 
 
-class Atomic(_Context[commit.Atomic], commit.Writes):
-    """Checks and writes that apply together, on `commit()` or at the end of a `with` block."""
-
-    def __init__(self, core: commit.Atomic) -> None:
-        self._core = core
-        self._commit = core._commit
-
-    commit = _blocking(commit.Atomic.commit)
-
-
-class Transaction(commit.Writes):
-    """One run of a transaction's function. All its reads belong to one state of the database."""
-
-    def __init__(self, core: transaction.Transaction) -> None:
-        self._core = core
-        self._commit = core._commit
-
-    get = _blocking(transaction.Transaction.get)
-    get_many = _blocking(transaction.Transaction.get_many)
-    list = _blocking(transaction.Transaction.list)
-    count = _blocking(transaction.Transaction.count)
-
-
-class Watch(_Context[watch.Watch]):
-    """An iterator of changes that reconnects by itself, and misses nothing."""
-
-    @property
-    def cursor(self) -> str | None:
-        """The position after the last returned change. It also advances while `get` waits."""
-        return self._core.cursor
-
-    get = _blocking(watch.Watch.get)
-    close = _blocking(watch.Watch.close)
-
-    def __iter__(self) -> "Watch":
-        return self
-
-    def __next__(self) -> Change:
+class _Iterator(_Wrapper, Iterator[T]):
+    def __next__(self) -> T:
         try:
-            return run(self._core.__anext__())
+            return cast(T, run(anext(self._core)))
         except StopAsyncIteration:
             raise StopIteration from None
 
 
-class Lease(_Context[lease.Lease], Holding):
-    """A lease that renews itself. The end of a `with` block revokes it."""
-
-    @property
-    def id(self) -> str:
-        return self._core.id
-
-    revoke = _blocking(lease.Lease.revoke)
-    wait_lost = _blocking(lease.Lease.wait_lost)
-    wait_ended = _blocking(lease.Lease.wait_ended)
-
-    def _held(self) -> Renewal:
-        return self._core._held()
+class Atomic(_Context, Writes):
+    __doc__ = core.Atomic.__doc__
+    commit = _method(core.Atomic.commit, run)
 
 
-class Lock(_Context[lock.Lock], Holding):
-    """A lock that renews itself while it is held. It is not reentrant."""
-
-    @property
-    def key(self) -> str:
-        return self._core.key
-
-    @property
-    def token(self) -> str:
-        """The fencing token, which grows with every holder."""
-        return self._core.token
-
-    acquire = _blocking(lock.Lock.acquire)
-    release = _blocking(lock.Lock.release)
-    wait_lost = _blocking(lock.Lock.wait_lost)
-
-    def _held(self) -> Renewal:
-        return self._core._held()
+class Transaction(_Wrapper, Writes):
+    __doc__ = core.Transaction.__doc__
+    get = _method(core.Transaction.get, run)
+    list = _method(core.Transaction.list, run)
 
 
-class Worker(_Context[worker.Worker]):
-    """Runs jobs in daemon threads. The end of a `with` block stops it."""
-
-    join = _blocking(worker.Worker.join)
-    stop = _blocking(worker.Worker.stop)
-
-
-class Queue:
-    """A work queue with at-least-once delivery."""
-
-    def __init__(self, core: queue.Queue) -> None:
-        self._core = core
-        self.name = core.name
-
-    @property
-    def dead(self) -> "Queue":
-        """The queue of the jobs that have used all their attempts."""
-        return Queue(self._core.dead)
-
-    add = _blocking(queue.Queue.add)
-    take = _blocking(queue.Queue.take)
-    ack = _blocking(queue.Queue.ack)
-    release = _blocking(queue.Queue.release)
-    extend = _blocking(queue.Queue.extend)
-    cancel = _blocking(queue.Queue.cancel)
-    stats = _blocking(queue.Queue.stats)
-    work = _converted(queue.Queue.work, Worker)
+class Watch(_Context, _Iterator[list[Change]]):
+    __doc__ = core.Watch.__doc__
+    cursor: str | None
+    get = _method(core.Watch.get, run)
+    close = _method(core.Watch.close, run)
 
 
-class Client:
-    """A client that threads may share, and that keeps working after a fork.
+class Lease(_Context):
+    __doc__ = core.Lease.__doc__
+    id: str
+    lost: bool
+    revoke = _method(core.Lease.revoke, run)
+    wait_lost = _method(core.Lease.wait_lost, run)
+    wait_ended = _method(core.Lease.wait_ended, run)
 
-    Args:
-        urls: The nodes of a cluster and of its standbys, as a list or separated by commas.
-        token: The access token, or a function that returns the current one.
-        timeout: The time for a call with all its retries.
-        session: Another client's `session`, so that even stale reads include its writes.
-        primary_only: Whether to skip clusters that are not the primary. On with several URLs.
-        ssl_context: For a private certificate authority, or a client certificate.
-        transport: Replaces the client's own connections, for example to use a proxy.
-    """
 
-    def __init__(
-        self,
-        urls: str | Sequence[str],
-        *,
-        token: str | Callable[[], str] | None = None,
-        timeout: Duration = 10,
-        session: str | None = None,
-        primary_only: bool | None = None,
-        ssl_context: ssl.SSLContext | None = None,
-        transport: httpx.BaseTransport | None = None,
-    ) -> None:
-        runtime = BlockingRuntime(ssl_context, transport)
-        self._core = Database(Connection(runtime, urls, token, timeout, session, primary_only))
+class Lock(_Context):
+    __doc__ = core.Lock.__doc__
+    key: str
+    token: str
+    lost: bool
+    acquire = _method(core.Lock.acquire, run)
+    release = _method(core.Lock.release, run)
+    wait_lost = _method(core.Lock.wait_lost, run)
 
-    def __enter__(self) -> "Client":
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+class Worker(_Context):
+    __doc__ = core.Worker.__doc__
+    join = _method(core.Worker.join, run)
+    stop = _method(core.Worker.stop, run)
 
-    @property
-    def session(self) -> str:
-        """The highest version that this client has seen."""
-        return self._core.session
 
-    def with_timeout(self, timeout: Duration) -> "Client":
-        """Return a view of this client whose calls have another timeout."""
-        view = copy.copy(self)
-        view._core = self._core.with_timeout(timeout)
-        return view
+class Client(BaseClient[httpx.BaseTransport], _Context):
+    """A client that threads may share, and that keeps working after a fork."""
 
-    def transaction(self, function: Callable[[Transaction], T], *, label: str | None = None) -> T:
+    _runtime_type = BlockingRuntime
+
+    @functools.cached_property
+    def _core(self) -> Database:
+        return Database(self._connection)
+
+    def transaction(self, function: Callable[[Transaction], T]) -> T:
         """Run a function and commit its writes. It runs again if what it has read has changed."""
-        connection = self._core._connection
-        result: T = run(
-            transaction.transact(connection, lambda tx: function(Transaction(tx)), label)
-        )
-        return result
+        running = self._core.transaction(lambda tx: cast(Awaitable[T], function(Transaction(tx))))
+        return run(running)
 
-    get = _blocking(Database.get)
-    get_entry = _blocking(Database.get_entry)
-    get_many = _blocking(Database.get_many)
-    set = _blocking(Database.set)
-    delete = _blocking(Database.delete)
-    add = _blocking(Database.add)
-    touch = _blocking(Database.touch)
-    merge = _blocking(Database.merge)
-    list = _converted(Database.list, _iterate)
-    count = _blocking(Database.count)
-    atomic = _converted(Database.atomic, Atomic)
-    watch = _converted(Database.watch, lambda core: Watch(core).__enter__())
-    queue = _converted(Database.queue, Queue)
-    lease = _converted(Database.lease, lambda core: Lease(core).__enter__())
-    lock = _converted(Database.lock, Lock)
-    close = _blocking(Database.close)
+    get = _method(Database.get, run)
+    get_entry = _method(Database.get_entry, run)
+    set = _method(Database.set, run)
+    delete = _method(Database.delete, run)
+    add = _method(Database.add, run)
+    touch = _method(Database.touch, run)
+    enqueue = _method(Database.enqueue, run)
+    list = _method(Database.list, lambda query: _Iterator[Entry](aiter(query)))
+    atomic = _method(Database.atomic, Atomic)
+    watch = _method(Database.watch, lambda watch: Watch(watch).__enter__())
+    work = _method(Database.work, Worker)
+    lease = _method(Database.lease, lambda lease: Lease(lease).__enter__())
+    lock = _method(Database.lock, Lock)
+    close = _method(Database.close, run)

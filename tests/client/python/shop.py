@@ -34,16 +34,16 @@ class Ledger:
         self.runs: list[int] = []
         self.receipts: list[int] = []
 
-    def receive(self, change: ankylo.Change | None) -> None:
-        if change:
+    def receive(self, changes: list[ankylo.Change] | None) -> None:
+        for change in changes or ():
             self.receipts.append(change.value)
             sys.stdout.write(f"paid {self.name}\n")
 
     def audit(self, db: ankylo.Client) -> None:
         assert sorted(self.receipts) == sorted(self.runs) == self.sales, vars(self)
-        totals = db.get_many([f"{self.name}/visits", f"{self.name}/revenue"])
+        totals = [db.get(f"{self.name}/visits"), db.get(f"{self.name}/revenue")]
         assert totals == [len(self.sales), sum(self.sales)], totals
-        assert db.queue(f"{self.name}-payments").stats() == ankylo.QueueStats(0, 0, 0, 0)
+        assert not list(db.list(f"{self.name}-payments/"))
         print(f"audited {len(self.sales)} {self.name} sales")
 
 
@@ -65,7 +65,7 @@ def blocking_shop(ledger: Ledger) -> None:
         db.lock("blocking", ttl=TIMEOUT) as owner,
         db.lease(TIMEOUT) as lease,
         db.watch("blocking/paid/") as receipts,
-        db.queue("blocking-payments").work(pay, concurrency=2, on_error=fail),
+        db.work("blocking-payments", pay, concurrency=2, on_error=fail),
     ):
         while not closing.wait(0.1):
             db.add("blocking/visits")
@@ -94,7 +94,7 @@ async def asyncio_shop(ledger: Ledger) -> None:
         db.lock("asyncio", ttl=TIMEOUT) as owner,
         db.lease(TIMEOUT) as lease,
         db.watch("asyncio/paid/") as receipts,
-        db.queue("asyncio-payments").work(pay, concurrency=2, on_error=fail),
+        db.work("asyncio-payments", pay, concurrency=2, on_error=fail),
     ):
         while not closing.is_set():
             await db.add("asyncio/visits")

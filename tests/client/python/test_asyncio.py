@@ -8,7 +8,7 @@ from unittest.mock import patch
 import httpx
 
 import ankylo.asyncio
-from node import PATIENCE, TOKEN, URL
+from node import PATIENCE, TOKEN, URL, take
 
 
 def connect(transport=None):
@@ -42,7 +42,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
                 await asyncio.wait_for(anext(watch), 0.01)
             async with self.db.lease(60) as lease:
                 await self.db.set(self.key, 1, lease=lease)
-            self.assertEqual([(await anext(watch)).value for _ in range(2)], [1, None])
+            self.assertEqual([(await anext(watch))[0].value for _ in range(2)], [1, None])
 
     async def test_a_cancelled_acquisition_leaves_the_lock_free(self):
         taken = asyncio.Event()
@@ -62,10 +62,10 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             with patch("ankylo._core.lock._CLEANUP_SECONDS", PATIENCE):
                 await asyncio.wait([acquiring])
         self.assertTrue(acquiring.cancelled())
-        self.assertEqual(await self.db.count(f"lock/{self.key}"), 0)
+        self.assertEqual([one async for one in self.db.list(f"lock/{self.key}")], [])
 
     async def test_only_the_workers_own_cancellation_keeps_the_attempt(self):
-        queue, started, cancelled = self.db.queue(self.key), asyncio.Event(), asyncio.Event()
+        started, cancelled = asyncio.Event(), asyncio.Event()
 
         async def handle(job):
             if job.tries == 1:
@@ -76,12 +76,12 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             finally:
                 cancelled.set()
 
-        await queue.add(1)
+        await self.db.enqueue(self.key, 1)
         async with connect() as db:
-            db.queue(self.key).work(handle, on_error=lambda *_: None)
+            db.work(self.key, handle, on_error=lambda *_: None)
             await started.wait()
         self.assertTrue(cancelled.is_set())
-        self.assertEqual((await queue.take(wait=PATIENCE)).tries, 2)
+        self.assertEqual(take(self.key)["tries"], 2)
 
 
 class Loops(unittest.TestCase):

@@ -3,22 +3,23 @@
 import math
 import os
 import pickle
+import signal
 import socket
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from datetime import datetime, timedelta, timezone
-from itertools import islice
+from datetime import datetime, timedelta
+from itertools import islice, pairwise
 from queue import SimpleQueue
 from unittest.mock import patch
 
 import ankylo
 import ankylo.asyncio
-from ankylo import ConflictError, GoneError, InvalidError, QueueStats
-from node import PATIENCE, TOKEN, URL, LossyTransport, until
-
-EMPTY = QueueStats(0, 0, 0, 0)
+from ankylo import ConflictError, GoneError, InvalidError
+from ankylo._core.call import Limits
+from ankylo._runtimes import run
+from node import PATIENCE, TOKEN, URL, LossyTransport, job_counts, take, until
 
 
 class NodeTest(unittest.TestCase):
@@ -26,10 +27,10 @@ class NodeTest(unittest.TestCase):
         self.db = self.connect()
         self.key = self._testMethodName
         self.prefix = f"{self.key}:"
-        self.queue = self.db.queue(f"{self.key}/a queue")
+        self.queue = f"{self.key}/a queue"
 
-    def connect(self, urls=URL, token=TOKEN, transport=None):
-        db = ankylo.Client(urls, token=token, timeout=PATIENCE, transport=transport)
+    def connect(self, urls=URL, token=TOKEN, transport=None, timeout=PATIENCE):
+        db = ankylo.Client(urls, token=token, timeout=timeout, transport=transport)
         if transport:
             self.addCleanup(transport.close)
         self.addCleanup(db.close)
@@ -65,22 +66,20 @@ class Keys(NodeTest):
             self.assertEqual(next(self.db.list(key)).key, key)
             self.assertEqual([self.db.delete(key), self.db.delete(key)], [True, False])
             self.assertEqual(self.db.get(key, "missing"), "missing")
-        self.assertEqual(self.db.get_many([]), [])
 
     def test_conditions_and_ttls(self):
         db, key = self.db, self.key
-        self.assertRaises(ConflictError, db.set, key, 1, if_exists=True)
-        self.assertRaises(ConflictError, db.merge, key, {"n": 1})
+        self.assertRaises(ConflictError, db.atomic().check_value(key, []).set(key, 1).commit)
         self.assertFalse(db.touch(key, 60))
         first = db.set(key, {"n": 1}, ttl=timedelta(hours=1), if_absent=True)
         self.assertRaises(ConflictError, db.set, key, 1, if_version=None)
-        db.set(key, {"n": 2}, keep_ttl=True, if_version=first, if_exists=True)
-        self.assertRaises(ConflictError, db.delete, key, if_version=first)
-        self.assertEqual(db.add(key, -2, field="n", where=[("n", ">=", 2)]), 0)
-        self.assertRaises(ConflictError, db.add, key, -2, field="n", where=[("n", ">=", 2)])
-        db.atomic().patch(key, [{"op": "add", "path": "/m", "value": 1}]).commit(label="test")
-        entry = db.get_entry(key, max_staleness=math.inf)
-        self.assertEqual(entry.value, {"n": 0, "m": 1})
+        db.set(key, {"n": 2}, keep_ttl=True, if_version=first)
+        self.assertRaises(ConflictError, db.atomic().check(key, first).delete(key).commit)
+        sales = [db.atomic().check_value(key, [("n", ">=", 2)]) for _ in range(2)]
+        self.assertEqual(sales[0].add(key, -2, field="n").commit().results, [0])
+        self.assertRaises(ConflictError, sales[1].add(key, -2, field="n").commit)
+        entry = db.get_entry(key, max_staleness=60)
+        self.assertEqual(entry.value, {"n": 0})
         self.assertAlmostEqual(entry.expires_at.timestamp(), int(first[:16], 16) / 1e6 + 3600, 1)
         self.assertGreaterEqual(db.session, entry.version)
         self.assertTrue(db.touch(key, 0.001))
@@ -88,15 +87,15 @@ class Keys(NodeTest):
 
     def test_lists_read_one_snapshot_in_pages(self):
         db, prefix, keys = self.db, self.prefix, self.fill(130)
-        entries = db.list(prefix, keys_only=True, max_staleness=5)
+        entries = db.list(prefix)
         first = next(entries)
         db.delete(keys[-1])
         self.assertEqual([one.key for one in (first, *entries)], keys)
-        found = db.list(prefix, where=[("n", ">", 3)], order="-n", select=["n"], limit=110)
-        self.assertEqual([one.value for one in found], [{"n": n} for n in range(128, 18, -1)])
-        self.assertEqual(next(db.list(prefix, reverse=True, at=first.version)).key, keys[-1])
-        self.assertEqual(db.count(prefix, start=keys[9]), 120)
-        self.assertEqual(db.count(prefix, where=[("tag", "in", ['a+b, "1"', "x"])]), 1)
+        found = db.list(prefix, where=[("n", ">", 3)], order="-n", limit=110)
+        self.assertEqual([one.value["n"] for one in found], [*range(128, 18, -1)])
+        self.assertEqual(next(db.list(prefix, reverse=True)).key, keys[-2])
+        self.assertEqual(len([*db.list(prefix, start=keys[9])]), 120)
+        self.assertEqual(len([*db.list(prefix, where=[("tag", "in", ['a+b, "1"', "x"])])]), 1)
 
     def test_mistakes_are_rejected(self):
         async def handler(_):
@@ -108,18 +107,19 @@ class Keys(NodeTest):
         for ttl in [0, -1, "5s", True, math.nan]:
             self.assertRaises(InvalidError, db.set, key, 1, ttl=ttl)
         for where in [("n", ">", "1"), "n>1", {"n": 1}, [("n", "~", 1)], [("n", "=", None)]]:
-            self.assertRaises(InvalidError, db.count, where=where)
+            self.assertRaises(InvalidError, list, db.list(where=where))
+        for limit in [-1, 1.5]:
+            self.assertRaises(InvalidError, list, db.list(limit=limit))
         for url in ["", None, [], "redis://test", "http://a:secret@test", "http://test:port"]:
             self.assertRaisesRegex(InvalidError, "^(?!.*secret)", ankylo.Client, url)
         for name in [b"key", 1, None, ""]:
             self.assertRaises(InvalidError, db.get, name)
-            self.assertRaises(InvalidError, db.queue, name)
-        self.assertRaises(InvalidError, db.get_many, "key")
+            self.assertRaises(InvalidError, db.enqueue, name, 1)
         self.assertRaises(InvalidError, db.atomic().fence, db.lock(key))
         self.assertRaises(InvalidError, db.watch, after="no cursor")
         self.assertRaises(InvalidError, db.transaction, handler)
-        self.assertRaises(InvalidError, self.queue.work, handler)
-        self.assertRaises(InvalidError, self.queue.add, 1, due=datetime.now())
+        self.assertRaises(InvalidError, db.work, key, handler)
+        self.assertRaises(InvalidError, db.enqueue, key, 1, delay=datetime.now())
         self.assertRaises(InvalidError, db.transaction(lambda tx: tx).set, key, 1)
         with self.assertWarns(RuntimeWarning):
             db.atomic().set(key, 1)
@@ -133,10 +133,9 @@ class Keys(NodeTest):
 class Clients(NodeTest):
     def test_both_interfaces_have_the_same_methods(self):
         for name in ankylo.asyncio.__all__:
-            missing = {*dir(getattr(ankylo.asyncio, name))} - {
-                *dir(getattr(ankylo, name)),
-                "aclose",
-            }
+            blocking = getattr(ankylo, name)
+            declared = {*dir(blocking), *blocking.__annotations__}
+            missing = {*dir(getattr(ankylo.asyncio, name))} - declared
             self.assertEqual([one for one in missing if one[0] != "_"], [], name)
 
     def test_errors_have_codes_and_can_be_pickled(self):
@@ -150,7 +149,7 @@ class Clients(NodeTest):
             urls = [f"127.0.0.1:{one.getsockname()[1]}" for one in (dead, frozen)]
             self.assertEqual(self.connect([*urls, URL]).add(self.key), 1)
             with self.assertRaises(ankylo.UnavailableError):
-                self.connect(urls[0]).with_timeout(0.2).add(self.key)
+                self.connect(urls[0], timeout=0.2).add(self.key)
 
     def test_every_write_applies_once_although_its_first_response_is_lost(self):
         seen = set()
@@ -160,13 +159,16 @@ class Clients(NodeTest):
             return name not in seen and not seen.add(name)
 
         db = self.connect(transport=LossyTransport(loses))
-        queue = db.queue(self.key)
-        with db.lock(self.key, wait=0) as lock:
-            queue.add(5)
-            job = queue.take(wait=5)
-            queue.extend(job)
+        runs = SimpleQueue()
+
+        def handle(job):
             done = db.atomic().fence(lock).add(self.key, job.value).ack(job).commit()
-        self.assertEqual((done.results, job.tries, queue.stats()), ([5], 1, EMPTY))
+            runs.put((done.results, job.tries))
+
+        self.assertTrue(db.enqueue(self.queue, 5))
+        with db.lock(self.key, wait=0) as lock, db.work(self.queue, handle):
+            self.assertEqual(runs.get(timeout=PATIENCE), ([5], 1))
+        self.assertEqual(job_counts(self.queue), (0, 0))
         self.assertTrue(db.delete(self.key))
 
     def test_a_fork_uses_its_own_connections_and_releases_nothing(self):
@@ -190,11 +192,11 @@ class Clients(NodeTest):
                     os._exit(status)
             self.assertEqual(os.waitpid(pid, 0)[1], 0)
             db.atomic().fence(lock).fence(lease).set(self.prefix, db.get(self.key)).commit()
-            self.assertEqual(next(watch).value, 20)
+            self.assertEqual(next(watch)[0].value, 20)
 
     def test_closing_ends_all_threads(self):
         watch, lease = self.db.watch(self.prefix), self.db.lease(60)
-        worker = self.queue.work(print, concurrency=6, lease=1)
+        worker = self.db.work(self.queue, print, concurrency=6, lease=1)
         with ThreadPoolExecutor() as pool:
             changes = pool.submit(list, watch)
             self.db.close()
@@ -216,7 +218,7 @@ class Transactions(NodeTest):
             runs = []
 
             def read(tx):
-                runs.append(tx.get_many(keys[:-1])[0])
+                runs.append([tx.get(key) for key in reversed(keys[:-1])][-1])
                 if len(runs) == 1:
                     change(change(self.db.atomic(), keys[0]), keys[-1]).commit()
                 self.assertEqual(tx.get(keys[-1]), runs[-1])
@@ -248,27 +250,29 @@ class Transactions(NodeTest):
             self.assertEqual(tx.set(key, b"1").get(key), b"1")
             self.assertIsNone(tx.delete(key).get(key))
             self.assertRaises(InvalidError, tx.add(key).get, key)
-            self.assertRaises(InvalidError, tx.count, key)
-            tx.check(self.prefix, where=[])
+            self.assertRaises(InvalidError, tx.list, key)
+            tx.check_value(self.prefix, where=[])
 
         self.assertRaises(ConflictError, self.db.transaction, write)
         self.assertEqual((runs, self.db.get(key)), ([None], None))
 
 
 class Watches(NodeTest):
-    def test_a_watch_resumes_after_every_change(self):
-        keys = self.fill(3)
-        with self.db.watch(self.prefix, initial=True, previous=True) as watch:
-            self.fill(3)
+    def test_a_watch_resumes_after_every_commit(self):
+        self.assertEqual(next(self.db.watch(self.prefix, initial=True)), [])
+        keys = self.fill(6)
+        with self.db.watch(self.prefix, initial=True) as watch:
+            self.assertIsNone(watch.cursor)
+            self.fill(6)
             self.db.delete(keys[1])
-            changes = list(islice(watch, 7))
+            commits = [(sorted(changes), watch.cursor) for changes in islice(watch, 3)]
             self.assertIsNone(watch.get(0))
-        self.assertEqual([one.key for one in changes], [*keys, *keys, keys[1]])
-        self.assertEqual((changes[6].type, changes[6].previous.value["n"]), ("delete", 1))
-        for count, change in enumerate(changes[:-1], 1):
-            with self.db.watch(self.prefix, after=change.cursor, previous=True) as watch:
-                self.assertGreaterEqual(watch.cursor, change.cursor)
-                self.assertEqual(list(islice(watch, 7 - count)), changes[count:])
+        self.assertEqual(
+            [[one.key for one in changes] for changes, _ in commits], [keys, keys, [keys[1]]]
+        )
+        for (_, cursor), (changes, _) in pairwise(commits):
+            with self.db.watch(self.prefix, after=cursor) as watch:
+                self.assertEqual(sorted(next(watch)), changes)
 
     def test_broken_streams_and_a_full_buffer_lose_nothing(self):
         with patch("ankylo._core.watch._BUFFER_BYTES_MAX", 1), self.db.watch(key=self.key) as watch:
@@ -277,25 +281,14 @@ class Watches(NodeTest):
                     self.db.add(self.key)
                 watch._core._reader._response.interrupt()
                 self.assertEqual(
-                    [one.value for one in islice(watch, 3)], [*range(first, first + 3)]
+                    [one.value for [one] in islice(watch, 3)], [*range(first, first + 3)]
                 )
 
 
 class Queues(NodeTest):
-    def test_jobs_can_be_managed_without_a_worker(self):
-        queue = self.queue
-        self.assertIsNone(queue.take())
-        due = datetime.now(timezone.utc) + timedelta(days=1)
-        self.assertEqual([queue.add(1, job_id="a/b", due=due).added for _ in "12"], [True, False])
-        self.assertEqual([queue.cancel("a/b", if_waiting=True), queue.cancel("a/b")], [True, False])
-        queue.add(b"\xff")
-        first = queue.take(wait=PATIENCE)
-        self.assertTrue(queue.release(first, reason="é" * 2000, delay=0))
-        second = queue.take(wait=PATIENCE)
-        self.assertEqual((second.value, second.tries, second.reason[0]), (b"\xff", 2, "é"))
-        self.assertRaises(GoneError, queue.extend, first)
-        self.assertRaises(GoneError, self.db.atomic().ack(first).commit)
-        self.assertEqual([queue.ack(first), queue.ack(second), queue.stats()], [False, True, EMPTY])
+    def test_a_job_id_is_added_once(self):
+        added = [self.db.enqueue(self.queue, b"\xff", job_id="a/b", delay=3600) for _ in range(2)]
+        self.assertEqual((added, job_counts(self.queue)), ([True, False], (1, 0)))
 
     def test_an_extension_in_doubt_is_resolved_before_the_acknowledgment(self):
         def interrupt(request):
@@ -303,12 +296,14 @@ class Queues(NodeTest):
                 transport.loses = lambda _: False
                 raise KeyboardInterrupt
 
+        def handle(job):
+            self.assertRaises(KeyboardInterrupt, run, job._delivery.extend(Limits(math.inf)))
+            worker.stop()
+
         transport = LossyTransport(interrupt)
-        queue = self.connect(transport=transport).queue(self.key)
-        queue.add(1)
-        job = queue.take(wait=PATIENCE)
-        self.assertRaises(KeyboardInterrupt, queue.extend, job)
-        self.assertTrue(queue.ack(job))
+        worker = self.connect(transport=transport).work(self.queue, handle, lease=600)
+        self.db.enqueue(self.queue, 1)
+        self.assertEqual((worker.join(PATIENCE), job_counts(self.queue)), (True, (0, 0)))
 
     def test_failed_and_uncommitted_jobs_are_retried_until_dead(self):
         def handle(job):
@@ -316,32 +311,36 @@ class Queues(NodeTest):
                 raise ValueError(job.tries)
             if job.value == "forgets":
                 self.db.atomic().ack(job)
-            if job.value == "gives up":
-                self.queue.release(job, dead=True, reason="no")
+            if job.value == "rambles":
+                raise ValueError("é" * 2000)
 
-        for value in ("raises", "forgets", "gives up", "returns"):
-            self.queue.add(value, attempts=2, backoff=0.01)
-        with self.assertLogs("ankylo"), self.queue.work(handle, concurrency=2):
-            until(lambda: self.queue.stats() == QueueStats(0, 0, 0, 3))
-        reasons = {job.value: job.reason for job in iter(self.queue.dead.take, None)}
-        self.assertEqual((reasons["raises"], reasons["gives up"]), ("ValueError: 2", "no"))
+        for value in ("raises", "forgets", "rambles", "returns"):
+            self.db.enqueue(self.queue, value, attempts=2, backoff=0.01)
+        with self.assertLogs("ankylo"), self.db.work(self.queue, handle, concurrency=2):
+            until(lambda: job_counts(self.queue) == (0, 3))
+        reasons = {}
+        with self.db.work(
+            f"{self.queue}/dead", lambda job: reasons.update({job.value: job.reason})
+        ):
+            until(lambda: len(reasons) == 3)
+        self.assertEqual((reasons["raises"], reasons["rambles"][-1]), ("ValueError: 2", "é"))
         self.assertIn("commit", reasons["forgets"])
 
     def test_a_stop_releases_a_running_job_without_using_an_attempt(self):
         jobs, ending = SimpleQueue(), threading.Event()
         self.addCleanup(ending.set)
-        self.queue.add(1, attempts=1)
-        with self.queue.work(lambda job: (jobs.put(job), ending.wait())) as worker:
+        self.db.enqueue(self.queue, 1, attempts=1)
+        with self.db.work(self.queue, lambda job: (jobs.put(job), ending.wait())) as worker:
             job = jobs.get(timeout=PATIENCE)
             worker.stop(grace=0)
         self.assertTrue(job.lost)
         self.assertRaises(GoneError, self.db.atomic().ack(job).commit)
-        self.assertEqual(self.queue.take(wait=PATIENCE).tries, 1)
+        self.assertEqual(take(self.queue)["tries"], 1)
 
     def test_a_handler_can_stop_its_worker(self):
-        worker = self.queue.work(lambda _: worker.stop())
-        self.queue.add(1)
-        self.assertEqual((worker.join(PATIENCE), self.queue.stats()), (True, EMPTY))
+        worker = self.db.work(self.queue, lambda _: worker.stop())
+        self.db.enqueue(self.queue, 1)
+        self.assertEqual((worker.join(PATIENCE), job_counts(self.queue)), (True, (0, 0)))
 
 
 class Locks(NodeTest):
@@ -357,23 +356,36 @@ class Locks(NodeTest):
             self.assertRaises(ConflictError, self.db.lock(self.key, wait=0).__enter__)
             for number in (1, 2, 3):
                 pool.submit(hold, number)
-                until(lambda count=number: self.db.count(f"{held.key}/waiting") == count)
+                until(lambda count=number: len([*self.db.list(f"{held.key}/waiting")]) == count)
         self.assertEqual(sorted(tokens, key=tokens.get), [1, 2, 3])
+
+    def test_a_waiter_can_try_again_after_ctrl_c(self):
+        def interrupt():
+            until(lambda: [*self.db.list(f"{lock.key}/waiting")])
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+        previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+        self.addCleanup(signal.signal, signal.SIGINT, previous)
+        lock = self.db.lock(self.key, wait=PATIENCE)
+        with ThreadPoolExecutor() as pool, self.db.lock(self.key):
+            pool.submit(interrupt)
+            self.assertRaises(KeyboardInterrupt, lock.acquire)
+        self.assertTrue(lock.acquire())
 
     def test_a_fence_holds_after_a_renewal_but_not_after_a_loss(self):
         db, lock = self.db, self.db.lock(self.key, ttl=9)
         lock.acquire()
         until(lambda: db.get_entry(lock.key).version > lock.token)
-        db.atomic().fence(ankylo.Fence(lock.key, lock.token)).add(self.key).commit()
+        db.atomic().fence(lock).add(self.key).commit()
         db.set(lock.key, "a rival's")
         self.assertRaises(GoneError, db.transaction, lambda tx: tx.fence(lock).add(self.key))
         self.assertRaises(GoneError, lock.release)
-        self.assertEqual(db.get_many([self.key, lock.key]), [1, "a rival's"])
+        self.assertEqual([db.get(self.key), db.get(lock.key)], [1, "a rival's"])
 
     def test_a_revoked_lease_deletes_its_keys_and_fails_its_fence(self):
         with self.db.lease(timedelta(minutes=1)) as lease:
             self.db.set(self.key, 1, lease=lease)
-            self.assertEqual(self.db.get_entry(self.key).lease, lease.id)
+            self.assertEqual(self.db.get(self.key), 1)
         lease.revoke()
         self.assertEqual((lease.lost, self.db.get(self.key)), (True, None))
         self.assertRaises(GoneError, self.db.atomic().fence(lease).add(self.key).commit)

@@ -48,14 +48,17 @@ class Scene:
         self.fault_count = self.job_count = self.ack_count = 0
         self.is_locked = self.has_change = False
         self.releases = []
+        self.db = self.connect(2)
+
+    def connect(self, timeout):
         transport = httpx.MockTransport(self.handle)
-        self.db = ankylo.asyncio.Client(
-            "http://test", timeout=2, token=self.token, transport=transport
+        return ankylo.asyncio.Client(
+            "http://test", timeout=timeout, token=self.token, transport=transport
         )
 
     def work(self, handler, job_count):
         self.job_count = job_count
-        return self.db.queue("q").work(handler, on_error=lambda *_: None)
+        return self.db.work("q", handler, on_error=lambda *_: None)
 
     async def fail(self, seconds):
         self.target = ""
@@ -234,7 +237,7 @@ class SharedCases(unittest.TestCase):
             async def handle(job):
                 scene.target = ""
                 # Ignoring the failure must not acknowledge the job either.
-                commit = scene.db.with_timeout(0.2).atomic().ack(job).commit()
+                commit = scene.connect(0.2).atomic().ack(job).commit()
                 await (commit if fault["name"] == "forbidden" else code_of(commit))
 
             if row["outlasts"] != "none":
@@ -274,7 +277,7 @@ class Deadlines(unittest.TestCase):
         async def check():
             scene, started = Scene({"network": "silence"}), time.monotonic()
             scene.target = ""
-            self.assertEqual(await code_of(scene.db.with_timeout(3600).add("k")), "unknown")
+            self.assertEqual(await code_of(scene.connect(3600).add("k")), "unknown")
             self.assertAlmostEqual(time.monotonic() - started, 300, delta=1)
 
         run(check())
@@ -290,6 +293,73 @@ class Deadlines(unittest.TestCase):
             self.assertFalse(await granted.wait_ended(100))
 
         run(check())
+
+
+class Programs(unittest.TestCase):
+    def releases_after(self, handle):
+        async def check():
+            scene = Scene({"network": "reset"})
+            async with scene.work(lambda _: handle(scene), 1):
+                await until(lambda: scene.releases or scene.ack_count)
+            return scene.releases
+
+        return run(check())
+
+    def test_an_exception_that_is_falsy_fails_its_job(self):
+        class Problems(Exception):
+            def __len__(self):
+                return 0
+
+        async def handle(_scene):
+            raise Problems
+
+        self.assertEqual(len(self.releases_after(handle)), 1)
+
+    def test_an_outage_that_a_handler_wraps_without_from_uses_no_attempt(self):
+        async def handle(scene):
+            scene.target = "result"
+            try:
+                await scene.db.set("result", 1)
+            except ankylo.AnkyloError:
+                raise RuntimeError("Cannot save")  # noqa: B904
+
+        self.assertTrue(self.releases_after(handle)[0].get("refused"))
+
+    def test_a_worker_that_a_base_exception_ends_raises_it(self):
+        class Killed(BaseException):
+            pass
+
+        async def handle(_job):
+            raise Killed
+
+        async def check():
+            await Scene({}).work(handle, 1).join()
+
+        self.assertRaises(Killed, run, check())
+
+    def test_a_timestamp_is_no_duration(self):
+        self.assertEqual(run(code_of(Scene({}).db.set("k", 1, ttl=1_800_000_000))), "invalid")
+
+    def test_cancelled_calls_leave_a_frozen_node(self):
+        async def handle(request):
+            await asyncio.sleep(1 if request.url.host == "frozen" else 0)
+            return httpx.Response(200, json={"versionstamp": VERSION})
+
+        transport = httpx.MockTransport(handle)
+        db = ankylo.asyncio.Client("http://frozen,http://test", transport=transport)
+        self.assertRaises(asyncio.TimeoutError, run, asyncio.wait_for(db.set("k", 1), 0.5))
+        self.assertEqual(run(asyncio.wait_for(db.set("k", 1), 0.5)), VERSION)
+
+    def test_a_watch_that_never_gets_an_event_fails(self):
+        async def withheld():
+            yield await asyncio.sleep(12, b"")
+
+        async def check():
+            scene = Scene({})
+            scene.events = withheld
+            return await code_of(scene.db.watch())
+
+        self.assertEqual(run(check()), "unavailable")
 
 
 class Roles(unittest.TestCase):
@@ -318,11 +388,13 @@ class Roles(unittest.TestCase):
     def test_one_call_reports_a_restore_to_before_the_session(self):
         def handle(request):
             if request.headers["ankylo-session"] != VERSION:
-                return httpx.Response(200, json={"count": 7, "versionstamp": VERSION})
+                return httpx.Response(
+                    200, json={"results": [{"status": 404, "code": "key_not_found"}]}
+                )
             return httpx.Response(
                 410, json={"code": "version_abandoned", "header": "Ankylo-Session"}
             )
 
         db = ankylo.Client("http://test", session=VERSION, transport=httpx.MockTransport(handle))
-        self.assertRaises(ankylo.GoneError, db.count)
-        self.assertEqual(db.count(), 7)
+        self.assertRaises(ankylo.GoneError, db.get, "k")
+        self.assertEqual(db.get("k", 7), 7)

@@ -12,12 +12,14 @@ class _Selector(selectors.DefaultSelector):
     def select(self, timeout=None):
         assert timeout is not None and self.now < 3000, "The test waits forever"
         self.now += timeout + 1e-6
-        return super().select(0)
+        return []
 
 
 def run(coroutine):
     selector = _Selector()
     loop = asyncio.SelectorEventLoop(selector)
+    # Without sockets or threads, the loop needs no system calls.
+    loop.call_soon_threadsafe = loop.call_soon
     with (
         patch("time.monotonic", lambda: selector.now),
         patch("time.time", lambda: selector.now),

@@ -8,14 +8,17 @@ import math
 import secrets
 from collections import defaultdict
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
+
+import httpx
 
 from .clock import Instant, backoff, jitter, now
 from .connection import NO_SESSION, Connection
 from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
 from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
-from .runtime import HttpRequest, NetworkError, Response
+from .retry_scope import ScopedWrite
+from .runtime import NetworkError, Response
 from .wire import Json
 
 # The cluster forgets an idempotency key after twice as long.
@@ -30,8 +33,7 @@ _SERVER_SHARE = 0.8
 class Limits:
     """The time that a request may take."""
 
-    # The client's timeout from now, by default.
-    deadline: float | None = None
+    deadline: float
     # The time for the first attempt. It doubles if that proves too short.
     attempt_seconds: float = 1
     # Further time for each attempt, for a request that the server may hold.
@@ -40,9 +42,6 @@ class Limits:
     is_background: bool = False
     # Is told of each failed attempt, and ends the retries by returning True.
     gives_up: Callable[[AnkyloError], bool] = lambda _: False
-
-
-DEFAULT_LIMITS = Limits()
 
 
 @dataclass
@@ -55,60 +54,39 @@ class Request:
     is_write: bool = False
     # Whether a standby may respond.
     is_stale: bool = False
-    idempotency_key: str | None = None
+    # Sending the same request again reveals the outcome of a write.
+    idempotency_key: str = field(default_factory=lambda: secrets.token_hex(16))
     # Returns a part of each attempt's `Prefer` header.
     prefer: Callable[[], str] | None = None
 
 
 def batch_write(**operation: object) -> Request:
-    """Return a write whose request can be sent again, to learn its outcome."""
-    body, key = {"operations": [operation]}, secrets.token_hex(16)
-    return Request("POST", "/v1/batch", "results", body, is_write=True, idempotency_key=key)
+    return Request("POST", "/v1/batch", "results", {"operations": [operation]}, is_write=True)
 
 
-async def send(connection: Connection, request: Request, limits: Limits = DEFAULT_LIMITS) -> Any:
+async def send(connection: Connection, request: Request, limits: Limits | None = None) -> Any:
     """Return the response's JSON or, for an event stream, the node's URL and the open response."""
-    if connection.shared.is_closed:
+    if connection.runtime.closed.is_set:
         raise InvalidError("The client is closed")
-    deadline = limits.deadline or connection.deadline()
-    call = _Call(connection, request, limits, deadline, await connection.token(deadline))
+    limits = limits or Limits(connection.deadline())
+    call = _Call(connection, request, limits, await connection.token(limits.deadline))
     if limits.is_background:
         return await call.run()
-    slots = connection.local.call_slots
-    if not await slots.acquire(deadline - now() - _RETRY_SECONDS_MIN):
-        raise timed_out("The request timed out behind the client's other calls")
-    try:
+    async with connection.call_slots().turn(limits.deadline - now() - _RETRY_SECONDS_MIN):
         return await call.run()
-    finally:
-        slots.release()
 
 
 class _Call:
     def __init__(
-        self,
-        connection: Connection,
-        request: Request,
-        limits: Limits,
-        deadline: float,
-        token: str | None,
+        self, connection: Connection, request: Request, limits: Limits, token: str | None
     ) -> None:
         self._connection = connection
         self._request = request
         self._limits = limits
-        self._deadline = deadline
         self._attempt_seconds = limits.attempt_seconds
-        self._write = connection.begin_write(token) if request.is_write else None
-        self._body = None
-        self._headers: dict[str, str] = {}
-        if request.body is not None:
-            self._body = json.dumps(
-                request.body, ensure_ascii=False, separators=(",", ":")
-            ).encode()
-            self._headers["content-type"] = "application/json"
-        if token:
-            self._headers["authorization"] = f"Bearer {token}"
-        if request.is_write:
-            self._headers["idempotency-key"] = request.idempotency_key or secrets.token_hex(16)
+        scope = connection.scope_of(token)
+        self._write = ScopedWrite(scope, len(connection.urls)) if request.is_write else None
+        self._token = token
         # The first attempt that may have been applied: its failure, and when it was sent.
         self._doubt: AnkyloError | None = None
         self._doubt_since: Instant | None = None
@@ -128,11 +106,15 @@ class _Call:
             except NetworkError as cause:
                 is_in_doubt = self._write and not cause.is_unsent
                 create = UnknownOutcomeError if is_in_doubt else UnavailableError
-                error: AnkyloError = create(f"Cannot reach {url}: {cause}")
+                error: AnkyloError = create(f"Cannot reach {url}: {cause.message}")
                 error.__cause__ = cause.__cause__
-                classified(error, "timeout" if cause.is_timeout else "unreachable", connection.urls)
+                classified(error, cause.kind, connection.urls)
             except AnkyloError as refusal:
                 error = classified(refusal, kind_of(refusal), connection.urls)
+            except BaseException:
+                # A program that cancels slow calls would otherwise never leave a frozen node.
+                connection.leave(url)
+                raise
             if self._write and self._write.failed(error) and self._seconds_left() > 0:
                 continue
             self._note_failure(error, url, sent)
@@ -151,7 +133,7 @@ class _Call:
     def _seconds_left(self) -> float:
         in_doubt_for = self._doubt_since.elapsed() if self._doubt_since else 0
         window = _RETRY_WINDOW_SECONDS - in_doubt_for if self._write else math.inf
-        return min(self._deadline - now(), window)
+        return min(self._limits.deadline - now(), window)
 
     def _note_failure(self, error: AnkyloError, url: str, sent: Instant) -> None:
         """Prepare the next attempt, or raise the call's error if there is to be none."""
@@ -188,13 +170,7 @@ class _Call:
         connection, request = self._connection, self._request
         allowed = self._attempt_seconds + self._limits.wait_seconds
         timeout = max(0.001, min(allowed, self._seconds_left(), 600))
-        headers = self._headers_of_attempt(timeout)
-        connect_timeout = min(timeout, self._attempt_seconds)
-        response = await connection.runtime.send(
-            HttpRequest(
-                request.method, url + request.path, headers, self._body, connect_timeout, timeout
-            )
-        )
+        response = await connection.runtime.send(self._build(url + request.path, timeout))
         is_kept_open = False
         try:
             self._read_headers(url, response)
@@ -207,20 +183,26 @@ class _Call:
             if not is_kept_open:
                 await response.close()
 
-    def _headers_of_attempt(self, timeout: float) -> dict[str, str]:
-        headers = {
-            **self._headers,
-            "ankylo-session": self._connection.shared.session,
-            "ankylo-timeout": f"{math.ceil(timeout * _SERVER_SHARE * 1000)}ms",
-        }
-        preferences = [self._request.prefer()] if self._request.prefer else []
+    def _build(self, url: str, timeout: float) -> httpx.Request:
+        request, headers = self._request, {"ankylo-session": self._connection.session}
+        headers["ankylo-timeout"] = f"{math.ceil(timeout * _SERVER_SHARE * 1000)}ms"
+        if self._token:
+            headers["authorization"] = f"Bearer {self._token}"
+        preferences = [request.prefer()] if request.prefer else []
         if self._write:
+            headers["idempotency-key"] = request.idempotency_key
             self._write.begin_attempt(headers, preferences)
         if self._connection.primary_only and not self._request.is_stale:
             preferences.append("role=primary")
         if preferences:
             headers["prefer"] = ", ".join(preferences)
-        return headers
+        try:
+            http = httpx.Request(request.method, url, headers=headers, json=request.body)
+        except httpx.InvalidURL as error:
+            raise InvalidError(f"Cannot send the request: {error}") from error
+        connect = min(timeout, self._attempt_seconds)
+        http.extensions["timeout"] = httpx.Timeout(timeout, connect=connect).as_dict()
+        return http
 
     def _read_headers(self, url: str, response: Response) -> None:
         connection, headers = self._connection, response.headers
@@ -253,8 +235,8 @@ class _Call:
     async def _read_body(self, response: Response, timeout: float) -> Json:
         chunks: list[bytes] = []
         while chunk := await response.read(timeout):
-            if chunks and now() > self._deadline:
-                raise NetworkError("the response is too slow", is_timeout=True)
+            if chunks and now() > self._limits.deadline:
+                raise NetworkError("the response is too slow", "timeout")
             chunks.append(chunk)
         try:
             body = json.loads(b"".join(chunks))
@@ -267,7 +249,7 @@ class _Call:
         if status >= 300:
             # The cluster was restored to before this client's session. One call reports that.
             if status == 410 and "header" in body and not (self._write and self._write.is_stranded):
-                self._connection.shared.session = NO_SESSION
+                self._connection.session = NO_SESSION
             problem = {**body, "status": status}
             if status == 429:
                 delay = response.headers.get("retry-after", "")
@@ -278,7 +260,7 @@ class _Call:
             return {"items": []}
         if request.expects not in body:
             raise NetworkError("the response is unreadable, or not from a node")
-        # A batch has either one write or only reads, so it can fail and be retried as a whole.
+        # A batch has one operation, so it can fail and be retried as a whole.
         for result in body["results"] if request.expects == "results" else ():
             if result["status"] != 200 and result.get("code") != "key_not_found":
                 raise error_of(result, is_write=request.is_write)

@@ -31,11 +31,10 @@ class Instant:
 
 def seconds(duration: Duration, minimum: float = 0) -> float:
     value = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if isinstance(value, int | float) and not isinstance(value, bool) and minimum <= value < 1e12:
+    # A larger number is a timestamp that was mistaken for a duration.
+    if isinstance(value, int | float) and not isinstance(value, bool) and minimum <= value < 1e9:
         return value
-    raise InvalidError(
-        f"Invalid duration {duration!r}: expected a timedelta or seconds, at least {minimum} s"
-    )
+    raise InvalidError(f"Expected a timedelta or seconds, {minimum} s to 31 years: {duration!r}")
 
 
 def seconds_or_forever(duration: Duration | None) -> float:

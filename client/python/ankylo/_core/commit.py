@@ -2,65 +2,37 @@
 
 import warnings
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
-from datetime import datetime
 from types import EllipsisType
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
+from . import wire
 from .call import Limits, Request, send
 from .clock import Duration
 from .connection import Connection
-from .delivery import Delivery, Job, delivery_of
+from .delivery import Delivery, Job
 from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
 from .failures import kind_of, traits_of
-from .renewal import Holding
-from .wire import (
-    Condition,
-    Json,
-    addressable,
-    conditions_of,
-    duration_text,
-    moment_text,
-    present,
-    text,
-    value_field,
-)
+from .wire import Condition, Json, duration_text, present, text, value_field
 
 Self = TypeVar("Self", bound="Writes")
 
 
-class LeaseLike(Protocol):
+class Held(Protocol):
+    """A lock or a lease of either interface."""
+
     @property
-    def id(self) -> str: ...
-
-
-class QueueLike(Protocol):
-    name: str
-
-
-class Fence(NamedTuple):
-    """The `key` and `token` of a lock that another process holds."""
-
-    key: str
-    token: str
-
-
-@dataclass(frozen=True)
-class AddedJob:
-    """`added` is false if a job with this ID was already waiting or running."""
-
-    job_id: str
-    added: bool
+    def lost(self) -> bool: ...
 
 
 @dataclass(frozen=True)
 class CommitResult:
-    """`results` has the number after each `add`, and whether each `touch` found its key."""
-
     version: str
-    results: list[float]
-    jobs: list[AddedJob]
+    # The number after each `add`, and whether each `touch` found its key.
+    results: list[Any]
+    # For each `enqueue`, false if a job with its ID was already waiting or running.
+    added: list[bool]
 
 
 class Commit:
@@ -68,6 +40,7 @@ class Commit:
         self.connection = connection
         self.checks: list[Json] = []
         self.mutations: list[Json] = []
+        self.last_writes: dict[str, Json] = {}
         # The position of each acknowledgment among the mutations.
         self.acks: dict[Delivery, int] = {}
         self.unsent = UnavailableError("The handler returned before its commit had succeeded")
@@ -84,18 +57,16 @@ class Commit:
             if delivery.unfinished is self.unsent:
                 delivery.unfinished = None
 
-    async def send(
-        self, limits: Limits, label: str | None, more_checks: Sequence[Json] = ()
-    ) -> CommitResult:
+    async def send(self, limits: Limits, more_checks: Sequence[Json] = ()) -> CommitResult:
         self.require_open()
         self.is_ended = True
-        body = present(checks=[*self.checks, *more_checks], mutations=self.mutations, label=label)
+        body = present(checks=[*self.checks, *more_checks], mutations=self.mutations)
         request = Request("POST", "/v1/txn", "versionstamp", body, is_write=bool(self.mutations))
         try:
-            with ExitStack() as stack:
+            async with AsyncExitStack() as stack:
                 # A fixed order keeps two commits from deadlocking.
                 for delivery in sorted(self.acks, key=id):
-                    stack.enter_context(await delivery.reserve(limits))
+                    await stack.enter_async_context(delivery.reserve(limits))
                     if delivery.is_interrupted:
                         raise GoneError("Cannot commit: the worker has aborted the job")
                     self.mutations[self.acks[delivery]]["id"] = delivery.id
@@ -105,8 +76,7 @@ class Commit:
         except BaseException as error:
             self._note_failure(error)
             raise
-        jobs = list(map(AddedJob, done.get("jobIds", ()), done.get("added", ())))
-        return CommitResult(done["versionstamp"], done.get("results", []), jobs)
+        return CommitResult(done["versionstamp"], done.get("results", []), done.get("added", []))
 
     def _note_failure(self, error: BaseException) -> None:
         is_result = traits_of(error).remedy == "none" or kind_of(error) == "forbidden"
@@ -117,7 +87,7 @@ class Commit:
         # A handler may accept a result such as a conflict, and return.
         self.abandon()
         for delivery, position in self.acks.items():
-            if delivery.renewal and position in error.problem.get("failedAcks", ()):
+            if position in error.problem.get("failedAcks", ()):
                 delivery.renewal.stop(error)
 
 
@@ -126,30 +96,21 @@ class Writes:
 
     _commit: Commit
 
-    def check(
-        self: Self,
-        key: str,
-        version: str | EllipsisType | None = ...,
-        *,
-        where: Sequence[Condition] | None = None,
-        or_absent: bool = False,
-    ) -> Self:
-        """Require a version (None: the key is absent), or a value that meets conditions."""
-        if where is None and (version is ... or or_absent):
-            raise InvalidError("Invalid check: expected a version, None or where")
-        if version is not ...:
-            self._check(key=text(key), versionstamp=version and text(version, "version"))
-        if where is not None:
-            self._check(**present(key=text(key), where=conditions_of(where), orAbsent=or_absent))
-        return self
+    def check(self: Self, key: str, version: str | None) -> Self:
+        """Require that a key has a version or, with None, that it is absent."""
+        return self._check(key=text(key), versionstamp=version and text(version, "version"))
 
-    def fence(self: Self, held: Holding | Fence) -> Self:
+    def check_value(self: Self, key: str, where: Sequence[Condition]) -> Self:
+        """Require that a key exists, and that its value meets all conditions."""
+        return self._check(key=text(key), where=list(map(wire.condition_text, where)))
+
+    def fence(self: Self, held: Held) -> Self:
         """Require that a lock or a lease is still held. Otherwise the commit raises GoneError."""
         if hasattr(held, "key") and hasattr(held, "token"):
             return self._check(key=text(held.key), token=text(held.token, "token"))
         if hasattr(held, "id"):
             return self._check(lease=held.id)
-        raise InvalidError("Invalid fence: expected a lock, a lease or a Fence")
+        raise InvalidError("Invalid fence: expected an acquired lock or a granted lease")
 
     def set(
         self: Self,
@@ -158,84 +119,70 @@ class Writes:
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
-        lease: LeaseLike | str | None = None,
+        lease: Held | str | None = None,
+        if_absent: bool = False,
+        if_version: str | EllipsisType | None = ...,
     ) -> Self:
-        """Store a string, bytes or a JSON value."""
+        """Store a string, bytes or a JSON value. A failed condition raises ConflictError."""
+        if if_absent:
+            self.check(key, None)
+        if if_version is not ...:
+            self.check(key, if_version)
         lease_id = None if lease is None else text(getattr(lease, "id", lease), "lease")
-        return self._write("set", key, ttl, value_field(value), keepTtl=keep_ttl, lease=lease_id)
+        options = present(ttl=duration_text(ttl), keepTtl=keep_ttl, lease=lease_id)
+        return self._mutate(op="set", key=text(key), **value_field(value), **options)
 
     def delete(self: Self, key: str) -> Self:
-        return self._write("delete", key, None, {})
+        return self._mutate(op="delete", key=text(key))
 
     def add(
         self: Self,
         key: str,
-        amount: float = 1,
+        by: float = 1,
         *,
         field: str | None = None,
-        ttl: Duration | None = None,
         window: Duration | None = None,
     ) -> Self:
         """Add to a number or a field. `window` is a TTL that applies only to a new key."""
-        value = value_field(amount)
-        return self._write("add", key, ttl, value, field=field, window=duration_text(window))
+        options = present(field=field, window=duration_text(window))
+        return self._mutate(op="add", key=text(key), **value_field(by), **options)
 
     def touch(self: Self, key: str, ttl: Duration) -> Self:
         """Replace the TTL of a key, if it exists."""
-        return self._write("touch", key, ttl, {})
-
-    def merge(
-        self: Self, key: str, fields: Json, *, upsert: bool = False, ttl: Duration | None = None
-    ) -> Self:
-        """Change fields of a document, and remove those that are None (RFC 7396)."""
-        return self._write("merge", key, ttl, value_field(fields), upsert=upsert)
-
-    def patch(self: Self, key: str, operations: Sequence[Json]) -> Self:
-        """Apply a JSON Patch (RFC 6902)."""
-        return self._write("patch", key, None, value_field(operations))
+        return self._mutate(op="touch", key=text(key), ttl=duration_text(ttl))
 
     def enqueue(
         self: Self,
-        queue: QueueLike | str,
+        queue: str,
         value: object,
         *,
         job_id: str | None = None,
-        replace: bool = False,
         delay: Duration | None = None,
-        due: datetime | None = None,
         attempts: int | None = None,
-        backoff: Duration | Sequence[Duration] | None = None,
+        backoff: Duration | Sequence[Duration] = (),
     ) -> Self:
-        """Add a job, with the options of `Queue.add`."""
-        delays = backoff if isinstance(backoff, Sequence | None) else [backoff]
-        options = present(
-            jobId=None if job_id is None else addressable(job_id, "job ID"),
-            replace=replace,
-            delay=duration_text(delay),
-            due=moment_text(due),
-            attempts=attempts,
-            backoff=None if delays is None else [duration_text(one) for one in delays],
-        )
-        return self._mutate(op="enqueue", queue=queue_name(queue), **value_field(value), **options)
+        """Add a job, unless one with the same `job_id` is waiting or running."""
+        pauses = list(map(duration_text, backoff if isinstance(backoff, Sequence) else [backoff]))
+        job = value_field(value) | present(jobId=job_id and text(job_id, "job ID"))
+        options = present(delay=duration_text(delay), attempts=attempts, backoff=pauses or None)
+        return self._mutate(op="enqueue", queue=wire.queue_name(queue), **job, **options)
 
     def ack(self: Self, job: Job) -> Self:
         """Acknowledge a job, so that the commit's effects happen exactly once."""
-        delivery, commit = delivery_of(job), self._commit
+        if not isinstance(job, Job):
+            raise InvalidError("Invalid job: expected the argument of a handler")
+        delivery, commit = job._delivery, self._commit
         if delivery not in commit.acks:
             self._mutate(op="ack", queue=delivery.queue)
             commit.acks[delivery] = len(commit.mutations) - 1
             delivery.unfinished = commit.unsent
         return self
 
-    def _write(
-        self: Self, op: str, key: str, ttl: Duration | None, value: Json, **options: object
-    ) -> Self:
-        options = present(ttl=duration_text(ttl), **options)
-        return self._mutate(op=op, key=text(key), **value, **options)
-
-    def _mutate(self: Self, **mutation: object) -> Self:
+    def _mutate(self: Self, **mutation: Any) -> Self:
         self._commit.require_open()
         self._commit.mutations.append(mutation)
+        if "key" in mutation:
+            self._commit.last_writes[mutation["key"]] = mutation
         return self
 
     def _check(self: Self, **check: object) -> Self:
@@ -245,14 +192,14 @@ class Writes:
 
 
 class Atomic(Writes):
-    """Checks and writes that apply together, on `commit()` or at the end of `async with`."""
+    """Checks and writes that apply together, on `commit()` or at the end of a `with` block."""
 
     def __init__(self, connection: Connection) -> None:
         self._commit = Commit(connection)
 
-    async def commit(self, *, label: str | None = None) -> CommitResult:
-        """Apply everything, or raise ConflictError if a check fails. `label` appears in history."""
-        return await self._commit.send(Limits(self._commit.connection.deadline()), label)
+    async def commit(self) -> CommitResult:
+        """Apply everything, or raise ConflictError if a check fails."""
+        return await self._commit.send(Limits(self._commit.connection.deadline()))
 
     async def __aenter__(self) -> "Atomic":
         return self
@@ -266,8 +213,3 @@ class Atomic(Writes):
     def __del__(self) -> None:
         if self._commit.mutations and not self._commit.is_ended:
             warnings.warn("atomic() was never committed", RuntimeWarning, stacklevel=2)
-
-
-def queue_name(queue: QueueLike | str) -> str:
-    name = queue if isinstance(queue, str) else getattr(queue, "name", queue)
-    return addressable(text(name, "queue").rstrip("/"), "queue")

@@ -6,16 +6,16 @@ extension with an unknown outcome is repeated before the next request, which rev
 
 import math
 import secrets
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
 from .call import Limits, Request, batch_write, send
 from .clock import Instant, now
 from .connection import Connection
-from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
-from .failures import classified, has_code, kind_of, timed_out, traits_of
+from .errors import AnkyloError, GoneError, UnavailableError
+from .failures import classified, has_code, kind_of, traits_of
 from .renewal import Renewal
 from .runtime import Semaphore
 from .wire import duration_text, path_of, present, value_of
@@ -25,10 +25,12 @@ _TAKE_PATIENCE_SECONDS = 4
 
 
 class Delivery:
-    def __init__(self, connection: Connection, queue: str, item_id: str) -> None:
+    def __init__(
+        self, connection: Connection, queue: str, item_id: str, lease: float, since: Instant
+    ) -> None:
         self.queue = queue
         self.id = item_id
-        self.renewal: Renewal | None = None
+        self.renewal = Renewal(connection, self.extend, lease, since)
         # Set once it is acknowledged or released.
         self.is_settled = False
         # Set once its worker has given it up.
@@ -38,15 +40,14 @@ class Delivery:
         # The loss of the job lease, if the handler has seen it and so may have returned early.
         self.seen_loss: Exception | None = None
         self._connection = connection
-        self._turn = Semaphore(connection.runtime)
+        self._lease = lease
+        self._mutex = Semaphore(connection.runtime)
         self._extension: Request | None = None
 
-    async def reserve(self, limits: Limits) -> ExitStack:
+    @asynccontextmanager
+    async def reserve(self, limits: Limits) -> AsyncIterator[None]:
         """Return a context within which `id` is current and does not change."""
-        if not await self._turn.acquire((limits.deadline or self._connection.deadline()) - now()):
-            raise timed_out("The request timed out behind an earlier one for the same job")
-        with ExitStack() as stack:
-            stack.callback(self._turn.release)
+        async with self._mutex.turn(limits.deadline - now()):
             try:
                 if self._extension:
                     await self._send_extension(self._extension, limits)
@@ -55,45 +56,37 @@ class Delivery:
                 if self._extension:
                     error = UnavailableError(f"Cannot complete the job's last extension: {cause}")
                     raise classified(error, kind_of(cause), cause._urls) from cause
-            return stack.pop_all()
+            yield
 
     def settle(self) -> None:
         self.is_settled = True
-        if self.renewal:
-            self.renewal.stop()
+        self.renewal.stop()
 
-    async def extend(self, lease: float, limits: Limits) -> None:
-        with await self.reserve(limits):
-            path = path_of("queue", self.queue, self.id, **{"for": duration_text(lease)})
-            key = secrets.token_hex(16)
-            await self._send_extension(
-                Request("PUT", path, "id", is_write=True, idempotency_key=key), limits
-            )
+    async def extend(self, limits: Limits) -> None:
+        async with self.reserve(limits):
+            path = path_of("queue", self.queue, self.id, **{"for": duration_text(self._lease)})
+            await self._send_extension(Request("PUT", path, "id", is_write=True), limits)
 
     async def ack(self, limits: Limits) -> bool:
-        with await self.reserve(limits):
+        async with self.reserve(limits):
             request = batch_write(op="delete", key=f"{self.queue}/{self.id}")
             response = await send(self._connection, request, limits)
             self.settle()
             return bool(response["results"][0]["deleted"])
 
-    async def release(self, limits: Limits, reason: str | None, **options: object) -> bool:
+    async def release(self, limits: Limits, reason: str | None, **options: object) -> None:
         if reason:
             reason = reason.encode(errors="replace")[:1000].decode(errors="ignore")
-        with await self.reserve(limits):
+        async with self.reserve(limits):
             path = path_of("queues", self.queue, "release")
             body = present(id=self.id, reason=reason, **options)
-            was_held = True
+            request = Request("POST", path, "id", body, is_write=True)
             try:
-                await send(
-                    self._connection, Request("POST", path, "id", body, is_write=True), limits
-                )
+                await send(self._connection, request, limits)
             except AnkyloError as error:
                 if not has_code(error, "not_found"):
                     raise
-                was_held = False
             self.settle()
-            return was_held
 
     async def _send_extension(self, request: Request, limits: Limits) -> None:
         is_repeated, self._extension = self._extension is request, request
@@ -123,10 +116,9 @@ class Job:
 
     @property
     def lost(self) -> bool:
-        """In a handler, true once the job is cancelled or another worker may get it."""
-        delivery = self._delivery
-        delivery.seen_loss = delivery.renewal.loss() if delivery.renewal else None
-        return delivery.seen_loss is not None
+        """True once the job is cancelled or another worker may get it."""
+        self._delivery.seen_loss = self._delivery.renewal.loss()
+        return self._delivery.seen_loss is not None
 
 
 class Take:
@@ -135,46 +127,34 @@ class Take:
     Use a new one after a success, since a further attempt would release that job too.
     """
 
-    def __init__(self, connection: Connection, queue: str, lease: float) -> None:
-        self.sent = Instant()
-        self._connection = connection
-        self._queue = queue
-        self._lease = lease
+    def __init__(self, is_unwanted: Callable[[], bool]) -> None:
+        self._is_unwanted = is_unwanted
+        self._sent = Instant()
         self._name = secrets.token_hex(12)
         self._attempt_count = 0
         self._first_lost: Instant | None = None
 
-    async def run(self, wait: float, is_unwanted: Callable[[], bool] = lambda: False) -> Job | None:
-        def gives_up(error: AnkyloError) -> bool:
-            if kind_of(error) not in ("overloaded", "diskFull"):
-                self._first_lost = self._first_lost or self.sent
-            return is_unwanted()
-
-        connection = self._connection
-        query = {"for": duration_text(self._lease), "wait": duration_text(wait or None), "limit": 1}
-        path = path_of("queue", self._queue, "take", **query)
-        limits = Limits(
-            connection.deadline() + wait,
-            wait_seconds=wait + _TAKE_PATIENCE_SECONDS,
-            is_background=wait > 0,
-            gives_up=gives_up,
-        )
+    async def run(self, connection: Connection, queue: str, lease: float) -> Job | None:
+        wait = min(1, lease / 4)
+        query = {"for": duration_text(lease), "wait": duration_text(wait), "limit": 1}
+        path = path_of("queue", queue, "take", **query)
+        deadline, longest = connection.deadline() + wait, wait + _TAKE_PATIENCE_SECONDS
+        limits = Limits(deadline, wait_seconds=longest, is_background=True, gives_up=self._gives_up)
         taken = await send(connection, Request("POST", path, "items", prefer=self._tag), limits)
         for item in taken["items"]:
-            delivery = Delivery(connection, self._queue, item["id"])
+            delivery = Delivery(connection, queue, item["id"], lease, self._sent)
             return Job(item["jobId"], value_of(item), item["tries"], item.get("reason"), delivery)
         return None
 
+    def _gives_up(self, error: AnkyloError) -> bool:
+        if kind_of(error) not in ("overloaded", "diskFull"):
+            self._first_lost = self._first_lost or self._sent
+        return self._is_unwanted()
+
     def _tag(self) -> str:
-        self.sent = Instant()
+        self._sent = Instant()
         tag = f"take={self._name}.{self._attempt_count}"
         self._attempt_count += 1
         if self._first_lost:
             tag += f"; lost-ms={math.ceil(self._first_lost.elapsed() * 1000)}"
         return tag
-
-
-def delivery_of(job: Job) -> Delivery:
-    if not isinstance(job, Job):
-        raise InvalidError("Invalid job: expected a handler's argument or the result of take()")
-    return job._delivery

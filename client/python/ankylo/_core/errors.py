@@ -6,77 +6,58 @@ from typing import Any, ClassVar
 class AnkyloError(Exception):
     """The base of all errors. `problem` is the server's response, with a more specific `code`."""
 
-    code: ClassVar[str]
+    code: ClassVar[str] = "failed"
     # The classification in `failures.py`, and the URLs of the client that met the failure.
     _kind = "caller"
     _urls: tuple[str, ...] = ()
+
+    def __init_subclass__(cls, code: str = "") -> None:
+        cls.code = code or cls.code
 
     def __init__(self, message: str, problem: dict[str, Any] | None = None) -> None:
         super().__init__(message)
         self.problem = problem or {}
 
 
-class ConflictError(AnkyloError):
+class ConflictError(AnkyloError, code="conflict"):
     """A condition did not hold."""
 
-    code = "conflict"
 
-
-class NotUniqueError(AnkyloError):
+class NotUniqueError(AnkyloError, code="not_unique"):
     """Another key has the value in a unique index."""
 
-    code = "not_unique"
 
-
-class NotHomeError(AnkyloError):
+class NotHomeError(AnkyloError, code="not_home"):
     """A linked cluster takes the writes of this key."""
 
-    code = "not_home"
 
-
-class ConflictsOpenError(AnkyloError):
+class ConflictsOpenError(AnkyloError, code="conflicts_open"):
     """The key has too many unresolved conflicts between linked clusters."""
 
-    code = "conflicts_open"
 
-
-class InvalidError(AnkyloError):
+class InvalidError(AnkyloError, code="invalid"):
     """The call can never succeed as it is."""
 
-    code = "invalid"
 
-
-class DeniedError(AnkyloError):
+class DeniedError(AnkyloError, code="denied"):
     """The token is missing, has expired or lacks a permission."""
 
-    code = "denied"
 
-
-class QuotaExceededError(AnkyloError):
+class QuotaExceededError(AnkyloError, code="quota_exceeded"):
     """The keys under a prefix have reached their quota."""
 
-    code = "quota_exceeded"
 
-
-class GoneError(AnkyloError):
+class GoneError(AnkyloError, code="gone"):
     """A version is no longer retained, or a lease, a lock or the delivery of a job has ended."""
 
-    code = "gone"
 
-
-class UnavailableError(AnkyloError):
+class UnavailableError(AnkyloError, code="unavailable"):
     """Nothing was applied, and every attempt until the timeout failed."""
 
-    code = "unavailable"
 
-
-class UnknownOutcomeError(AnkyloError):
+class UnknownOutcomeError(AnkyloError, code="unknown"):
     """The write may have been applied. Read the data before you repeat it."""
 
-    code = "unknown"
 
-
-class ServerError(AnkyloError):
+class ServerError(AnkyloError, code="failed"):
     """The server is at fault."""
-
-    code = "failed"

@@ -64,13 +64,6 @@ _KIND_BY_STATUS = {
     504: "timeout",
     507: "diskFull",
 }
-_KIND_BY_CLUSTER_STATUS = {
-    401: "unauthorized",
-    403: "forbidden",
-    409: "rejected",
-    410: "rejected",
-    412: "rejected",
-}
 _ERROR_BY_CODE: dict[str, type[AnkyloError]] = {
     "not_unique": errors.NotUniqueError,
     "not_home": errors.NotHomeError,
@@ -82,13 +75,14 @@ _ERROR_BY_CODE: dict[str, type[AnkyloError]] = {
     "lock_lost": errors.GoneError,
     "lease_limit_exceeded": errors.InvalidError,
 }
-_ERROR_BY_STATUS: dict[int, type[AnkyloError]] = {
-    401: errors.DeniedError,
-    403: errors.DeniedError,
-    409: errors.ConflictError,
-    410: errors.GoneError,
-    412: errors.ConflictError,
-    428: errors.UnavailableError,
+# The exception for a refusal, and its kind if it comes from the cluster.
+_REFUSAL_BY_STATUS: dict[int, tuple[type[AnkyloError], str]] = {
+    401: (errors.DeniedError, "unauthorized"),
+    403: (errors.DeniedError, "forbidden"),
+    409: (errors.ConflictError, "rejected"),
+    410: (errors.GoneError, "rejected"),
+    412: (errors.ConflictError, "rejected"),
+    428: (errors.UnavailableError, "wrongScope"),
 }
 
 
@@ -132,12 +126,13 @@ def error_of(
 ) -> AnkyloError:
     """Return the classified exception for an error response."""
     status, code = problem["status"], str(problem.get("code"))
+    refusal, refusal_kind = _REFUSAL_BY_STATUS.get(status, (errors.InvalidError, "invalid"))
     if code in _ERROR_BY_CODE:
         create = _ERROR_BY_CODE[code]
     elif code == "refused" and "lease" in problem:
         create = errors.InvalidError
     elif status < 500 and status not in (408, 429):
-        create = _ERROR_BY_STATUS.get(status, errors.InvalidError)
+        create = refusal
     elif is_write and not (problem.get("retryable") and is_from_cluster):
         create = errors.UnknownOutcomeError
     else:
@@ -145,8 +140,8 @@ def error_of(
 
     kind = _KIND_BY_STATUS.get(status)
     if is_from_cluster:
-        kind = _KIND_BY_CODE.get(code) or kind or _KIND_BY_CLUSTER_STATUS.get(status)
-        fallback = "invalid" if status < 500 else "unavailable"
+        kind = _KIND_BY_CODE.get(code) or kind
+        fallback = refusal_kind if status < 500 else "unavailable"
     else:
         fallback = "blocked" if status < 500 else "unreachable"
     return classified(create(problem.get("detail", f"Status {status}"), problem), kind or fallback)

@@ -1,5 +1,7 @@
 """Locks. A lock is a key with a TTL, and its fencing token is the version that created the key."""
 
+import re
+import secrets
 from contextlib import suppress
 from functools import partial
 
@@ -7,39 +9,108 @@ from .call import Limits, Request, batch_write, send
 from .clock import Duration, Instant, backoff, now, seconds, seconds_or_forever
 from .connection import Connection
 from .errors import AnkyloError, ConflictError, GoneError, InvalidError
-from .failures import FaultTolerance, has_code
-from .lock_queue import LockQueue
+from .failures import FaultTolerance, has_code, kind_of
+from .ranges import Query
 from .renewal import Holding, Renewal
-from .runtime import PerProcess, Semaphore
-from .wire import Json, duration_text
+from .runtime import Semaphore, per_process
+from .watch import Watch
+from .wire import Entry, Json, duration_text, text
 
 # The time that a cancelled acquisition spends on not leaving the lock taken.
 _CLEANUP_SECONDS = 1
+# The time for which a crashed waiter keeps its place.
+_PLACE_TTL = 5
+_SCAN_MAX = 1000
+
+
+class _Waiters:
+    """The queue of a lock's waiters, in the format of client/lock_queue.ts.
+
+    Each waiter has a key with a short TTL, and watches only the key before its own. The queue
+    decides whose turn it is to try. Only the lock's own key excludes, so a waiter without a place
+    can disturb the order but not mutual exclusion.
+    """
+
+    def __init__(self, connection: Connection, lock_key: str) -> None:
+        self._connection = connection
+        # It begins with the lock's key for permissions, and its tag selects the lock's shard.
+        self._prefix = f"{lock_key}/waiting{{{lock_key}}}/"
+        self.place: str | None = None
+        self._renewal = Renewal(connection, self._write, _PLACE_TTL, Instant(), persists=True)
+
+    async def ahead(self) -> Entry | None:
+        """Return the waiter just ahead or, before `join`, the last one."""
+        query = Query(self._connection, self._prefix, end=self.place, reverse=True, limit=_SCAN_MAX)
+        try:
+            async for entry in query:
+                if self._is_waiter(entry):
+                    return entry
+        except AnkyloError as error:
+            # If the name is too long or the token too narrow for the queue, the lock still works.
+            if kind_of(error) not in ("invalid", "forbidden"):
+                raise
+        return None
+
+    async def join(self, last: Entry | None) -> None:
+        ticket = int(last.key[len(self._prefix) :][:10]) + 1 if last else 1
+        self.place = f"{self._prefix}{ticket:010}-{secrets.token_hex(8)}"
+        # A place that is refused, or expires during an outage, comes back with the next renewal.
+        with suppress(AnkyloError):
+            await self._write(Limits(now() + _PLACE_TTL))
+        self._renewal.start()
+
+    async def leave(self) -> None:
+        """Give up the place. If that fails, it expires."""
+        self._renewal.stop()
+        if self.place:
+            with suppress(AnkyloError):
+                request = batch_write(op="delete", key=self.place)
+                await send(self._connection, request, Limits(now() + 1))
+
+    async def wait_for_removal(self, key: str, version: str, deadline: float) -> None:
+        """Wait until a key is deleted or expires. It may return early, so look again afterwards."""
+        watch = Watch(self._connection, key=key, after=version)
+        deadline = min(deadline, now() + _PLACE_TTL)
+        try:
+            while changes := await watch.get(max(0, deadline - now())):
+                if changes[0].type != "set":
+                    return
+        except AnkyloError:
+            await self._connection.runtime.wait(backoff())
+        finally:
+            await watch.close()
+
+    async def _write(self, limits: Limits) -> None:
+        ttl = duration_text(_PLACE_TTL)
+        request = batch_write(op="set", key=self.place, value="waiting", ttl=ttl)
+        await send(self._connection, request, limits)
+
+    def _is_waiter(self, entry: Entry) -> bool:
+        """Ignore a key without a short TTL, such as an imported copy, which could block others."""
+        if not entry.expires_at or not re.fullmatch(r"\d{10}-\w+", entry.key[len(self._prefix) :]):
+            return False
+        written_at = int(entry.version[:16], 16) / 1e6
+        return entry.expires_at.timestamp() - written_at <= _PLACE_TTL + 1
 
 
 class Lock(Holding):
     """A lock that renews itself while it is held. It is not reentrant."""
 
+    # The fencing token, which grows with every holder. It exists once the lock is acquired.
+    token: str
+
     def __init__(
-        self,
-        connection: Connection,
-        key: str,
-        ttl: Duration,
-        wait: Duration | None,
-        holder: str | None,
+        self, connection: Connection, name: str, *, ttl: Duration = 30, wait: Duration | None = None
     ) -> None:
-        self.key = key
+        self.key = "lock/" + text(name, "name")
         self._connection = connection
         self._ttl = seconds(ttl, 0.1)
         self._wait = seconds_or_forever(wait)
-        self._holder = holder
-        value = f"held by {holder}" if holder else "held"
-        self._set = {"op": "set", "key": key, "value": value, "ttl": duration_text(ttl)}
-        self._token = ""
-        self._renewal: Renewal | None = None
+        self._set = {"op": "set", "key": self.key, "value": "held", "ttl": duration_text(ttl)}
+        self._delete = {"op": "delete", "key": self.key}
         self._is_acquired = False
         # Those who share this object take turns, so that none can use its successor's token.
-        self._turn = PerProcess(lambda: Semaphore(connection.runtime))
+        self._turn = per_process(lambda: Semaphore(connection.runtime))
 
     async def __aenter__(self) -> "Lock":
         if not await self.acquire():
@@ -53,19 +124,13 @@ class Lock(Holding):
             if not failure:
                 raise
 
-    @property
-    def token(self) -> str:
-        """The fencing token, which grows with every holder."""
-        self._held()
-        return self._token
-
     async def acquire(self, *, blocking: bool = True) -> bool:
         """Take the lock. Return False if it is still held after `wait`, or now if not blocking."""
         deadline = now() + (self._wait if blocking else 0)
-        if not await self._turn.get().acquire(deadline - now()):
+        if not await self._turn().acquire(deadline - now()):
             return False
         self._is_acquired = False
-        queue = LockQueue(self._connection, self.key, self._holder)
+        queue = _Waiters(self._connection, self.key)
         try:
             try:
                 await self._contend(queue, deadline)
@@ -76,11 +141,11 @@ class Lock(Holding):
                 with suppress(AnkyloError):
                     await self.release()
             else:
-                self._turn.get().release()
+                self._turn().release()
             raise
         if self._is_acquired:
             return True
-        self._turn.get().release()
+        self._turn().release()
         return False
 
     async def release(self) -> None:
@@ -94,48 +159,42 @@ class Lock(Holding):
         loss = renewal.loss()
         renewal.stop(GoneError("The lock was released"))
         try:
-            await self._delete(self._token, Limits())
+            await self._fenced(self._delete, self.token)
         except AnkyloError as error:
             # Otherwise the work was protected to its end, and the lock expires by itself.
             if loss or (has_code(error, "lock_lost") and renewal.remaining() > 0):
                 message = f"{self.key} was lost before its release"
                 raise GoneError(message, {"code": "lock_lost"}) from loss or error
         finally:
-            self._turn.get().release()
+            self._turn().release()
 
-    async def wait_lost(self, timeout: Duration | None = None) -> bool:
-        """Wait until `lost` is true or the timeout ends, and return `lost`."""
-        return await self._held().wait_lost(seconds_or_forever(timeout))
-
-    async def _contend(self, queue: LockQueue, deadline: float) -> None:
+    async def _contend(self, queue: _Waiters, deadline: float) -> None:
         tolerance = FaultTolerance(self._connection.timeout)
         while True:
             is_last = now() >= deadline
             try:
                 ahead = await queue.ahead()
-                key, version = (
-                    (ahead.key, ahead.version) if ahead else (self.key, await self._take())
-                )
+                version = ahead.version if ahead else await self._take()
             except AnkyloError as error:
                 # A waiter keeps its place through a fault.
-                if not queue.has_joined or is_last or not tolerance.tolerates(error):
+                if not queue.place or is_last or not tolerance.tolerates(error):
                     raise
                 await self._connection.runtime.wait(backoff())
                 continue
             tolerance.reset()
             if self._is_acquired or is_last:
                 return
-            if not queue.has_joined:
+            if not queue.place:
                 await queue.join(ahead)
             elif version:
-                await queue.wait_for_removal(key, version, deadline)
+                await queue.wait_for_removal(ahead.key if ahead else self.key, version, deadline)
 
     async def _take(self) -> str | None:
         """Try to take the lock. Return the version of its key if somebody else holds it."""
         connection, since = self._connection, Instant()
         request = batch_write(**self._set, ifNoneMatch="*")
         try:
-            token = await self._create(request, Limits())
+            token = (await send(connection, request))["results"][0]["versionstamp"]
             renewal = Renewal(connection, partial(self._fenced, self._set, token), self._ttl, since)
             await renewal.confirm()
         except AnkyloError as error:
@@ -146,26 +205,16 @@ class Lock(Holding):
             # A cancelled request may still take the lock. Repeating it reveals the token.
             limits = Limits(now() + _CLEANUP_SECONDS)
             with suppress(AnkyloError):
-                await self._delete(await self._create(request, limits), limits)
+                [taken] = (await send(connection, request, limits))["results"]
+                await self._fenced(self._delete, taken["versionstamp"], limits)
             raise
-        self._token, self._renewal, self._is_acquired = token, renewal, True
+        self.token, self._renewal, self._is_acquired = token, renewal, True
         renewal.start()
         return None
 
-    async def _create(self, request: Request, limits: Limits) -> str:
-        return str((await send(self._connection, request, limits))["results"][0]["versionstamp"])
-
-    async def _delete(self, token: str, limits: Limits) -> None:
-        await self._fenced({"op": "delete", "key": self.key}, token, limits)
-
-    async def _fenced(self, mutation: Json, token: str, limits: Limits) -> None:
+    async def _fenced(self, mutation: Json, token: str, limits: Limits | None = None) -> None:
         # The server compares the label, by which a renewed key keeps its token.
         check = {"key": self.key, "token": token}
         body = {"checks": [check], "mutations": [mutation], "label": f"lock {token}"}
         request = Request("POST", "/v1/txn", "versionstamp", body, is_write=True)
         await send(self._connection, request, limits)
-
-    def _held(self) -> Renewal:
-        if not self._renewal:
-            raise InvalidError(f"{self.key} has not been acquired")
-        return self._renewal

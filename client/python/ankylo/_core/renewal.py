@@ -5,14 +5,12 @@ last one that was acknowledged.
 """
 
 import os
-from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from datetime import timedelta
 
 from .call import Limits
-from .clock import Instant, backoff, now
+from .clock import Duration, Instant, backoff, now, seconds_or_forever
 from .connection import Connection
-from .errors import GoneError, UnavailableError
+from .errors import GoneError, InvalidError, UnavailableError
 from .failures import FaultTolerance, classified, timed_out
 from .runtime import Event
 
@@ -26,7 +24,7 @@ _LATE_COUNT_MAX = 20
 class Renewal:
     """Renews after each third of a TTL.
 
-    With `outlasts_deadline`, it continues after it has reported a possible loss, because a cluster
+    With `persists`, it continues after it has reported a possible loss, because a cluster
     that was down has ended nothing.
     """
 
@@ -37,7 +35,7 @@ class Renewal:
         ttl: float,
         since: Instant,
         *,
-        outlasts_deadline: bool = False,
+        persists: bool = False,
     ) -> None:
         self.ended = Event()
         self._connection = connection
@@ -45,7 +43,7 @@ class Renewal:
         self._ttl = ttl
         self._since = since
         self._latency = since.elapsed()
-        self._outlasts_deadline = outlasts_deadline
+        self._persists = persists
         self._loss: Exception | None = None
         # The failure of the last attempt, until a renewal succeeds.
         self._failure: Exception | None = None
@@ -67,7 +65,7 @@ class Renewal:
             # Without a failed attempt, the holder itself has kept the renewal from running.
             kind = "unreachable" if self._failure else "timeout"
             self._loss = classified(error, kind, self._connection.urls)
-            if not self._outlasts_deadline:
+            if not self._persists:
                 self.ended.set()
         return self._loss
 
@@ -80,30 +78,18 @@ class Renewal:
         raise timed_out("Responses are too slow for this TTL")
 
     def start(self) -> None:
-        async def close() -> None:
-            self.stop(GoneError("The client is closed"))
-            task.cancel()
-
-        task = self._connection.runtime.spawn(self._run(close))
+        self._connection.runtime.spawn(self._run())
 
     def stop(self, loss: Exception | None = None) -> None:
         if not self.ended.is_set:
             self._loss = self._loss or loss
             self.ended.set()
 
-    async def wait_lost(self, timeout: float) -> bool:
-        deadline = now() + timeout
-        while not self.loss() and now() < deadline:
-            pause = min(_CHECK_SECONDS, self.remaining(), deadline - now())
-            await self._connection.runtime.wait(pause, self.ended)
-        return self.loss() is not None
-
-    async def _run(self, close: Callable[[], Awaitable[None]]) -> None:
-        connection = self._connection
-        tolerance = FaultTolerance(connection.timeout)
-        connection.local.closers[self] = close
+    async def _run(self) -> None:
+        runtime = self._connection.runtime
+        tolerance = FaultTolerance(self._connection.timeout)
         try:
-            while not connection.shared.is_closed:
+            while not runtime.closed.is_set:
                 is_late = self.loss() is not None
                 if self.ended.is_set:
                     return
@@ -116,15 +102,14 @@ class Renewal:
                     if not tolerance.tolerates(error):
                         self.stop(error)
                     pause = backoff()
-                await connection.runtime.wait(min(pause, _CHECK_SECONDS), self.ended)
+                await runtime.wait(min(pause, _CHECK_SECONDS), self.ended, runtime.closed)
         finally:
             self.stop(GoneError("The client or its event loop is closed"))
-            connection.local.closers.pop(self, None)
 
     async def _renew_within(self, timeout: float) -> None:
         def gives_up(error: Exception) -> bool:
             self._failure = error
-            return self.ended.is_set
+            return self.ended.is_set or self._connection.runtime.closed.is_set
 
         sent = Instant()
         # Attempts are short, so that a frozen node leaves time for the others.
@@ -133,18 +118,26 @@ class Renewal:
         self._since, self._latency, self._failure = sent, sent.elapsed(), None
 
 
-class Holding(ABC):
+class Holding:
     """What locks and leases have in common."""
+
+    _connection: Connection
+    _renewal: Renewal | None = None
 
     @property
     def lost(self) -> bool:
         """True once it has ended or may be about to. Stop the work that it protects."""
-        return self._held().loss() is not None
+        return self._held().loss() is not None or self._connection.runtime.closed.is_set
 
-    @property
-    def remaining(self) -> timedelta:
-        """The time for which it cannot expire, even if no further renewal succeeds."""
-        return timedelta(seconds=0 if self.lost else self._held().remaining())
+    async def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Wait until `lost` is true or the timeout ends, and return `lost`."""
+        renewal, deadline = self._held(), now() + seconds_or_forever(timeout)
+        while not renewal.loss() and now() < deadline:
+            pause = min(_CHECK_SECONDS, renewal.remaining(), deadline - now())
+            await self._connection.runtime.wait(pause, renewal.ended)
+        return renewal.loss() is not None
 
-    @abstractmethod
-    def _held(self) -> Renewal: ...
+    def _held(self) -> Renewal:
+        if not self._renewal:
+            raise InvalidError("The lock or lease is not held yet: use it in a `with` block")
+        return self._renewal

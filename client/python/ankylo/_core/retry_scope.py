@@ -8,20 +8,16 @@ doubt. A write that knows no scope asks for one, and is not executed until it na
 import logging
 import math
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from .clock import now
 from .errors import AnkyloError, UnknownOutcomeError
 from .failures import classified, kind_of, traits_of
 
 _HEADER = "ankylo-retry-scope"
-# The scope of no cluster, in which a write can only get its recorded result.
-_NO_SCOPE = "0" * 24
 # A proxy may first have sent an attempt elsewhere, if a promotion overtakes it by more than this.
 _TRANSIT_SECONDS_MAX = 1
-# The age of a scope is the difference between the clocks of two nodes.
-_AGE_ERROR_SECONDS_MAX = 60
 _HIDDEN_SECONDS = 60
 _MOVE_COUNT_MAX = 4
 
@@ -30,16 +26,9 @@ _MOVE_COUNT_MAX = 4
 class KnownScope:
     """The scope in which the new writes of a token begin."""
 
-    token: str | None
     id: str | None = None
     # Until then, writes do not ask for a scope, because a proxy has removed it from a response.
     hidden_until: float = -math.inf
-
-
-class _StatedScope(NamedTuple):
-    id: str
-    began_at: float
-    has_previous: bool
 
 
 class ScopedWrite:
@@ -50,42 +39,44 @@ class ScopedWrite:
         self.outcome: AnkyloError | None = None
         self._known = known
         self._scope = known.id
-        self._stated: _StatedScope | None = None
+        # The scope that the last response has named.
+        self._stated: str | None = None
         self._sent_at = 0.0
-        # When the first attempt that may have been applied was sent.
-        self._doubt_since = math.inf
+        self._is_asking = False
+        self._is_in_doubt = False
         self._move_count = 0
         self._refusals_left = url_count
 
     @property
     def is_stranded(self) -> bool:
         """Whether the last response came from a cluster that cannot know an attempt in doubt."""
-        return self._stated is not None and not self._may_move_to(self._stated)
+        return self._stated is not None and self._is_in_doubt
 
     def begin_attempt(self, headers: dict[str, str], preferences: list[str]) -> None:
         self._sent_at = now()
         self._stated = None
+        self._is_asking = not self._scope and self._sent_at >= self._known.hidden_until
         if self._scope:
             headers[_HEADER] = self._scope
-        elif self._sent_at >= self._known.hidden_until:
+        elif self._is_asking:
             preferences.append("retry-scope")
 
-    def received(self, headers: dict[str, str]) -> None:
+    def received(self, headers: Mapping[str, str]) -> None:
         if text := headers.get(_HEADER):
             age = re.search(r"; age=(\d+)", text)
             began_at = now() - int(age[1]) / 1000 if age else -math.inf
-            self._stated = _StatedScope(text.split(";")[0], began_at, "; previous=" in text)
-            self._known.id = self._stated.id
+            self._known.id = self._stated = text.split(";")[0]
+            if self._scope and began_at > self._sent_at + _TRANSIT_SECONDS_MAX:
+                self._is_in_doubt = True
 
     def failed(self, error: AnkyloError) -> bool:
         """Return True if the write has changed its scope, and should be sent again at once."""
-        stated = self._stated
         if isinstance(error, UnknownOutcomeError):
-            self._doubt_since = min(self._doubt_since, self._sent_at)
+            self._is_in_doubt |= not self._is_asking
             # The cluster may be gone. Writes that only ask for its scope can move to a successor.
             if not error.problem.get("code"):
                 self._known.id = None
-        if stated is None:
+        if self._stated is None:
             if error.problem.get("status") != 428:
                 return False
             self._known.hidden_until = now() + _HIDDEN_SECONDS
@@ -98,33 +89,16 @@ class ScopedWrite:
             if traits_of(error).remedy != "retry" and self.is_stranded:
                 raise _unknown_outcome(error)
             return False
-        elif not self._move_to(stated):
+        elif self._is_in_doubt:
             # Another URL may still lead to the original cluster.
             self.outcome = _unknown_outcome(error)
             self._refusals_left -= 1
             if self._refusals_left < 0:
                 raise self.outcome
             return False
+        self._scope = self._stated or self._scope
         self._move_count += 1
         return self._move_count <= _MOVE_COUNT_MAX
-
-    def _move_to(self, stated: _StatedScope) -> bool:
-        if self._scope and stated.began_at > self._sent_at + _TRANSIT_SECONDS_MAX:
-            self._doubt_since = min(self._doubt_since, self._sent_at)
-        if self._may_move_to(stated):
-            self._scope = stated.id
-        elif self._scope is None:
-            self._scope = _NO_SCOPE
-        else:
-            return False
-        return True
-
-    def _may_move_to(self, stated: _StatedScope) -> bool:
-        if self._doubt_since == math.inf:
-            return True
-        # Only an older release executes a write without a scope. Its successor names no previous.
-        is_older = stated.began_at + _AGE_ERROR_SECONDS_MAX < self._doubt_since
-        return self._scope is None and (is_older or stated.has_previous)
 
 
 def _unknown_outcome(cause: AnkyloError) -> AnkyloError:

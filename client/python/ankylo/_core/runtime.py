@@ -2,11 +2,23 @@
 
 import os
 import threading
-from abc import ABC, abstractmethod
 from collections import OrderedDict
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import contextmanager
-from typing import Any, Generic, NamedTuple, TypeVar
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Protocol, TypeVar
+
+import httpx
+
+from .failures import timed_out
 
 T = TypeVar("T")
 
@@ -44,59 +56,40 @@ class Task(NamedTuple):
     cancel: Callable[[], object]
 
 
-class HttpRequest(NamedTuple):
-    method: str
-    url: str
-    headers: dict[str, str]
-    body: bytes | None
-    connect_timeout: float
-    timeout: float
-
-
+@dataclass(eq=False)
 class NetworkError(Exception):
-    def __init__(self, message: str, *, is_timeout: bool = False, is_unsent: bool = False) -> None:
-        super().__init__(message)
-        self.is_timeout = is_timeout
-        self.is_unsent = is_unsent
+    message: str
+    kind: str = "unreachable"
+    is_unsent: bool = False
 
 
-class Response(ABC):
+class Response(NamedTuple):
     status: int
-    # The names are in lower case.
-    headers: dict[str, str]
-
-    @abstractmethod
-    async def read(self, timeout: float) -> bytes:
-        """Return the next chunk, which is empty at the end. The first timeout applies to all."""
-
-    @abstractmethod
-    def interrupt(self) -> None:
-        """End a read in which another thread is blocked."""
-
-    @abstractmethod
-    async def close(self) -> None: ...
+    headers: Mapping[str, str]
+    # Returns the next chunk, which is empty at the end. The first timeout applies to all.
+    read: Callable[[float], Awaitable[bytes]]
+    # Ends a read in which another thread is blocked.
+    interrupt: Callable[[], None]
+    close: Callable[[], Awaitable[None]]
 
 
-class Runtime(ABC):
-    @abstractmethod
-    async def send(self, request: HttpRequest) -> Response:
+class Runtime(Protocol):
+    closed: Event
+
+    async def send(self, request: httpx.Request) -> Response:
         """Return once the headers have arrived, or raise NetworkError."""
 
-    @abstractmethod
     async def wait(self, timeout: float, *events: Event) -> bool:
         """Sleep until the timeout or one of the events. Return whether any is set."""
 
-    @abstractmethod
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Task: ...
 
-    @abstractmethod
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         """Await the result of a program's function, if necessary.
 
         With a timeout it runs as a task of its own, whose cancellation is an ordinary error.
         """
 
-    @abstractmethod
     async def close(self) -> None: ...
 
 
@@ -107,7 +100,7 @@ class Semaphore:
         self._runtime = runtime
         self._free_count = count
         self._waiters: OrderedDict[Event, None] = OrderedDict()
-        self._mutex = threading.Lock()
+        self._mutex = threading.RLock()
 
     async def acquire(self, timeout: float) -> bool:
         with self._mutex:
@@ -134,16 +127,17 @@ class Semaphore:
             else:
                 self._free_count += 1
 
+    @asynccontextmanager
+    async def turn(self, timeout: float) -> AsyncIterator[None]:
+        if not await self.acquire(timeout):
+            raise timed_out("The request timed out behind the client's earlier ones")
+        try:
+            yield
+        finally:
+            self.release()
 
-class PerProcess(Generic[T]):
-    """A value that a forked child replaces, since sockets, mutexes and threads are its parent's."""
 
-    def __init__(self, create: Callable[[], T]) -> None:
-        self._create = create
-        self._values: dict[int, T] = {}
-
-    def get(self) -> T:
-        pid = os.getpid()
-        if pid not in self._values:
-            self._values.setdefault(pid, self._create())
-        return self._values[pid]
+def per_process(create: Callable[[], T]) -> Callable[[], T]:
+    """Give a forked child its own value, since sockets, mutexes and threads are its parent's."""
+    values: dict[int, T] = {}
+    return lambda: values.get(os.getpid()) or values.setdefault(os.getpid(), create())

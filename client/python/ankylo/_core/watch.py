@@ -4,39 +4,43 @@ A background reader fills a bounded buffer, so the watch stays connected while i
 and a consumer's timeout or cancellation loses nothing.
 """
 
+import json
 import math
 import os
+import re
 import weakref
 from collections import deque
 from collections.abc import Generator
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from .call import Limits, Request, send
 from .clock import Duration, backoff, now, seconds_or_forever
 from .connection import Connection
 from .errors import InvalidError
-from .events import Change, CommitParser, changes_of, is_before, start_of
-from .failures import FaultTolerance, traits_of
+from .failures import FaultTolerance, error_of, timed_out, traits_of
 from .runtime import Event, NetworkError, Response
-from .wire import Json, path_of
+from .wire import Json, path_of, text, value_of
 
 # The server reports progress every 5 seconds.
 _SILENCE_SECONDS_MAX = 12
 _BUFFER_BYTES_MAX = 16 * 2**20
+_EVENT = re.compile(rb"event: (\w+)\n(?:id: (\w+)\n)?data: (.+)", re.DOTALL)
 
 
-class _Item(NamedTuple):
-    # None for progress.
-    change: Change | None
-    cursor: str
-    # The bytes that the reader had received by then.
-    offset: int
+class Change(NamedTuple):
+    """A change of a key. For a `drop`, `key` is a prefix whose keys are all gone."""
+
+    type: Literal["set", "delete", "expire", "drop"]
+    key: str
+    value: Any
+    version: str
 
 
 class _Reader:
-    def __init__(self, connection: Connection, query: Json, start: Json, after: str | None) -> None:
-        self.buffer: deque[_Item] = deque()
+    def __init__(self, connection: Connection, query: Json) -> None:
+        # A commit's changes (None for progress), its version, and the bytes received by then.
+        self.buffer: deque[tuple[list[Change] | None, str, int]] = deque()
         self.consumed_offset = 0
         self.error: Exception | None = None
         self.started, self.closed = Event(), Event()
@@ -45,18 +49,16 @@ class _Reader:
         self.pid = os.getpid()
         self._connection = connection
         self._query = query
-        self._start = start
-        self._after = after
         self._offset = 0
         self._response: Response | None = None
-        connection.local.closers[self] = self.close
         self.task = connection.runtime.spawn(self._run())
+        connection.closers()[self] = self.close
 
     def stop(self) -> None:
         # A forked child shares the socket, and must not shut it down.
         if self.pid == os.getpid() and not self.closed.is_set:
             self.closed.set()
-            self._connection.local.closers.pop(self, None)
+            self._connection.closers().pop(self, None)
             self.task.cancel()
             if response := self._response:
                 response.interrupt()
@@ -66,14 +68,16 @@ class _Reader:
         await self._connection.runtime.wait(0.1, self.task.done)
 
     async def _run(self) -> None:
-        tolerance = FaultTolerance(self._connection.timeout)
+        tolerance, deadline = FaultTolerance(self._connection.timeout), self._connection.deadline()
         while not self.closed.is_set:
             try:
                 await self._follow(tolerance)
+                if not self.started.is_set and now() > deadline:
+                    raise timed_out("The watch receives no events. A proxy may be buffering them")
             except Exception as error:
                 # The first request fails like any call, after its timeout or the cluster's refusal.
                 source, _, remedy, _ = traits_of(error)
-                may_continue = self._response or (remedy == "access" and source != "cluster")
+                may_continue = self.started.is_set or (remedy == "access" and source != "cluster")
                 if not (may_continue and tolerance.tolerates(error)):
                     self.error = error
                     return
@@ -81,24 +85,39 @@ class _Reader:
 
     async def _follow(self, tolerance: FaultTolerance) -> None:
         """Read one stream to its end."""
-        request = Request("GET", path_of("watch", **self._query, **self._start), None)
-        limits = Limits(is_background=True, gives_up=lambda _: self.closed.is_set)
+        request = Request("GET", path_of("watch", **self._query), None)
+        deadline = self._connection.deadline()
+        limits = Limits(deadline, is_background=True, gives_up=lambda _: self.closed.is_set)
         url, response = await send(self._connection, request, limits)
-        self._response, parser = response, CommitParser()
+        self._response = response
         tolerance.reset()
         try:
             with suppress(NetworkError):
-                while await self._has_space() and (
-                    chunk := await response.read(_SILENCE_SECONDS_MAX)
-                ):
-                    self._offset += len(chunk)
-                    for version, events in parser.feed(chunk):
-                        self._deliver(version, events)
+                await self._read(response)
         finally:
             await response.close()
         # The node may be cut off from its cluster.
         if not self.closed.is_set:
             self._connection.leave(url)
+
+    async def _read(self, response: Response) -> None:
+        """Only a commit's last event has an ID. One that is cut off arrives whole next time."""
+        rest, changes = b"", []
+        while await self._has_space() and (chunk := await response.read(_SILENCE_SECONDS_MAX)):
+            self._offset += len(chunk)
+            *blocks, rest = (rest + chunk).split(b"\n\n")
+            for match in filter(None, map(_EVENT.search, blocks)):
+                event = {**json.loads(match[3]), "type": match[1].decode()}
+                if event["type"] == "reset":
+                    status = 410 if event["reason"] == "vacuumed" else 503
+                    raise error_of({**event, "code": event["reason"], "status": status})
+                if key := event.get("key") or event.get("prefix"):
+                    changes.append(
+                        Change(event["type"], key, value_of(event), event["versionstamp"])
+                    )
+                if match[2]:
+                    self._deliver(match[2].decode(), changes)
+                    changes = []
 
     async def _has_space(self) -> bool:
         """Wait for space in the buffer. Return False once the watch is closed."""
@@ -109,48 +128,50 @@ class _Reader:
             await self._connection.runtime.wait(math.inf, self.consumed, self.closed)
         return False
 
-    def _deliver(self, version: str, events: list[Json]) -> None:
-        changes = changes_of(
-            version, events, is_initial="initial" in self._start, after=self._after
-        )
-        self._start = {"from": version}
+    def _deliver(self, version: str, changes: list[Change]) -> None:
+        is_initial = self._query.pop("initial", False)
+        self._query["from"] = version
         if changes:
             self._connection.saw(version)
-            self.buffer.extend([_Item(one, one.cursor, self._offset) for one in changes])
-        elif not is_before(version, self._after):
-            self.buffer.append(_Item(None, version, self._offset))
+        self.buffer.append((changes if changes or is_initial else None, version, self._offset))
         self.started.set()
         self.produced.set()
 
 
 class Watch:
-    """An iterator of changes that reconnects by itself, and misses nothing.
+    """Yields the changes of each commit to a prefix or a key, to one consumer, and misses none.
 
-    It starts when it is awaited, entered or first read, and serves one consumer at a time.
+    It begins now, `after` a cursor or a version, or with a list of the `initial` keys.
     """
 
     def __init__(
-        self, connection: Connection, query: Json, after: str | None, *, initial: bool = False
+        self,
+        connection: Connection,
+        prefix: str = "",
+        *,
+        key: str | None = None,
+        after: str | None = None,
+        initial: bool = False,
     ) -> None:
-        if initial and after is not None:
-            raise InvalidError("Cannot combine initial with after")
-        # The position after the last returned change. It also advances while `get` waits.
-        self.cursor = after
+        if (initial and after is not None) or (prefix and key is not None):
+            raise InvalidError("Cannot combine initial with after, or a prefix with a key")
+        # The position after the last returned commit. It also advances while `get` waits.
+        self.cursor = after and text(after, "cursor")
         self._connection = connection
-        self._query = query
-        self._start = {"initial": True} if initial else start_of(after)
-        self._reader: _Reader | None = None
+        keys: Json = {"prefix": text(prefix)} if key is None else {"key": text(key)}
+        self._reader = _Reader(connection, {**keys, "initial": initial, "from": self.cursor})
+        weakref.finalize(self, self._reader.stop)
 
     def __await__(self) -> Generator[Any, None, "Watch"]:
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> "Watch":
-        reader = self._open()
+        reader = self._reader
         await self._connection.runtime.wait(math.inf, reader.started, reader.task.done)
         if reader.error and not reader.started.is_set:
             raise reader.error
-        if reader.buffer and not reader.buffer[0].change:
-            self.cursor = reader.buffer[0].cursor
+        if reader.buffer and reader.buffer[0][0] is None:
+            self.cursor = reader.buffer[0][1]
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -159,39 +180,33 @@ class Watch:
     def __aiter__(self) -> "Watch":
         return self
 
-    async def __anext__(self) -> Change:
-        if change := await self._next(math.inf):
-            return change
+    async def __anext__(self) -> list[Change]:
+        if (changes := await self._next(math.inf)) is not None:
+            return changes
         raise StopAsyncIteration
 
-    async def get(self, timeout: Duration | None = None) -> Change | None:
-        """Return the next change, or None after the timeout or if the watch is closed meanwhile."""
-        if self._open().closed.is_set:
+    async def get(self, timeout: Duration | None = None) -> list[Change] | None:
+        """Return the next commit, or None after the timeout or if the watch is closed meanwhile."""
+        if self._reader.closed.is_set:
             raise InvalidError("The watch is closed")
         return await self._next(now() + seconds_or_forever(timeout))
 
     async def close(self) -> None:
         """End the iteration, also in another thread or task."""
-        await self._open().close()
+        await self._reader.close()
 
-    def _open(self) -> _Reader:
-        if not self._reader:
-            self._reader = _Reader(self._connection, self._query, self._start, self.cursor)
-            weakref.finalize(self, self._reader.stop)
-        return self._reader
-
-    async def _next(self, deadline: float) -> Change | None:
-        reader = self._open()
+    async def _next(self, deadline: float) -> list[Change] | None:
+        reader = self._reader
         if reader.pid != os.getpid():
             raise InvalidError("Cannot read a watch after a fork: start another from its cursor")
         while not reader.closed.is_set:
             reader.produced.is_set = False
             has_ended = reader.task.done.is_set
             while reader.buffer:
-                change, self.cursor, reader.consumed_offset = reader.buffer.popleft()
+                changes, self.cursor, reader.consumed_offset = reader.buffer.popleft()
                 reader.consumed.set()
-                if change:
-                    return change
+                if changes is not None:
+                    return changes
             if has_ended and not reader.closed.is_set:
                 raise reader.error or InvalidError("The watch's event loop has ended")
             events = (reader.produced, reader.closed, reader.task.done)

@@ -4,7 +4,6 @@ import base64
 import json
 import math
 import re
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -14,11 +13,10 @@ from .clock import Duration, seconds
 from .errors import InvalidError
 
 Json = dict[str, Any]
-Condition = tuple[str, str, Any] | str
-"""Such as `("stock", ">=", 1)`. A string is sent unescaped, so never build one from user input."""
+Condition = tuple[str, str, Any]
+"""Such as `("stock", ">=", 1)`."""
 
-_OPERATORS = ("=", "!=", "<", "<=", ">", ">=", "^=", ":")
-_OPERATOR_ALIASES = {"==": "=", "in": ":"}
+_OPERATORS = {"==": "=", "in": ":"} | {one: one for one in ("=", "!=", "<", "<=", ">", ">=", "^=")}
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _DEPTH_MAX = 200
 
@@ -31,15 +29,12 @@ class Entry:
     value: Any
     version: str
     expires_at: datetime | None = None
-    lease: str | None = None
 
 
 def entry_of(found: Json) -> Entry:
     expiry = found.get("expiresAt")
     expires_at = datetime.fromisoformat(expiry.replace("Z", "+00:00")) if expiry else None
-    return Entry(
-        found["key"], value_of(found), found["versionstamp"], expires_at, found.get("lease")
-    )
+    return Entry(found["key"], value_of(found), found["versionstamp"], expires_at)
 
 
 def value_of(found: Json) -> Any:
@@ -61,17 +56,11 @@ def text(value: object, name: str = "key") -> str:
     return value
 
 
-def key_list(keys: Sequence[str]) -> list[str]:
-    if isinstance(keys, str):
-        raise InvalidError("Invalid keys: expected a list, not one string")
-    return [text(key) for key in keys]
-
-
-def addressable(value: str, name: str) -> str:
+def queue_name(name: str) -> str:
     """Return a name that can be a segment of a URL's path."""
-    if text(value, name) in ("", ".", ".."):
-        raise InvalidError(f"Invalid {name}: {value!r}")
-    return value
+    if text(name, "queue").rstrip("/") in ("", ".", ".."):
+        raise InvalidError(f"Invalid queue: {name!r}")
+    return name.rstrip("/")
 
 
 def present(**fields: object) -> Json:
@@ -89,48 +78,16 @@ def duration_text(duration: Duration | None) -> str | None:
     return None if duration is None else f"{math.ceil(round(seconds(duration) * 1000, 3))}ms"
 
 
-def moment_text(moment: str | datetime | None) -> str | None:
-    if not isinstance(moment, datetime):
-        return None if moment is None else text(moment, "version")
-    if moment.utcoffset() is None:
-        raise InvalidError("Cannot use a datetime without a time zone")
-    return moment.isoformat()
-
-
-def consistency_of(max_staleness: Duration | None) -> Json:
-    if max_staleness is None:
-        return {}
-    if max_staleness == math.inf:
-        return {"consistency": "eventual"}
-    return {"consistency": "bounded", "max_staleness": duration_text(max_staleness)}
-
-
-def bounds_of(prefix: str, start: str | None, end: str | None) -> Json:
-    bounds = {"prefix": prefix, **present(start=start, end=end)}
-    return {name: text(bound, name) for name, bound in bounds.items()}
-
-
-def conditions_of(where: Sequence[Condition]) -> list[str]:
-    # Without its list, one condition would be read as three.
-    operators = (*_OPERATORS, *_OPERATOR_ALIASES)
-    if not isinstance(where, list | tuple) or any(one in operators for one in where):
-        raise InvalidError('Invalid where: expected a list such as [("stock", ">=", 1)]')
-    return [text(_condition_text(one), "condition") for one in where]
-
-
-def _condition_text(condition: Condition) -> str:
-    if isinstance(condition, str):
-        return condition
+def condition_text(condition: Condition) -> str:
     if isinstance(condition, list | tuple) and len(condition) == 3:
         field, operator, operand = condition
-        operator = _OPERATOR_ALIASES.get(operator, operator)
-        is_many = operator == ":" and isinstance(operand, list | tuple | set | frozenset)
+        is_many = operator == "in" and isinstance(operand, list | tuple | set | frozenset)
         values = _json_copy(list(operand) if is_many else [operand], 0)
         are_scalars = all(isinstance(value, str | int | float) for value in values)
         if operator in _OPERATORS and values and are_scalars:
             operands = ",".join(json.dumps(value, ensure_ascii=False) for value in values)
-            return text(field, "field") + operator + operands
-    raise InvalidError(f"Invalid condition: {condition!r}")
+            return text(field, "field") + _OPERATORS[operator] + operands
+    raise InvalidError(f'Invalid condition {condition!r}: expected a list like [("stock", ">", 0)]')
 
 
 def _json_copy(value: object, depth: int) -> Any:

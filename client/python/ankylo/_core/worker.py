@@ -2,7 +2,7 @@
 
 The first rule that applies decides what becomes of a job:
 
-1. The handler has acknowledged or released it: nothing is left to do.
+1. The handler has acknowledged it: nothing is left to do.
 2. The worker has aborted it: it is released without counting the attempt.
 3. The worker's cluster refused the handler's request or was unreachable: it is released as refused.
 4. The handler raised an exception, or may have returned with its work undone: it is released.
@@ -17,17 +17,13 @@ from contextvars import ContextVar
 from functools import partial
 
 from .call import Limits
-from .clock import Duration, Instant, jitter, now, seconds, seconds_or_forever
+from .clock import Duration, jitter, now, seconds, seconds_or_forever
 from .connection import Connection, logger
 from .delivery import Delivery, Job, Take
 from .errors import AnkyloError, GoneError, InvalidError
 from .failures import FaultTolerance, kind_of, traits_of
-from .renewal import Renewal
 from .runtime import Event, Semaphore
-from .wire import Json
-
-Handler = Callable[[Job], object]
-ErrorHandler = Callable[[BaseException, Job | None], object]
+from .wire import Json, queue_name
 
 # Bounds the long polls of an idle worker.
 _TAKE_COUNT_MAX = 4
@@ -41,16 +37,17 @@ _current: ContextVar["Worker | None"] = ContextVar("ankylo_worker", default=None
 
 
 class Worker:
-    """Runs jobs in the background. The end of an `async with` block stops it."""
+    """Runs a handler for each job in the background. The end of a `with` block stops it."""
 
     def __init__(
         self,
         connection: Connection,
         queue: str,
-        handler: Handler,
-        concurrency: int,
-        lease: Duration,
-        on_error: ErrorHandler | None,
+        handler: Callable[[Job], object],
+        *,
+        concurrency: int = 1,
+        lease: Duration = 30,
+        on_error: Callable[[BaseException, Job | None], object] | None = None,
     ) -> None:
         is_lazy = inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler)
         if not callable(handler) or is_lazy:
@@ -59,7 +56,7 @@ class Worker:
             raise InvalidError("Invalid concurrency: expected a positive integer")
         self._connection = connection
         self._runtime = runtime = connection.runtime
-        self._queue = queue
+        self._queue = queue_name(queue)
         self._handler = handler
         self._lease = seconds(lease, 0.1)
         self._on_error = on_error
@@ -75,7 +72,7 @@ class Worker:
         self._pause_seconds = 0.0
         self._paused_until = -math.inf
         self._slots = [runtime.spawn(self._run_slot(slot)) for slot in range(concurrency)]
-        connection.local.closers[self] = partial(self.stop, grace=0)
+        connection.closers()[self] = partial(self.stop, grace=0)
 
     async def __aenter__(self) -> "Worker":
         return self
@@ -115,7 +112,7 @@ class Worker:
                     task.cancel()
                     task.done.set()
             await self._wait_for_slots(_ABORT_SECONDS)
-        self._connection.local.closers.pop(self, None)
+        self._connection.closers().pop(self, None)
 
     async def _wait_for_slots(self, timeout: float) -> bool:
         deadline = now() + timeout
@@ -128,18 +125,16 @@ class Worker:
         _current.set(self)
         try:
             while not self._stopping.is_set:
-                take = Take(self._connection, self._queue, self._lease)
-                await self._take_slots.acquire(math.inf)
-                try:
-                    job = await self._take(take)
-                finally:
-                    self._take_slots.release()
+                async with self._take_slots.turn(math.inf):
+                    job = await self._take(Take(self._must_not_take))
                 if job:
-                    await self._process(slot, job, take.sent)
-        except (Exception, SystemExit) as error:
-            if not self._failure:
+                    await self._process(slot, job)
+        except BaseException as error:
+            if not self._failure and not self._aborted.is_set:
                 self._failure = error
-                await self._report(error, None)
+                # The end of an event loop cancels the slots, which needs no report.
+                if isinstance(error, Exception | SystemExit):
+                    await self._report(error, None)
         finally:
             self._stopping.set()
 
@@ -153,7 +148,7 @@ class Worker:
                 await self._runtime.wait(0.05, self._stopping)
                 continue
             try:
-                job = await take.run(min(1, self._lease / 4), self._must_not_take)
+                job = await take.run(self._connection, self._queue, self._lease)
                 self._has_taken = True
                 return job
             except AnkyloError as error:
@@ -168,10 +163,8 @@ class Worker:
             await self._runtime.wait(jitter(0.5, 1), self._stopping)
         return None
 
-    async def _process(self, slot: int, job: Job, since: Instant) -> None:
-        delivery = job._delivery
-        extend = partial(delivery.extend, self._lease)
-        renewal = delivery.renewal = Renewal(self._connection, extend, self._lease, since)
+    async def _process(self, slot: int, job: Job) -> None:
+        delivery, renewal = job._delivery, job._delivery.renewal
         self._running[slot] = job
         has_run = False
         failure: BaseException | None = None
@@ -194,11 +187,11 @@ class Worker:
         if not is_own:
             return
         release: Json | None = None
-        if failure:
+        if failure is not None:
             await self._report(failure, job)
         if not has_run:
             release = {"reason": job.reason, "interrupted": True}
-        elif failure and not delivery.is_settled:
+        elif failure is not None and not delivery.is_settled:
             is_refused = await self._is_refused(job, failure, delivery.unfinished, renewal.loss())
             release = {"reason": f"{type(failure).__name__}: {failure}", "refused": is_refused}
         else:
@@ -225,7 +218,7 @@ class Worker:
     async def _probe(self, delivery: Delivery) -> AnkyloError | None:
         """Decide an ambiguous failure: it is the job's own unless the next request fails too."""
         try:
-            await delivery.extend(self._lease, Limits(now() + 1, is_background=True))
+            await delivery.extend(Limits(now() + 1, is_background=True))
         except AnkyloError as error:
             if traits_of(error).remedy != "none":
                 return error
@@ -262,15 +255,10 @@ class Worker:
     async def _give_back(self, job: Job) -> None:
         delivery = job._delivery
         delivery.is_interrupted = True
-        if delivery.renewal:
-            delivery.renewal.stop(GoneError("The worker is stopping"))
-        limits = Limits(now() + _ABORT_SECONDS, is_background=True)
+        delivery.renewal.stop(GoneError("The worker is stopping"))
         # The handler gets a moment to end before another worker can start the job.
         await self._runtime.wait(0.25)
-        try:
-            await delivery.release(limits, job.reason, interrupted=True)
-        except AnkyloError as error:
-            await self._report(error, job)
+        await self._settle(job, {"reason": job.reason, "interrupted": True})
 
     async def _report(self, error: BaseException, job: Job | None) -> None:
         if not self._on_error:
@@ -291,5 +279,5 @@ def _client_error_behind(error: BaseException | None) -> AnkyloError | None:
         # A task group wraps its first failure in an exception group.
         members = getattr(error, "exceptions", None)
         is_group = type(error).__name__ == "ExceptionGroup"
-        error = members[0] if is_group and members else error.__cause__
+        error = members[0] if is_group and members else error.__cause__ or error.__context__
     return None
