@@ -8,45 +8,27 @@
  *
  * @module
  */
-import { type PeerChannel, peerSupports } from "../../consensus/mod.ts";
-import {
-  type Clock,
-  errorText,
-  type JobState,
-  PeriodicTask,
-  withTimeLimit,
-} from "../../storage/env/mod.ts";
+import { peerSupports } from "../../consensus/mod.ts";
+import { errorText, type JobState, PeriodicTask, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError, type Duty, type ObjectStore, probeAccess } from "../../storage/mod.ts";
-import {
-  type ClusterState,
-  type GroupView,
-  jsonKind,
-  type Member,
-  type PeerCalls,
-  roleOf,
-  type StandbyState,
-} from "../../sharding/backup/mod.ts";
-import { abortableStore } from "./abortable_store.ts";
+import { jsonKind, roleOf, type StandbyState } from "../../sharding/backup/mod.ts";
+import { abortableStore, lazyStore } from "./abortable_store.ts";
 import type { ArchiveAdmin } from "./archiving/archive_admin.ts";
+import type { ArchivingNode } from "./archiving/archive_context.ts";
 import { requireArchive } from "./archiving/mount_check.ts";
 
 /** Dependencies of a {@linkcode PromotionReadiness}. */
-export interface ReadinessConfig {
-  readonly machine: ClusterState;
-  readonly metaGroup: GroupView;
-  readonly calls: PeerCalls;
-  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
-  readonly identity: { readonly nodeId: number };
-  readonly clock: Clock;
+export interface ReadinessConfig extends ArchivingNode {
   readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "policyWarnings">;
-  readonly open: ((url: string) => Promise<{ readonly store: ObjectStore }>) | undefined;
+  /** Returns the store of any archive. If it cannot be opened, its calls fail. */
+  storeOf(url: string): ObjectStore;
 }
 
 /** The result of probing a cluster. */
 export interface Readiness {
   /** False if some node has failed to write where promotion records go. */
   readonly canFence: boolean;
-  /** False if every node is denied access to all of its archives. */
+  /** False if every node that was checked is denied access to all of its archives. */
   readonly canArchive: boolean;
   /** One sentence for each failed probe. */
   readonly failures: readonly string[];
@@ -54,18 +36,9 @@ export interface Readiness {
   readonly warnings: readonly string[];
 }
 
-/** A failed probe, or without `duty` another warning. Sent between nodes as JSON. */
-interface Finding {
+/** The result of one probe, or without `duty` another warning. Sent between nodes as JSON. */
+interface Finding extends JobState {
   readonly duty?: Duty;
-  readonly text: string;
-  /** The store has denied the request, so a retry would not help. */
-  readonly isRefused?: boolean;
-  /** So have all other stores in which the node could perform the duty. */
-  readonly isRefusedByAll?: boolean;
-}
-
-interface Deadline {
-  readonly deadlineMs: number;
 }
 
 /** Asks a node to probe. The request is the URL of an archive to follow, or null for a promotion. */
@@ -87,33 +60,30 @@ const probeTimeShare = 0.8;
 
 /** Probes the archives from one data node. */
 export class PromotionReadiness {
+  /** The state of the job `promotion_readiness`: the first failure of the last periodic probe. */
+  #failure: Finding | undefined;
   readonly #config: ReadinessConfig;
   readonly #stopping = new AbortController();
   readonly #task: PeriodicTask;
-  /** The failures of this node's last probe for a promotion. */
-  #failures: readonly Finding[] = [];
 
   constructor(config: ReadinessConfig) {
     const { calls, metaGroup, clock } = config;
     this.#config = config;
-    calls.handle(probeKind, metaGroup, (url, options) => this.#checkHere(url, options));
+    calls.handle(probeKind, metaGroup, (url, { deadlineMs }) => this.#checkHere(url, deadlineMs));
     this.#task = new PeriodicTask({
       clock,
       signal: this.#stopping.signal,
-      periodMs: () => this.#failures.length === 0 ? periodMs : retryMs,
+      periodMs: () => this.#failure === undefined ? periodMs : retryMs,
       run: async (): Promise<void | "idle"> => {
-        const deadlineMs = clock.monotonicMs() + periodicProbeMsMax;
         if (this.#standby === undefined) return "idle";
-        await this.#probePromotion(this.#standby, { deadlineMs });
+        const findings = await this.#probePromotion(this.#standby, periodicProbeMsMax);
+        this.#failure = findings.find(({ failure }) => failure !== undefined);
       },
     });
   }
 
-  /** The state of the job `promotion_readiness`. */
-  get job(): JobState {
-    if (this.#standby === undefined || this.#failures.length === 0) return {};
-    const [{ text, isRefused }] = this.#failures;
-    return { failure: text, needsOperator: isRefused };
+  get job(): JobState | undefined {
+    return this.#standby && this.#failure;
   }
 
   /** Probes as soon as the cluster follows an archive, and whenever that archive changes. */
@@ -136,23 +106,25 @@ export class PromotionReadiness {
    *
    * @param options.follow Set on a primary: the archive that it will follow after a switchover.
    */
-  async check({ follow, deadlineMs }: Deadline & { readonly follow?: string }): Promise<Readiness> {
+  async check({ follow, deadlineMs }: { follow?: string; deadlineMs: number }): Promise<Readiness> {
     const nodes = this.#config.machine.state.members
       .filter(({ role, machine }) => role === "data" && machine === undefined);
     const findings = (await Promise.all(nodes.map(async (node) => {
-      const found = await this.#checkNode(node, { url: follow ?? null, deadlineMs });
+      const found = await this.#checkNode(node.nodeId, { url: follow ?? null, deadlineMs });
       return found.map((finding) => ({ ...finding, node: node.name }));
     }))).flat();
-    const sentences = (selected: typeof findings): string[] =>
-      [...Map.groupBy(selected, ({ text }) => text)].map(([text, same]) =>
+    const failed = findings.filter(({ failure }) => failure !== undefined);
+    // A failure is stated once, with the names of its nodes unless all have it.
+    const sentences = (selected: typeof failed): string[] =>
+      [...Map.groupBy(selected, ({ failure = "" }) => failure)].map(([text, same]) =>
         same.length >= nodes.length ? text : `${same.map(({ node }) => node).join(", ")}: ${text}`
       );
-    const blocked = findings.filter((one) => one.duty === "archive" && one.isRefusedByAll);
+    const archiving = findings.filter(({ duty }) => duty === "archive");
     return {
-      canFence: findings.every(({ duty }) => duty !== "fence"),
-      canArchive: blocked.length === 0 || blocked.length < nodes.length,
-      failures: sentences(findings.filter(({ duty }) => duty !== undefined)),
-      warnings: sentences(findings),
+      canFence: failed.every(({ duty }) => duty !== "fence"),
+      canArchive: archiving.length === 0 || archiving.some(({ needsOperator }) => !needsOperator),
+      failures: sentences(failed.filter(({ duty }) => duty !== undefined)),
+      warnings: sentences(failed),
     };
   }
 
@@ -163,112 +135,72 @@ export class PromotionReadiness {
   }
 
   async #checkNode(
-    { nodeId }: Pick<Member, "nodeId">,
-    { url, deadlineMs }: Deadline & { readonly url: string | null },
+    nodeId: number,
+    { url, deadlineMs }: { readonly url: string | null; readonly deadlineMs: number },
   ): Promise<readonly Finding[]> {
     const { identity, channel, calls, metaGroup: group } = this.#config;
-    if (nodeId === identity.nodeId) return await this.#checkHere(url, { deadlineMs });
-    const unreachable = [{ text: "unreachable, so its access to the archive was not checked" }];
+    if (nodeId === identity.nodeId) return await this.#checkHere(url, deadlineMs);
+    const unreachable = [{ failure: "unreachable, so its access to the archive was not checked" }];
     if (!channel.isConnected(nodeId)) return unreachable;
     if (!peerSupports(channel, nodeId, "readinessProbes")) {
-      const text = "below peer protocol 18, so its access to the archive was not checked. " +
+      const failure = "below peer protocol 18, so its access to the archive was not checked. " +
         "A release before 0.5.0 applies only its own --archive and --backup-keep";
-      return [{ text }];
+      return [{ failure }];
     }
     const call = { kind: probeKind, group, question: url };
     return await calls.atNode(nodeId, call, { deadlineMs }).catch(() => unreachable);
   }
 
-  async #checkHere(url: string | null, { deadlineMs }: Deadline): Promise<readonly Finding[]> {
-    const nowMs = this.#config.clock.monotonicMs();
-    const limit = { deadlineMs: nowMs + (deadlineMs - nowMs) * probeTimeShare };
-    const standby = this.#standby;
-    const checks = [];
+  async #checkHere(url: string | null, deadlineMs: number): Promise<readonly Finding[]> {
+    const { clock, storeOf, archives } = this.#config;
+    const limitMs = Math.max(0, deadlineMs - clock.monotonicMs()) * probeTimeShare;
     if (url !== null) {
-      const open = async () => [await this.#open(url)];
-      checks.push(this.#probe("follow", open, limit), this.#probe("register", open, limit));
-    } else if (standby !== undefined) {
-      checks.push(
-        this.#probePromotion(standby, limit),
-        this.#probe("register", async () => [await this.#openFollowed(standby)], limit),
-        this.#policyWarnings(standby, limit),
-      );
+      const probe = (duty: Duty) => this.#probe(duty, storeOf(url), { limitMs });
+      return await Promise.all([probe("follow"), probe("register")]);
     }
-    return (await Promise.all(checks)).flat();
-  }
-
-  /** Probes the duties of a promoted standby, and updates the job's state. */
-  async #probePromotion(standby: StandbyState, limit: Deadline): Promise<readonly Finding[]> {
-    const openTargets = async (): Promise<ObjectStore[]> => {
-      const targets = await this.#config.archives.targetsAfterPromotion(standby.from);
-      const isFollowed = targets.some(({ target }) => standby.from.startsWith(target));
-      if (isFollowed) await this.#openFollowed(standby);
-      return targets.map(({ store }) => store);
-    };
-    const found = await Promise.all([
-      this.#probe("fence", async () => [await this.#openFollowed(standby)], limit),
-      this.#probe("archive", openTargets, limit),
+    const standby = this.#standby;
+    if (standby === undefined) return [];
+    const comparing = archives.policyWarnings({ url: standby.from, timeline: standby.past });
+    const [promotion, registration, warnings] = await Promise.all([
+      this.#probePromotion(standby, limitMs),
+      this.#probe("register", ifMounted(storeOf(standby.from), standby), { limitMs }),
+      withTimeLimit(comparing, { clock, limitMs, failure: timeout })
+        .catch((error) => [`the recovery windows were not compared. ${errorText(error)}`]),
     ]);
-    const wasPassing = this.#failures.length === 0;
-    this.#failures = found.flat();
-    // A failure that an operator's check has found must not wait for the long period to be cleared.
-    if (wasPassing && this.#failures.length > 0) this.#task.startNow();
-    return this.#failures;
+    return [...promotion, registration, ...warnings.map((failure) => ({ failure }))];
   }
 
-  /** Probes one duty in the stores that `open` returns. Returns the failure, if there is one. */
-  async #probe(
-    duty: Duty,
-    open: () => Promise<readonly ObjectStore[]>,
-    limit: Deadline,
-  ): Promise<Finding[]> {
-    const probeAll = async (): Promise<unknown[]> =>
-      await Promise.all(
-        (await open()).map((store) =>
-          probeAccess(abortableStore(store, this.#stopping.signal), duty).catch((error) => error)
-        ),
-      );
-    // One element for each store: its error, or undefined.
-    const errors = await this.#within(probeAll(), limit).catch((error) => [error]);
-    const error = errors.find((one) => one !== undefined);
-    if (error === undefined) return [];
-    const text = `${consequences[duty]}. ${errorText(error)}`;
-    return [{ duty, text, isRefused: isRefusal(error), isRefusedByAll: errors.every(isRefusal) }];
+  /** Probes the duties of a promoted standby. */
+  async #probePromotion(standby: StandbyState, limitMs: number): Promise<readonly Finding[]> {
+    const { storeOf, archives } = this.#config;
+    const targets = await archives.targetsAfterPromotion(standby.from);
+    return await Promise.all([
+      this.#probe("fence", ifMounted(storeOf(standby.from), standby), { limitMs }),
+      ...targets.map(({ target, store }) => {
+        const isFollowed = standby.from.split("?")[0] === target;
+        return this.#probe("archive", isFollowed ? ifMounted(store, standby) : store, { limitMs });
+      }),
+    ]);
   }
 
-  async #policyWarnings({ from, past }: StandbyState, limit: Deadline): Promise<Finding[]> {
+  async #probe(duty: Duty, store: ObjectStore, { limitMs }: { limitMs: number }): Promise<Finding> {
     try {
-      const warnings = this.#config.archives.policyWarnings({ url: from, timeline: past });
-      return (await this.#within(warnings, limit)).map((text) => ({ text }));
+      const probing = probeAccess(abortableStore(store, this.#stopping.signal), duty);
+      await withTimeLimit(probing, { clock: this.#config.clock, limitMs, failure: timeout });
+      return { duty };
     } catch (error) {
-      const text = "the --backup-keep flags were not compared with the primary's recovery window";
-      return [{ text: `${text}. ${errorText(error)}` }];
+      const needsOperator = error instanceof ArchiveError && error.code === "store_refused";
+      return { duty, failure: `${consequences[duty]}. ${errorText(error)}`, needsOperator };
     }
-  }
-
-  /** Opens the followed archive. An unmounted directory is refused, because it would pass every probe. */
-  async #openFollowed({ from, past }: StandbyState): Promise<ObjectStore> {
-    const store = await this.#open(from);
-    await requireArchive(store, { target: from, knownPast: () => past });
-    return store;
-  }
-
-  async #open(url: string): Promise<ObjectStore> {
-    const opened = await this.#config.open?.(url);
-    if (opened !== undefined) return abortableStore(opened.store, this.#stopping.signal);
-    throw new ArchiveError("store_refused", "This node cannot open archives");
-  }
-
-  #within<Result>(work: Promise<Result>, { deadlineMs }: Deadline): Promise<Result> {
-    const { clock } = this.#config;
-    return withTimeLimit(work, {
-      clock,
-      limitMs: Math.max(0, deadlineMs - clock.monotonicMs()),
-      failure: () => new ArchiveError("store_unavailable", "The archive has not responded in time"),
-    });
   }
 }
 
-function isRefusal(error: unknown): boolean {
-  return error instanceof ArchiveError && error.code === "store_refused";
+/** Returns a store that fails unless it has the followed timeline. An unmounted directory would pass every probe. */
+function ifMounted(store: ObjectStore, { from: target, past }: StandbyState): ObjectStore {
+  const expected = { target, knownPast: () => past };
+  return lazyStore(() => requireArchive(store, expected).then(() => store));
+}
+
+function timeout(): ArchiveError {
+  return new ArchiveError("store_unavailable", "The archive has not responded in time");
 }

@@ -165,7 +165,8 @@ export async function openParts(
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));
-  const readiness = new PromotionReadiness({ ...archiving, archives, open: config.openArchive });
+  const storeOf = (url: string) => fencing.storeOf(url);
+  const readiness = new PromotionReadiness({ ...archiving, archives, storeOf });
   opened.defer(() => readiness.stop());
   const cleanStop = new CleanStop({
     ...{ node: archiving, channel, writes, archives, handOverMs: options.handOverMs },

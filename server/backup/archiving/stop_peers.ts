@@ -99,7 +99,8 @@ export class StopPeers {
 
   /** Sends a notice to this node and all connected members, and collects their states. */
   survey(notice: StopNotice, deadlineMs: number): Promise<readonly Peer[]> {
-    const { machine, identity, channel, clock } = this.#config.node;
+    const { machine, identity, channel, clock, calls, metaGroup: group } = this.#config.node;
+    const call = { kind: noticeKind, group, question: notice, isUrgent: true };
     const members = knownMembers(machine, identity);
     const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
     const nowMs = clock.monotonicMs();
@@ -117,7 +118,7 @@ export class StopPeers {
       const isSilent = clock.monotonicMs() - this.#config.channel.heardAtMs(nodeId) > silentMs;
       const state = isOlder
         ? undefined
-        : await this.#sendNotice(nodeId, { notice, deadlineMs: limitMs });
+        : await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(noResponse);
       // The threads of a process stop together.
       const isSibling = own !== undefined && machineOf(own) === machineOf(member);
       const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);
@@ -133,29 +134,8 @@ export class StopPeers {
     const progress = nodeId === identity.nodeId
       ? archives.flush(request)
       : calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + limitMs });
-    try {
-      return await withTimeLimit(untilStopped(progress, this.#completion.signal), {
-        clock,
-        limitMs,
-      });
-    } catch (error) {
-      if (!hasCode(error)) throw error;
-      return undefined;
-    }
-  }
-
-  async #sendNotice(
-    nodeId: NodeId,
-    { notice, deadlineMs }: { readonly notice: StopNotice; readonly deadlineMs: number },
-  ): Promise<PeerState | undefined> {
-    const { calls, metaGroup: group } = this.#config.node;
-    try {
-      const call = { kind: noticeKind, group, question: notice, isUrgent: true };
-      return await calls.atNode(nodeId, call, { deadlineMs });
-    } catch (error) {
-      if (!hasCode(error)) throw error;
-      return undefined;
-    }
+    const unlessCompleted = untilStopped(progress, this.#completion.signal);
+    return await withTimeLimit(unlessCompleted, { clock, limitMs }).catch(noResponse);
   }
 
   /** Applies a notice, and waits briefly for the writes in progress if it pauses them. */
@@ -177,4 +157,9 @@ export class StopPeers {
     const { isStopping, isWriting, acknowledgedVersion } = writes;
     return { isStopping, isWriting, acknowledgedVersion, standings: archives.standings() };
   }
+}
+
+/** Treats the failure of a call as a missing response. A bug, which has no code, is rethrown. */
+function noResponse(error: unknown): undefined {
+  if (!hasCode(error)) throw error;
 }

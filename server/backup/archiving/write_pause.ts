@@ -147,13 +147,7 @@ export class WritePause {
 
   #runAfterPause(run: () => Promise<CommandResult>, deadlineMs: number): Promise<CommandResult> {
     const { promise, resolve, reject } = Promise.withResolvers<CommandResult>();
-    const resume = (): void => {
-      try {
-        resolve(run());
-      } catch (error) {
-        reject(error);
-      }
-    };
+    const resume = (): void => resolve(Promise.try(run));
     this.#waiting.add({ deadlineMs, resume, reject });
     if (this.#timer === undefined) this.#review();
     return promise;

@@ -20,11 +20,7 @@ import {
   type RoleState,
   type ShardLeader,
 } from "../../../sharding/backup/mod.ts";
-
-/** The time limit of a call, on the monotonic clock. */
-export interface Deadline {
-  readonly deadlineMs: number;
-}
+import type { Deadline } from "../archiving/archive_admin.ts";
 
 /** Dependencies of a {@linkcode FencingRecord}. */
 export interface FencingRecordConfig {

@@ -4,15 +4,13 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
 import {
   listTimelineRecords,
   type ObjectStore,
   type TimelineRecord,
 } from "../../../storage/mod.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
-import type { FencingRecord } from "./fencing_record.ts";
-import { timelinesOf } from "./promotion_watch.ts";
+import { timelinesOf, type WatchingNode } from "./promotion_watch.ts";
 
 /** Another cluster that accepts writes. */
 export interface OtherPrimary {
@@ -33,22 +31,15 @@ export interface TimelineWriter extends OtherPrimary {
   readonly isLive: boolean;
 }
 
-/** Dependencies of a {@linkcode SplitBrainWatch}. */
-export interface SplitBrainWatchConfig {
-  readonly clock: Clock;
-  readonly replica: { readonly versionNow: number };
-  readonly record: FencingRecord;
-}
-
 /** An idle primary archives once a minute, and a listing may be a minute old. */
 const silenceMsMax = 150_000;
 
 /** Remembers when each timeline last grew. */
 export class SplitBrainWatch {
-  readonly #config: SplitBrainWatchConfig;
+  readonly #config: Pick<WatchingNode, "clock" | "replica" | "record">;
   readonly #ends = new Map<string, { readonly end: number; readonly grownAtMs: number }>();
 
-  constructor(config: SplitBrainWatchConfig) {
+  constructor(config: Pick<WatchingNode, "clock" | "replica" | "record">) {
     this.#config = config;
   }
 

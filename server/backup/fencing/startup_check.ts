@@ -13,10 +13,8 @@ import type { ArchiveWatches } from "./archive_watches.ts";
 import { checkMsMax } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
-export interface StartupCheckConfig
-  extends
-    Pick<ArchivingNode, "machine" | "metaGroup" | "calls" | "channel" | "clock" | "identity"> {
-  readonly control: Pick<FencingRecordConfig["control"], "refreshAccess">;
+export interface StartupCheckConfig extends ArchivingNode {
+  readonly control: FencingRecordConfig["control"];
   readonly watches: ArchiveWatches;
   readonly signal: AbortSignal;
 }
@@ -30,7 +28,7 @@ const fencePollMs = 200;
 /** Runs the first check of one node. */
 export class StartupCheck {
   readonly #config: StartupCheckConfig;
-  #isStarted = false;
+  #running: Promise<void> | undefined;
   #isDone = false;
 
   constructor(config: StartupCheckConfig) {
@@ -50,8 +48,7 @@ export class StartupCheck {
   /** Starts the check, unless that has been done. */
   start(): void {
     // The caller may be inside the apply loop.
-    if (!this.#isStarted) void Promise.resolve().then(() => this.#run());
-    this.#isStarted = true;
+    this.#running ??= Promise.resolve().then(() => this.#run());
   }
 
   async #run(): Promise<void> {

@@ -31,7 +31,7 @@ import {
   type SwitchoverState,
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { ArchiveAdmin, Deadline } from "../archiving/archive_admin.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { Rejoin, type RejoinConfig } from "./rejoin.ts";
@@ -69,10 +69,6 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   /** Returns a version at or above all that the cluster has issued. */
   versionCeiling(options: Deadline): Promise<number>;
 };
-
-interface Deadline {
-  readonly deadlineMs: number;
-}
 
 /** Asks the archiver to archive all writes so far. The response is their version. */
 const archiveKind = jsonKind<string, number>("archive_now", { isForMembers: true });
@@ -183,10 +179,9 @@ export class Switchover implements SwitchoverPeer {
   async #status(): Promise<Required<SwitchoverStatus>> {
     const { control, archives, hasRootToken, catalog } = this.#config;
     const followed = replayOf(this.#state)?.from;
-    // If the followed archive cannot be opened, `probe` says why.
     const targets = followed === undefined
       ? archives.targets()
-      : await archives.targetsAfterPromotion(followed).catch(() => []);
+      : await archives.targetsAfterPromotion(followed);
     const archiveUrls = targets.map(({ url, target }) => url ?? target);
     const { clusterId, switchover = this.#completed ?? null, access } = this.#state;
     return {

@@ -33,25 +33,24 @@ const columns = {
   rehearsal: 6,
 } as const;
 
-// deno-fmt-ignore
+/** Columns: primary, unconfirmed, paused, standby, rejoined, former primary, rehearsal. */
 const table = {
-  //              primary  unconfirmed  paused       standby    rejoined     former       rehearsal
-  write:         ["serve", "shards",    "read_only", "standby", "read_only", "read_only", "serve"],
-  watch:         ["serve", "shards",    "read_only", "standby", "read_only", "read_only", "serve"],
-  lease:         ["serve", "shards",    "shards",    "standby", "read_only", "shards",    "serve"],
-  link:          ["serve", "standby",   "standby",   "standby", "standby",   "standby",   "serve"],
-  read:          ["serve", "confirm",   "confirm",   "serve",   "serve",     "bounded",   "serve"],
+  write: ["serve", "shards", "read_only", "standby", "read_only", "read_only", "serve"],
+  watch: ["serve", "shards", "read_only", "standby", "read_only", "read_only", "serve"],
+  lease: ["serve", "shards", "shards", "standby", "read_only", "shards", "serve"],
+  link: ["serve", "standby", "standby", "standby", "standby", "standby", "serve"],
+  read: ["serve", "confirm", "confirm", "serve", "serve", "bounded", "serve"],
   // An eventual read without a session.
-  staleRead:     ["serve", "serve",     "serve",     "serve",   "serve",     "bounded",   "serve"],
+  staleRead: ["serve", "serve", "serve", "serve", "serve", "bounded", "serve"],
   // A backup command, or a request with `Prefer: role=primary`.
-  forPrimary:    ["serve", "serve",     "serve",     "standby", "standby",   "read_only", "standby"],
+  forPrimary: ["serve", "serve", "serve", "standby", "standby", "read_only", "standby"],
   // etcd's clients know no roles, and spread their calls over all endpoints.
-  etcdCall:      ["serve", "confirm",   "confirm",   "standby", "standby",   "read_only", "standby"],
-  etcdStaleRead: ["serve", "serve",     "serve",     "serve",   "serve",     "bounded",   "standby"],
-  etcdHealth:    ["serve", "confirm",   "confirm",   "standby", "standby",   "read_only", "standby"],
+  etcdCall: ["serve", "confirm", "confirm", "standby", "standby", "read_only", "standby"],
+  etcdStaleRead: ["serve", "serve", "serve", "serve", "serve", "bounded", "standby"],
+  etcdHealth: ["serve", "confirm", "confirm", "standby", "standby", "read_only", "standby"],
   // The health checks `/primary` and `/replica`.
-  primaryCheck:  ["serve", "read_only", "read_only", "standby", "standby",   "read_only", "standby"],
-  replicaCheck:  ["serve", "serve",     "read_only", "serve",   "serve",     "read_only", "standby"],
+  primaryCheck: ["serve", "read_only", "read_only", "standby", "standby", "read_only", "standby"],
+  replicaCheck: ["serve", "serve", "read_only", "serve", "serve", "read_only", "standby"],
 } as const satisfies Record<string, readonly Outcome[] & { length: 7 }>;
 
 const actions = { write: "write", watch: "watch", lease: "use leases" } as const;
