@@ -24,8 +24,8 @@ export interface Change {
   readonly line: number | undefined;
   /** Whether the record has expired, so that its operation must not be applied. */
   readonly isExpired?: boolean;
-  /** Set on the deletion of a key whose later record has expired. */
-  readonly isExpiry?: boolean;
+  /** Set on a deletion that must spare a held lock, whatever its prefix. */
+  readonly mayBeLock?: boolean;
   readonly expiresAtMs?: number;
   readonly lease?: ImportLease;
   /** Whether the value is base64 as a file spelled it, which may be invalid. */
@@ -96,7 +96,8 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
     context.note("values declared as JSON that are not valid JSON, which queries cannot read");
   }
   const lease = "lease" in record ? record.lease : undefined;
-  return { id, line, operation, isExpired, expiresAtMs, lease, hasGivenBase64 };
+  const guard = "mayBeLock" in record && { mayBeLock: record.mayBeLock };
+  return { id, line, operation, isExpired, expiresAtMs, lease, hasGivenBase64, ...guard };
 }
 
 /** Returns a change whose key expires by itself, in the time that its lease has left in the source. */

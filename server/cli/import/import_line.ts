@@ -73,11 +73,16 @@ export interface ExportedEntry {
   readonly expiresAtMs?: number;
 }
 
-/** Like `readImportLine`, but also describes the expiry. */
-export function readExportedEntry(line: string, nowMicros: number): ExportedEntry {
+/** Like `readImportLine`, but also describes the expiry. @param options.ignored Further fields to allow. */
+export function readExportedEntry(
+  line: string,
+  nowMicros: number,
+  options?: { readonly ignored: readonly string[] },
+): ExportedEntry {
   const fields = parseObject(line);
   for (const name of Object.keys(fields)) {
     if (name === "warning" && streamedWarningOf(line) !== undefined) continue;
+    if (options?.ignored.includes(name)) continue;
     if (!entryFields.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
   }
   const { key, keyBase64 } = fields;

@@ -5,6 +5,7 @@
  */
 import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
+import { isExportedWrite } from "./fencing_export.ts";
 import { entryFields } from "./import_line.ts";
 import { shellWord, shorten } from "../support/output.ts";
 import { isDynamoChange, unwrapDynamo } from "./dynamo_items.ts";
@@ -112,7 +113,8 @@ export function checkLayout(input: TextInput): void {
   if (found === undefined) return;
   if (isObject(value)) {
     // An unfinished entry may have its key further on.
-    const mayBeEntry = !isComplete && Object.keys(value).every((name) => entryFields.has(name));
+    const mayBeEntry = !isComplete &&
+      Object.keys(value).every((name) => entryFields.has(name) || name === "op");
     if (mayBeEntry || isEntry(value) || isDocument(value, found)) return;
   }
   const unwrap = options.unwrap !== false;
@@ -188,6 +190,7 @@ function isDynamoItem(record: unknown): boolean {
 }
 
 function isEntry(record: Fields): boolean {
+  if (isExportedWrite(record)) return true;
   return "keyBase64" in record || "valueBase64" in record || ("key" in record && "value" in record);
 }
 

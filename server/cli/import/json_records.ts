@@ -8,6 +8,7 @@ import { readExportedEntry } from "./import_line.ts";
 import { shellWord } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
 import { batchTables } from "./dynamo_items.ts";
+import { isExportedWrite, readExportedWrite } from "./fencing_export.ts";
 import { InputError, lineError } from "./input_error.ts";
 import {
   checkLayout,
@@ -172,14 +173,14 @@ function isLeased(text: string): boolean {
   return typeof lease === "string" && typeof versionstamp === "string";
 }
 
-function exportedEntry({ text, line }: RecordText): InputRecord {
-  const isIndented = text.includes("\n");
-  if (isIndented) parseObject(text);
+function exportedEntry({ text: given, line }: RecordText): InputRecord {
+  const isIndented = given.includes("\n");
+  if (isIndented) parseObject(given);
+  const text = isIndented ? compactJson(given) : given;
   try {
-    return {
-      line,
-      ...readExportedEntry(isIndented ? compactJson(text) : text, Date.now() * 1_000),
-    };
+    const fields = text.includes('"op"') ? parseObject(text) : undefined;
+    if (fields && isExportedWrite(fields)) return readExportedWrite(fields, { text, line });
+    return { line, ...readExportedEntry(text, Date.now() * 1_000) };
   } catch (cause) {
     const { message } = cause as Error;
     if (!message.startsWith("unknown field")) throw cause;

@@ -20,9 +20,9 @@ interface ConditionalWrite {
 const attemptCountMax = 5;
 
 /** Tells whether a change may replace or delete a lock. */
-export function mayConcernLock({ id, operation, isExpiry }: Change): boolean {
+export function mayConcernLock({ id, operation, mayBeLock }: Change): boolean {
   return id.startsWith(lockPrefixDefault) ||
-    (operation.op === "set" ? isLockValue(operation) : isExpiry === true);
+    (operation.op === "set" ? isLockValue(operation) : mayBeLock === true);
 }
 
 /** Applies changes to distinct keys. The result of a change is undefined if its key is a held lock. */

@@ -126,7 +126,7 @@ export class ImportPipeline {
     const { id, line, isExpired } = change;
     if (isExpired) this.#options.report.expiredCount++;
     if (this.#track(change)) {
-      return { id, line, isExpiry: true, operation: { op: "delete", keyBase64: btoa(id) } };
+      return { id, line, mayBeLock: true, operation: { op: "delete", keyBase64: btoa(id) } };
     }
     if (!isExpired) return change;
     if (this.#seen !== this.#options.seen) {

@@ -51,6 +51,8 @@ export interface LeaseTarget {
 export interface ImportDeletion {
   readonly key: string | Uint8Array;
   readonly isDeleted: true;
+  /** Set if the key may be a lock outside the default prefix. A held lock is not deleted. */
+  readonly mayBeLock?: boolean;
   readonly line?: number;
 }
 

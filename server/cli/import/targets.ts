@@ -117,7 +117,9 @@ export function previewTarget(
         if (reason !== undefined) report.fail({ line, key: keyLabel(id), reason });
         return reason === undefined;
       });
-      report.doneCount += changes.filter(({ operation }) => operation.op === "set").length;
+      const setCount = changes.filter(({ operation }) => operation.op === "set").length;
+      report.doneCount += setCount;
+      report.note("keys to delete", changes.length - setCount);
       report.note("keys to attach to their lease", changes.filter(({ lease }) => lease).length);
       for (const { id, operation } of changes.slice(0, previewCountMax - first.length)) {
         if (operation.op !== "set") continue;
