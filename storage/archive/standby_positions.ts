@@ -13,6 +13,7 @@
  */
 import { getIntactMetadata, putMetadata } from "./metadata_object.ts";
 import type { ObjectStore } from "./object_store.ts";
+import { promotionsOf } from "./promotion_records.ts";
 import { parseVersionName, versionName } from "./segment.ts";
 
 /** The name of a registration: how far a standby has replayed. */
@@ -73,17 +74,23 @@ export async function standbyPositions(store: ObjectStore): Promise<readonly Sta
   return [...newest.values()];
 }
 
-/** Reads the registrations of the standbys that are not gone. @throws {ArchiveError} */
+/** Reads the registrations of the standbys that are neither gone nor promoted. @throws {ArchiveError} */
 export async function registeredStandbys(
   store: ObjectStore,
   nowMicros: number,
 ): Promise<readonly RegisteredStandby[]> {
-  const positions = (await standbyPositions(store))
-    .filter(({ publishedAt }) => nowMicros - publishedAt < silenceMicrosMax);
-  return await Promise.all(positions.map(async (position) => {
-    const details = await getIntactMetadata<StandbyDetails>(store, nameOf(position));
-    return { ...position, protocol: details?.protocol ?? null, url: details?.url ?? null };
-  }));
+  const standbys: RegisteredStandby[] = [];
+  for (const position of await standbyPositions(store)) {
+    if (nowMicros - position.publishedAt >= silenceMicrosMax) continue;
+    const [details, promotions] = await Promise.all([
+      getIntactMetadata<StandbyDetails>(store, nameOf(position)),
+      promotionsOf(store, position.timeline),
+    ]);
+    // A promoted standby may have failed to withdraw its registration.
+    if (promotions.some(({ successorId }) => successorId === position.clusterId)) continue;
+    standbys.push({ ...position, protocol: details?.protocol ?? null, url: details?.url ?? null });
+  }
+  return standbys;
 }
 
 function nameOf({ clusterId, publishedAt, timeline, position, isHeld }: StandbyPosition): string {

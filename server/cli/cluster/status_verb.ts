@@ -28,6 +28,7 @@ import {
 } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import type { ListedStandby } from "../../routes/monitoring/overview_standbys.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
 
 interface StatusOptions extends ServerVerbOptions {
@@ -48,6 +49,7 @@ interface Overview {
   /** `reported` is absent on older versions. */
   readonly nodes?: readonly { readonly name: string; readonly reported?: boolean }[];
   readonly standby?: { readonly from: string } | null;
+  readonly standbys?: readonly ListedStandby[] | null;
 }
 
 /** Time in which another node has to answer. */
@@ -110,7 +112,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     if (error instanceof CliError) return {};
     throw error;
   });
-  const { problems, standby, cannotLose } = overview;
+  const { problems, standby, standbys, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {
     checkHealthy(overview, cluster);
@@ -119,7 +121,8 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     }
   };
   if (options.output === "json") {
-    await printJson(io, { ...status, nodes, leaders, problems: problems ?? null, cannotLose });
+    const health = { problems: problems ?? null, cannotLose, standbys };
+    await printJson(io, { ...status, nodes, leaders, ...health });
     if (options.strict === true) await checkStrictly();
     return;
   }
@@ -170,6 +173,8 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     }
     if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
   }
+  if (standbys === null) await io.write("standbys: unknown, because no node could list them\n");
+  for (const one of standbys ?? []) await io.write(`${visible(standbyText(one))}\n`);
   for (const point of cannotLose ?? []) await io.write(`${visible(failurePointText(point))}\n`);
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);
@@ -185,6 +190,13 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   }
   if (options.all === true) await printPairs(io, flatten(status));
   if (options.strict === true) await checkStrictly();
+}
+
+function standbyText({ clusterId, url, replayedUpTo, lastSeen, held }: ListedStandby): string {
+  const name = url === null ? clusterId : `${url} (${clusterId})`;
+  const progress = replayedUpTo === null ? "no data yet" : `replayed up to ${replayedUpTo}`;
+  const age = ageText(Math.max(0, Date.now() - Date.parse(lastSeen)));
+  return `standby ${name}: ${progress}${held ? ", delayed or paused" : ""}, last seen ${age} ago`;
 }
 
 /** @throws {CliError} `unhealthy` if there is a problem; `health_unknown` if one could have been missed. */

@@ -23,6 +23,7 @@ import { memberVersion, memberVersionProperties } from "../admin/member_versions
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
 import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
+import { registeredStandbySchema, standbyLister } from "./overview_standbys.ts";
 import { failurePointsSchema, toleranceOf } from "./overview_tolerance.ts";
 
 type Member = ReturnType<ClusterAdmin["members"]>[number];
@@ -125,6 +126,7 @@ export function overviewRoutes(server: RequestServer) {
     kind: "load",
     answer: (window) => series[window]?.steps ?? [],
   });
+  const listStandbys = standbyLister(context);
   return tagged("Monitoring", [
     route({
       method: "GET",
@@ -158,6 +160,10 @@ export function overviewRoutes(server: RequestServer) {
           nullable(standbySchema),
           "Set while the cluster is a read-only standby",
         ),
+        "standbys?": described(
+          nullable(listSchema(registeredStandbySchema)),
+          "Read from the archives for an admin that sets Ankylo-Timeout; null if that fails",
+        ),
         nodes: listSchema(nodeSchema),
         shards: objectSchema("ShardsOverview", {
           count: "integer",
@@ -185,14 +191,18 @@ export function overviewRoutes(server: RequestServer) {
       }),
       async handle(exchange) {
         await waitForMembers(exchange);
-        const askMs = exchange.header("ankylo-timeout") === null ? askMsMax : patientAskMsMax;
+        const isPatient = exchange.header("ankylo-timeout") !== null;
+        const askMs = isPatient ? patientAskMsMax : askMsMax;
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMs);
-        const [shards, told, view] = await Promise.all([
+        const [shards, told, view, standbys] = await Promise.all([
           context.cluster.shards({ deadlineMs }),
           figures.ask(null, deadlineMs),
           linksInTime(context, deadlineMs),
+          // The dashboard's polls must not list a bucket.
+          isPatient && exchange.caller.rights.isAll ? listStandbys(deadlineMs) : undefined,
         ]);
-        return exchange.answerObject(overviewOf(exchange, { shards, told, links: view?.links }));
+        const overview = overviewOf(exchange, { shards, told, links: view?.links });
+        return exchange.answerObject({ ...overview, standbys });
       },
     }),
     route({

@@ -34,6 +34,13 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
         match((await run(["fencing", step])).stderr, /^ankylo: refused/);
       }
       await standby(["standby", "pause"]);
+      await until(
+        run,
+        ["status"],
+        /^standby http\S+ \(\w+\): replayed up to 20.*or paused, last seen/m,
+      );
+      const { standbys } = JSON.parse((await run(["status", "-o", "json"])).stdout);
+      equal(standbys.find(({ held }: { held: boolean }) => held).url, successor.url);
       await run(["put", "lost", "9007199254740993"]);
       equal((await run(["del", "old"])).exitCode, 0);
       equal((await run(["partition", "drop", "tenant/", "acme", "--yes"])).exitCode, 0);
@@ -53,6 +60,12 @@ Deno.test("fencing shows, exports and overrides the fence of a returning primary
       match(lines[0], /9007199254740993/);
       const rest = await run(["fencing", "export", "--after", writes[0].versionstamp]);
       equal(rest.stdout.trim(), lines.slice(1).join("\n"));
+      await Deno.writeTextFile(`${folder}/lost.ndjson`, lines.join("\n"));
+      const imported = await standby(["import", `${folder}/lost.ndjson`]);
+      deepEqual([imported.exitCode, imported.stdout], [1, "imported 1 entries, deleted 1\n"]);
+      match(imported.stderr, /partition drop.*--skip-lines 3.*tenant\/acme/);
+      match((await standby(["get", "lost"])).stdout, /9007199254740993/);
+      match((await standby(["get", "old"])).stderr, /not_found/);
       match((await run(["fencing", "override"])).stdout, /overridden/);
       equal((await run(["put", "x", "1"])).exitCode, 0);
       await until(standby, ["status", "-o", "json"], /"split_brain","severity":"critical"/);
