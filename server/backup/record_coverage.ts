@@ -1,7 +1,9 @@
 /**
  * The coverage entry of a log segment, which states for which versions the segment has all idempotency records.
  *
- * It lies among the records, so an older release that consolidates segments drops it together with them.
+ * A standby combines the entries to decide whether clients may retry across a switchover (`record_import.ts`).
+ *
+ * The entry is stored among the records, so an older release that consolidates segments drops it together with them.
  *
  * @module
  */
@@ -11,11 +13,11 @@ import type { RetryScope } from "../../sharding/backup/mod.ts";
 /** All records above `from` are present, up to the version of the entry. */
 export interface RecordCoverage {
   readonly from: number;
-  /** That of the archived cluster, if known. */
+  /** The retry scope of the archived cluster, if known. */
   readonly scope?: RetryScope;
 }
 
-/** In archives: never change. It is shorter than the key of any record. */
+/** The entry's key, which is shorter than that of any record. In archives: never change. */
 export const coverageKey: string = requestSpace;
 
 export function encodeCoverage({ from, scope }: RecordCoverage): Uint8Array {

@@ -255,7 +255,8 @@ export const commandGroups: Readonly<Record<string, Commands>> = {
     "promote-standby": {
       description:
         "promote a standby cluster so that it accepts writes. Refuses if archived writes would be " +
-        "lost, or the archive cannot be read. Stop the primary cluster first",
+        "lost, or the archive cannot be read. It fences the old primary, and continues its backups. " +
+        "Stop the primary cluster first",
       load: async () => (await import("./backup/promote_standby_verb.ts")).definePromoteStandby,
     },
     "give-up": {

@@ -244,7 +244,9 @@ export async function openParts(
     importSizeBytes: pieceSizeBytes,
     open: config.openArchive,
     follow: config.follow,
-    announce: (parent) => fencing.succession.announce(parent),
+    archives,
+    readiness,
+    succession: fencing.succession,
   });
   opened.defer(() => {
     if (standby !== undefined) stopping.push(standby.stop());
@@ -301,11 +303,8 @@ function warnOfIgnoredSettings(
   const settings = [
     ["role", cluster?.introduction().role, (memberOfId(state, identity.nodeId) ?? identity).role],
     ["replicas", replicaCount, state.shards?.replicaCount ?? state.replicaCount],
-    [
-      "follow",
-      follow?.url,
-      hasChangedRole ? undefined : standby?.isActive === false ? "none" : followed?.from,
-    ],
+    // A standby may take another URL: see `archive_move.ts`.
+    ["follow", follow?.url, !hasChangedRole && standby?.isActive === false ? "none" : undefined],
     // A longer delay takes effect: see `startup_delay.ts`.
     ["delay", follow && Math.min(follow.delayMs, followed?.delayMs ?? 0), followed?.delayMs],
   ] as const;

@@ -148,6 +148,7 @@ export const replicationExamples: Examples = {
       replayedUpTo: standby.time,
       time: standby.time,
       archivedUpTo: standby.time,
+      effects: [`the promoted cluster archives to ${standby.from}`],
       leftBehind: [],
       warnings: [],
       notes: [],

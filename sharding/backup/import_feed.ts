@@ -1,15 +1,15 @@
 /**
- * Brings the writes of an archive into one shard: by the command `import`, one after the other.
+ * Batches replayed writes into `import` commands for one shard.
  *
- * While one is on its way, the next one fills. An import whose answer was lost is sent again under its number, and
- * counts once.
+ * One command is in flight while the next batch fills. Commands are numbered, so one whose response was lost can be
+ * sent again, and the shard applies it once.
  *
  * @module
  */
 import { type Clock, invariant } from "../../storage/env/mod.ts";
 import type { Catalog } from "../../storage/mod.ts";
 import { ShardError, type ShardErrorCode } from "../shard/model/errors.ts";
-import { encodeCommand, type ImportCommand } from "../shard/commands/command.ts";
+import { type Command, encodeCommand, type ImportCommand } from "../shard/commands/command.ts";
 import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { noKeys } from "../shard/commands/footprint.ts";
@@ -22,11 +22,11 @@ export interface ImportFeedConfig {
   readonly clock: Clock;
   /** The size at which an import is sent. It must leave space in a log entry for one more write. */
   readonly importSizeBytes?: number;
-  /** Larger than that of all workers before. */
+  /** A fencing token: the shard refuses imports with a lower one than it has seen. */
   readonly worker: number;
-  /** Aborted when another node is to do the work. */
+  /** Aborted when this node is no longer the worker. */
   readonly signal: AbortSignal;
-  /** Called after each attempt, with the reason why it has to be repeated; undefined if it was taken. */
+  /** Called after each attempt, with the reason why it has to be repeated; undefined if it has succeeded. */
   onAttempt(failure: string | undefined): void;
 }
 
@@ -39,13 +39,14 @@ export interface StepSpan {
 }
 
 const importSizeBytesDefault = 524_288;
+/** The encoding overhead of a write. */
 const writeSizeBytes = 32;
 /** The weight of a write in each of its indexes. It bounds the entries of one import, as `load.ts` does for others. */
 const indexedSizeBytes = 512;
 const importMsMax = 5_000;
-const againMs = 50;
-/** With these, the next attempt may do better. */
-const passingCodes: ReadonlySet<ShardErrorCode> = new Set<ShardErrorCode>([
+const retryMs = 50;
+/** The errors after which an import is retried. */
+const transientCodes: ReadonlySet<ShardErrorCode> = new Set<ShardErrorCode>([
   "no_leader",
   "overloaded",
   "contended",
@@ -55,11 +56,21 @@ const passingCodes: ReadonlySet<ShardErrorCode> = new Set<ShardErrorCode>([
   "repairing",
 ]);
 
+/** Wraps an idempotent command of the replay for a shard's leader. No client writes meanwhile, so it locks no keys. */
+export function replayOffer(command: Command): Parameters<Leader["runStep"]>[0] {
+  return {
+    encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+    touched: { reads: noKeys, writes: noKeys },
+    probe: () => {},
+    isRemembered: true,
+  };
+}
+
 /** Sends imports to one shard. */
 export class ImportFeed {
   readonly #config: ImportFeedConfig;
   #span: StepSpan = { from: 0, to: 0 };
-  #count = 0;
+  #sentCount = 0;
   #writes: ImportedWrite[] = [];
   #sizeBytes = 0;
   #sending: Promise<void> = Promise.resolve();
@@ -68,7 +79,7 @@ export class ImportFeed {
     this.#config = config;
   }
 
-  /** Begins a step. What is left of another one is given up. */
+  /** Begins a step, and discards any writes that were not sent. */
   begin(span: StepSpan): void {
     this.#span = span;
     this.#writes = [];
@@ -76,10 +87,10 @@ export class ImportFeed {
   }
 
   /**
-   * Adds a write: those of a key in the order of their versions. Returns a promise if the caller has to wait.
+   * Adds a write. A key's writes must come oldest first. Returns a promise to wait for if the batch is full.
    *
    * @param indexCount The number of indexes that the shard has to update for it.
-   * @throws {ShardError} As `end` does (rejected).
+   * @throws {ShardError} Like `end`, through the promise.
    */
   add(write: ImportedWrite, indexCount: number = 0): Promise<void> | undefined {
     this.#writes.push(write);
@@ -90,23 +101,23 @@ export class ImportFeed {
   }
 
   /**
-   * Sends what is left, and resolves once all of it is applied.
+   * Sends the last batch with an end marker, and resolves once all batches are applied.
    *
-   * @throws {ShardError} `standby` if the shard does not take it: it has keys of clients, or another worker.
+   * @throws {ShardError} `standby` if the shard refuses, because a client has written to it or it has a newer worker.
    */
   async end(end: ImportEnd, catalog?: Catalog): Promise<void> {
     await this.#send(end, catalog);
     await this.#sending;
   }
 
-  /** Sends what there is once the import before it is applied. */
+  /** Sends the current batch as soon as the previous one is applied. */
   async #send(end: ImportEnd, catalog?: Catalog): Promise<void> {
     await this.#sending;
     const { worker } = this.#config;
     const command: ImportCommand = {
       kind: "import",
       worker,
-      number: ++this.#count,
+      number: ++this.#sentCount,
       ...this.#span,
       end,
       catalog,
@@ -115,7 +126,7 @@ export class ImportFeed {
     this.#writes = [];
     this.#sizeBytes = 0;
     this.#sending = this.#import(command);
-    // Whoever sends next hears of the failure.
+    // The next `#send` or `end` throws the failure.
     this.#sending.catch(() => {});
   }
 
@@ -126,31 +137,25 @@ export class ImportFeed {
       const failure = await this.#attempt(command);
       this.#config.onAttempt(failure);
       if (failure === undefined) return;
-      await pause(againMs, { clock, signal });
+      await pause(retryMs, { clock, signal });
     }
   }
 
-  /** Returns the reason if another attempt may do better. */
+  /** Returns undefined on success, and the reason after a transient failure. */
   async #attempt(command: ImportCommand): Promise<string | undefined> {
     const { leader, clock } = this.#config;
-    const offer = {
-      encode: (out: Parameters<typeof encodeCommand>[0]) =>
-        encodeCommand(out, command, { valueSizeBytesMax: 0 }),
-      touched: { reads: noKeys, writes: noKeys },
-      probe: () => {},
-      isRemembered: true,
-    };
+    const offer = replayOffer(command);
     try {
       const result = await leader.runStep(offer, { deadlineMs: clock.monotonicMs() + importMsMax });
       if (result.outcome === "blocked") return "its versions are ahead of the local clock";
       if (result.outcome === "committed") return undefined;
       invariant(
         result.outcome === "condition_failed",
-        () => `An import comes to ${result.outcome}`,
+        () => `Unexpected outcome of an import: ${result.outcome}`,
       );
     } catch (error) {
       const failure = toShardError(error);
-      if (failure instanceof ShardError && passingCodes.has(failure.code)) return failure.message;
+      if (failure instanceof ShardError && transientCodes.has(failure.code)) return failure.message;
       throw failure;
     }
     throw new ShardError(

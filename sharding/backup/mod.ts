@@ -61,6 +61,7 @@ export {
   startingStandby,
 } from "../cluster/state/cluster_role.ts";
 export {
+  endText,
   endWarningsOf,
   type FollowRequest,
   type NewTimeline,
@@ -186,15 +187,13 @@ export type { CommandResult } from "../shard/model/command_result.ts";
 export type VersionOracle = Pick<VersionGiver, "draw">;
 
 export { type FollowingShard, shardCallMsMax, type StandbyShard } from "./following_shard.ts";
-export { type Following, isFollowing } from "../shard/commands/following.ts";
+export { isFollowing } from "../shard/commands/following.ts";
 export { importedName, type ImportedWrite, type ImportEnd } from "../shard/commands/import.ts";
-export { ImportFeed, type StepSpan } from "./import_feed.ts";
+export { ImportFeed, replayOffer, type StepSpan } from "./import_feed.ts";
 export { ReplayedChanges } from "./replayed_changes.ts";
 export type { EntryBatch, ReplayedData } from "./replayed_data.ts";
 export { claimWrites, StandbyIndexes } from "./standby_indexes.ts";
 export { type PartitionKeyRule, ShardMap } from "../shard/model/shard_map.ts";
-export { type Command, encodeCommand } from "../shard/commands/command.ts";
-export { noKeys } from "../shard/commands/footprint.ts";
 export type { RetentionTerm } from "../shard/model/retention_rules.ts";
 
 // The catalog: indexes, partition rules and links as of a recovery target.

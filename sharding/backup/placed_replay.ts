@@ -1,5 +1,6 @@
 /**
- * The replay worker's access to placed shards, which a former primary keeps as a standby.
+ * The replay worker's access to placed shards, which a former primary keeps as a standby. A placed
+ * shard has replicas on only some nodes, so the worker's node may have none.
  *
  * Imports go to the leaders like any command. Each read goes to a replica, which first applies all that its leader
  * has committed. The calls belong to peer protocol 17, without which no primary becomes a standby.
@@ -28,15 +29,15 @@ type ReplicaState = Pick<Replica, "appliedIndex" | "following" | "abandoned" | "
 const batchKeyCount = 512;
 const shardKeyCountMin = 16;
 
-const stateKind = currentKind("replay_state", (_: null, { shard }): ReplicaState => {
+const stateKind = linearizableCall("replay_state", (_: null, { shard }): ReplicaState => {
   const { appliedIndex, following, abandoned, horizons } = shard.replica;
   return { appliedIndex, following, abandoned, horizons };
 });
-const entryKind = currentKind(
+const entryKind = linearizableCall(
   "replay_entry",
   (request: EntryRequest, { shard }) => readEntry(shard.replica, request),
 );
-const batchKind = currentKind(
+const batchKind = linearizableCall(
   "replay_batch",
   (request: BatchRequest & { readonly countMax: number }, { shard, clock }) =>
     readBatch(shard.replica.store, request, { clock, countMax: request.countMax }),
@@ -62,15 +63,16 @@ export class PlacedReplay implements ReplayedData {
   }
 
   get(request: EntryRequest): ReturnType<ReplayedData["get"]> {
-    return this.#ask(this.#placed.reads.shardOf(request.key), entryKind, request);
+    return this.#callReplica(this.#placed.reads.shardOf(request.key), entryKind, request);
   }
 
   async batch(request: BatchRequest): Promise<EntryBatch> {
     const { shards } = this.#placed;
     const countMax = Math.max(shardKeyCountMin, Math.ceil(batchKeyCount / shards.length));
     const parts = await Promise.all(
-      shards.map((shard) => this.#ask(shard, batchKind, { ...request, countMax })),
+      shards.map((shard) => this.#callReplica(shard, batchKind, { ...request, countMax })),
     );
+    // The merged batch is complete only up to the earliest key at which a shard has stopped.
     const nextKey = parts.flatMap((part) => part.nextKey ?? []).sort().at(0);
     const entries = parts.flatMap((part) => part.entries)
       .filter(({ key }) => nextKey === undefined || key < nextKey)
@@ -78,7 +80,7 @@ export class PlacedReplay implements ReplayedData {
     return { entries, nextKey };
   }
 
-  #ask<Request, Response>(
+  #callReplica<Request, Response>(
     shard: PlacedShard,
     kind: HolderKind<Request, Response>,
     request: Request,
@@ -87,11 +89,12 @@ export class PlacedReplay implements ReplayedData {
     return this.#placed.reads.retry(options, () => shard.ask(kind, request, options));
   }
 
+  /** Creates a view with the local replica's state, or with the state that `catchUp` has fetched if that is newer. */
   #addView(shard: PlacedShard): StandbyShard {
     const { holds } = this.#placed;
     const { abandoned, horizons } = shard;
     let fetched: ReplicaState = { appliedIndex: 0, following: undefined, abandoned, horizons };
-    // Only the first shard draws versions, and the worker leads it.
+    // This is called only on the first shard, which is local unless it has just moved.
     const drawAbove = (): never => {
       throw resharding();
     };
@@ -114,8 +117,8 @@ export class PlacedReplay implements ReplayedData {
   }
 }
 
-/** Returns a call that sees all committed imports. */
-function currentKind<Request, Response>(
+/** Defines a call to a replica, which applies all committed imports before it reads. */
+function linearizableCall<Request, Response>(
   name: string,
   read: HolderKind<Request, Response>["answer"],
 ): HolderKind<Request, Response> {

@@ -37,6 +37,7 @@ export interface ReplayedChangesConfig {
 /** Consecutive changes of one commit. */
 interface CommitPart {
   readonly version: number;
+  /** Counts the parts of the commit, from 0. */
   readonly number: number;
   readonly changes: Change[];
   sizeBytes: number;
@@ -48,6 +49,7 @@ interface CommitPart {
  */
 const partSizeBytes = 262_144;
 const prefixLength = changeTreeKey(0).length;
+/** The sorter's value for each `ChangeKind`. Its key is the change's version followed by the changed key. */
 const kindBytes: readonly Uint8Array[] = Object.values(ChangeKind).map((kind) =>
   Uint8Array.of(kind)
 );
@@ -59,6 +61,7 @@ export class ReplayedChanges implements Disposable {
   readonly #builder = new ChangeRecordBuilder((_key, _version, bytes) =>
     this.#built = bytes.slice()
   );
+  /** The record that the builder has flushed last. */
   #built: Uint8Array = new Uint8Array(0);
 
   constructor(config: ReplayedChangesConfig) {
@@ -68,6 +71,7 @@ export class ReplayedChanges implements Disposable {
 
   /** Notes a write, in any order. Returns a promise if the caller has to wait. */
   add({ key, entry, version, kind }: ImportedWrite): Promise<void> | undefined {
+    // Only user keys and the entries of links have change records.
     if (entry !== undefined && entry[0] !== linkSpace) return undefined;
     const ofKey = kind === EntryKind.value ? ChangeKind.set : ChangeKind.delete;
     const value = kindBytes[entry === undefined ? ofKey : ChangeKind.link];
@@ -96,6 +100,7 @@ export class ReplayedChanges implements Disposable {
     this.#sorter.remove();
   }
 
+  /** Yields the changes by version, from memory or from the runs that the sorter has spilled to disk. */
   async *#sorted(): AsyncGenerator<SortedEntry, void, undefined> {
     if (!this.#sorter.hasSpilled) return yield* this.#sorter.takeBuffered();
     const { scratch, clock } = this.#config;
@@ -108,6 +113,7 @@ export class ReplayedChanges implements Disposable {
     }
   }
 
+  /** Yields one record for each shard that has a key in the part. */
   *#recordsOf({ version, number, changes }: CommitPart): Generator<ImportedWrite, void, undefined> {
     const entry = changeTreeKey(version) + (number === 0 ? "" : versionCharacters(number));
     const builder = this.#builder;

@@ -1,5 +1,7 @@
 /**
- * The replay worker's reads of what the shards already have. `placed_replay.ts` implements them for placed shards.
+ * The replay worker's reads of what the shards already have: to build indexes, to find the keys that were deleted
+ * during a gap, and to track idempotency records. They address _tree keys_, the keys of the LSM tree, which include
+ * internal entries. This file reads local replicas, and `placed_replay.ts` those of other nodes.
  *
  * @module
  */
@@ -65,7 +67,7 @@ export async function readEntry(
 ): Promise<StoreValue | undefined> {
   return await readWithoutBlocking(() => {
     const { store, following } = replica;
-    // A repair may install an older Raft snapshot.
+    // The repair of a corrupt replica may have installed an older Raft snapshot, which lacks the version.
     if ((following?.position ?? 0) < version) {
       throw new ShardError("repairing", "Cannot replay: a shard is catching up");
     }

@@ -2,6 +2,9 @@
  * The index work of a standby that a single shard cannot do while it applies an import: backfills, and the claims of
  * unique indexes, which belong to other shards than their keys.
  *
+ * A _claim_ is an entry that names the key which holds a unique value. Replay only adds claims, so one becomes stale
+ * when its key changes. An hourly _sweep_ removes those.
+ *
  * The primary has enforced uniqueness, so the newest write that holds a value owns its claim. Claims therefore need no
  * transactions, and may arrive in any order.
  *
@@ -83,7 +86,7 @@ export class StandbyIndexes {
     return this.#config.catalogs().flatMap(unbuiltIndexes);
   }
 
-  /** True if stale claims are to be removed. A backfill at the same version could not take them again. */
+  /** True if a sweep is due. It waits for backfills, which could not rewrite a claim that it deleted at the same version. */
   get isSweepDue(): boolean {
     return this.#config.clock.monotonicMs() >= this.#sweepAtMs && this.unbuilt.length === 0;
   }
@@ -142,6 +145,7 @@ export class StandbyIndexes {
     return found.nextKey;
   }
 
+  /** Adds a key's claims and index entries. A duplicate or oversized unique value sets `clash`, which fails the index. */
   async #indexKey(
     batch: Backfill,
     { key, envelope }: { readonly key: string; readonly envelope: Uint8Array },
@@ -161,6 +165,7 @@ export class StandbyIndexes {
       owners.set(name, key);
       await add(claimWrite(name, { key, version }));
     }
+    // A key with too many entries may already be represented by one marker instead: see `collapse.ts`.
     const treeKey = collapseMarkerOf(index, { key, envelope });
     if (treeKey !== undefined && isCollapseMarker(await data.get({ key, treeKey, version }))) {
       return;
@@ -180,6 +185,7 @@ export class StandbyIndexes {
     return owner !== undefined && await this.#holds(owner, { name, version }) ? owner : undefined;
   }
 
+  /** Tells whether a key's value still has the unique value of a claim. */
   async #holds(
     key: string,
     { name, version }: { readonly name: string; readonly version: number },

@@ -24,7 +24,7 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "a watch that resumes on the successor skips the replayed commits",
-    find: "await replayed?.add(write);",
+    find: "if (write.version > cut) await changes?.add(write);",
     replace: "",
     tests: continuity,
   },
@@ -101,15 +101,16 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "keys that were deleted in a gap stay in a standby",
-    find: "for await (const key of own?.before(treeKey) ?? []) await bury(key);",
-    replace: "for await (const _ of own?.before(treeKey) ?? []);",
+    file: "server/backup/standby/step_writes.ts",
+    find: "await add({ ...importedName(key), ...tombstone, version: first.to });",
+    replace: "",
   },
   {
     ...follower,
     name: "a promoted cluster begins below the versions that the old one has given",
     file: "server/backup/standby/shard_release.ts",
-    find: "const to = firstVersionAfter(newest, now) - 1;",
-    replace: "const to = now;",
+    find: "const last = firstVersionAfter(newest, now) - 1;",
+    replace: "const last = now;",
   },
   {
     name: "a node that has not heard of a promotion goes on showing the data of before",
@@ -122,8 +123,8 @@ export const standbyBugs: readonly PlantedBug[] = [
     ...follower,
     name: "a promotion that a new worker meets is taken for keys of clients",
     file: "server/backup/standby/shard_release.ts",
-    find: "span: span ?? emptySpan,",
-    replace: "span: emptySpan,",
+    find: "if (following !== undefined || abandoned === undefined) continue;",
+    replace: "continue;",
   },
   {
     ...follower,
@@ -135,9 +136,9 @@ export const standbyBugs: readonly PlantedBug[] = [
   },
   {
     name: "a repeated step leaves holes in the history",
-    file: "server/backup/standby/archive_follower.ts",
-    find: "isBegun: target > position",
-    replace: "isBegun: false",
+    file: "server/backup/standby/replay_steps.ts",
+    find: "isRepeated: target > position",
+    replace: "isRepeated: false",
     tests: ["tests/server/backup/standby/archive_follower_test.ts"],
   },
   {

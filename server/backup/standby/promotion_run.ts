@@ -1,189 +1,180 @@
 /**
- * The worker's part in a promotion: it replays up to the target, checks the archive again, and decides.
+ * The worker's part in a promotion: it replays up to the target, checks the archive a second time, and decides.
  *
- * A promotion with a record in the replicated state (`standby_control.ts`) is refused if this check finds a loss that
- * was not forced. One without a record comes from a switchover, or from a cluster with an older member. It cannot be
- * refused any more, so it reports the loss.
+ * A failover has a `Promotion` in the stored state. The worker refuses it if the check finds a loss that was not
+ * forced, and stores its decision before any shard is released. A switchover has no such entry, and neither has a
+ * failover while a member is below peer protocol 16. Those cannot be refused any more, so a loss is only reported.
  *
  * @module
  */
-import { type Clock, errorText } from "../../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore, pendingBase, versionMax } from "../../../storage/mod.ts";
+import { errorText } from "../../../storage/env/mod.ts";
+import {
+  ArchiveError,
+  planRoute,
+  selectPendingLogs,
+  versionMax,
+  withPendingLog,
+} from "../../../storage/mod.ts";
 import {
   defaultTarget,
   pause,
-  type Promotion,
-  type PromotionDecision,
   type ReplayTarget,
   ShardError,
   type StandbyState,
 } from "../../../sharding/backup/mod.ts";
-import {
-  type Assessment,
-  lostWrites,
-  refusalOf,
-  type ReplayPosition,
-  stillWritingWarning,
-} from "./promotion_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { laterEnd, timelineEnd, type TimelinePosition } from "./timeline_end.ts";
+import { assessPromotion, lostWrites, refusalOf } from "./promotion_check.ts";
+import type { ReplayContext } from "./replay_context.ts";
+import type { ReplaySteps } from "./replay_steps.ts";
+import type { ReplayPosition } from "./shard_imports.ts";
+import { timelineEnd } from "./timeline_end.ts";
 
-/** What a promotion needs from the worker's node. */
-export interface PromotionContext {
-  /** Tells whether the promotion is that of a switchover: the standby has the primary's last commit. */
-  isSwitchover(): boolean;
-  /** Returns true if a pending log continues the timeline. The next worker reads it. @throws {ArchiveError} */
-  selectPendingLog(place: { readonly position: number; readonly to: number }): Promise<boolean>;
-  assess(place: ReplayPosition, target: ReplayTarget): Promise<Assessment>;
-  /** Commits a decision, and waits until this node has applied it. */
-  decide(number: number, decision: PromotionDecision): Promise<void>;
-  /** Returns to the timeline after a refused promotion, and waits until this node has applied that. */
-  forgetPendingLog(number: number): Promise<void>;
-  /** Takes what a promotion without a record leaves behind. */
-  report(leftBehind: readonly string[]): void;
-}
-
-/** Dependencies of a {@linkcode PromotionRun}. */
-export interface PromotionRunConfig extends PromotionContext {
-  readonly store: ObjectStore;
-  readonly clock: Clock;
-  readonly signal: AbortSignal;
-  /** Replays one step up to a version at most. Returns false if the archive has none. */
-  advance(place: ReplayPosition, to: number): Promise<boolean>;
-}
+/** What the worker does next: release the shards, or read the state again. */
+type NextAction = "release" | "continue";
 
 const retryMs = 1_000;
 /** Consecutive failures after which the replay ends where it is. */
 const failureCountMax = 3;
 /** A primary that keeps writing cannot prolong the promotion beyond this many checks. */
-const roundCountMax = 3;
+const checkCountMax = 3;
 
-/** One promotion, as one worker carries it out. */
+/** One promotion, within one attempt of the worker. */
 export class PromotionRun {
-  readonly #config: PromotionRunConfig;
-  /** The version that the current round replays to. */
-  #end: number | undefined;
+  /** The number of the stored `Promotion`, if there is one. */
+  readonly number: number | undefined;
+  /** What a promotion without a stored entry leaves behind. */
+  unstoredLosses: readonly string[] = [];
+  readonly #context: ReplayContext;
+  readonly #steps: ReplaySteps;
+  /** The end of the timeline, as of the start or the last check. */
+  #archiveEnd: number | undefined;
   #failureCount = 0;
-  #roundCount = 0;
+  #checkCount = 0;
 
-  constructor(config: PromotionRunConfig) {
-    this.#config = config;
+  constructor(context: ReplayContext, steps: ReplaySteps, number: number | undefined) {
+    this.#context = context;
+    this.#steps = steps;
+    this.number = number;
   }
 
-  /** Takes the next step. Returns true once the shards are to be released. Otherwise the state must be read again. */
-  async step(standby: StandbyState, place: ReplayPosition): Promise<boolean> {
-    const { promotion } = standby;
-    if (promotion?.leftBehind !== undefined) {
-      if (place.position === place.target) return true;
-      // The confirmation of the previous worker has arrived after this one began a step.
-      if (await this.#config.advance(place, place.target)) return false;
+  /** Replays one step, or decides once there is nothing left to replay. */
+  async step(standby: StandbyState, replayed: ReplayPosition): Promise<NextAction> {
+    const { promotion, isSwitchover } = standby;
+    const isConfirmed = promotion?.leftBehind !== undefined;
+    // A switchover requests the promotion only after the standby has replayed the primary's last commit.
+    if ((isConfirmed || isSwitchover) && isConsistent(replayed)) return "release";
+    if (isConfirmed) {
+      // The previous worker's confirmation has arrived after this one began a step.
+      if (await this.#steps.advance(standby, { replayed, limit: 0 })) return "continue";
       throw new ArchiveError("not_covered", "The archive lacks the end of an interrupted step");
     }
-    // The last commit is here, and writes are paused.
-    const isComplete = place.position > 0 && place.position === place.target;
-    if (isComplete && this.#config.isSwitchover()) return true;
-    const target = promotion?.target ?? defaultTarget(standby);
-    let failure: string | undefined;
+    let hasAdvanced: boolean;
     try {
-      if (await this.#replay(standby, { place, target })) {
-        this.#failureCount = 0;
-        return false;
-      }
+      hasAdvanced = await this.#replay(standby, replayed);
     } catch (error) {
       // An election says nothing about the archive, and must not cut a forced promotion short.
-      const isTransient = error instanceof ShardError && error.code !== "upgrading";
-      const isTolerated = error instanceof ArchiveError ||
-        (promotion !== undefined && !isTransient);
-      if (!isTolerated || this.#config.signal.aborted) throw error;
-      // The failure may pass, and the last writes are at stake.
-      if (++this.#failureCount < failureCountMax) {
-        await pause(retryMs, this.#config);
-        return false;
+      const isElection = error instanceof ShardError && error.code !== "upgrading";
+      const mayGiveUp = error instanceof ArchiveError || (promotion !== undefined && !isElection);
+      if (!mayGiveUp || this.#context.signal.aborted) throw error;
+      if (++this.#failureCount >= failureCountMax) {
+        return await this.#decide(standby, replayed, errorText(error));
       }
-      failure = errorText(error);
+      await pause(retryMs, this.#context);
+      return "continue";
     }
-    return await this.#conclude(standby, { place, target, failure });
+    if (!hasAdvanced) return await this.#decide(standby, replayed);
+    this.#failureCount = 0;
+    return "continue";
   }
 
-  /** Returns false if there is nothing more to replay. */
-  async #replay(
-    { past, promotion }: StandbyState,
-    { place, target }: { readonly place: ReplayPosition; readonly target: ReplayTarget },
-  ): Promise<boolean> {
-    const { store, clock, advance, selectPendingLog } = this.#config;
-    const { position } = place;
-    let goal = typeof target === "number" ? target : place.target;
-    // The replay's own calls have no time limit, so this also finds an archive that does not respond.
-    if (target === "latest" || position < goal) {
-      this.#end ??= (await timelineEnd(withCallTimeout(store, clock), { past, position })).end;
+  /** Replays a step or selects a pending log. Returns false if there is neither. */
+  async #replay(standby: StandbyState, replayed: ReplayPosition): Promise<boolean> {
+    const { store, clock, source: { past } } = this.#context;
+    const { position } = replayed;
+    const target = targetOf(standby);
+    const limit = typeof target === "number"
+      ? target
+      : { latest: versionMax, current: replayed.target }[target];
+    // Downloads have no time limit, so this call also detects an archive that does not respond.
+    if (position < limit) {
+      this.#archiveEnd ??= await timelineEnd(withCallTimeout(store, clock), { past, position });
     }
-    if (target === "latest") goal = Math.max(goal, this.#end ?? 0, promotion?.reaches ?? 0);
-    const to = target === "latest" ? versionMax : goal;
-    const isWhole = position > 0 && position === place.target;
-    if ((position < goal || !isWhole) && await advance(place, to)) return true;
-    return isWhole && position < to && await selectPendingLog({ position, to });
+    const goal = target === "latest" ? this.#expectedVersion(standby) : limit;
+    const isDue = position < goal || !isConsistent(replayed);
+    if (isDue && await this.#steps.advance(standby, { replayed, limit })) return true;
+    return isConsistent(replayed) && await this.#selectPendingLog({ from: position, to: limit });
   }
 
-  async #conclude(
-    { promotion }: StandbyState,
-    { place, target, failure }: {
-      readonly place: ReplayPosition;
-      readonly target: ReplayTarget;
-      readonly failure: string | undefined;
-    },
-  ): Promise<boolean> {
-    const { assess, decide, report } = this.#config;
-    const { position } = place;
-    if (promotion === undefined && (position === 0 || position < place.target)) {
+  /** Selects the pending log that continues the data, if there is one. The worker's next attempt reads it. */
+  async #selectPendingLog({ from, to }: { from: number; to: number }): Promise<boolean> {
+    const { node, archive, clock, signal, source: { past, pendingLog, until } } = this.#context;
+    if (to <= from || pendingLog !== undefined || until !== undefined) return false;
+    // A member that is down does not prevent this, because writes would be lost. An older one must then be upgraded.
+    if (!node.features.isAvailable("configurationImport")) return false;
+    const store = withCallTimeout(archive, clock);
+    const { selected } = await selectPendingLogs(store, { timeline: past });
+    // Beyond the log's base, the standby may have replayed the writes of a clone.
+    const log = selected.find(({ base }) => from <= base && base < to);
+    if (log === undefined) return false;
+    const request = { store: withPendingLog(store, log), folder: `${past}/`, from, to };
+    const isBehindGap = (await planRoute(request)).reached <= log.base;
+    if (isBehindGap) return false;
+    await node.commit({ kind: "import", pendingLog: log.name }, signal);
+    return true;
+  }
+
+  /** Checks the archive again, and confirms or refuses the promotion. @param failure Why the replay gave up. */
+  async #decide(
+    standby: StandbyState,
+    replayed: ReplayPosition,
+    failure?: string,
+  ): Promise<NextAction> {
+    const { node, archive: store, scratch, clock, signal } = this.#context;
+    const { promotion } = standby;
+    const { position } = replayed;
+    if (promotion === undefined && !isConsistent(replayed)) {
       throw new ArchiveError("not_covered", failure ?? "The archive has no data to promote with");
     }
-    const { reaches, skipped, losses: found } = await assess(place, target);
+    const target = targetOf(standby);
+    const readsPendingLog = node.features.isAvailable("configurationImport");
+    const request = { store, scratch, clock, standby, replayed, target, readsPendingLog };
+    const { reaches, skipped, losses: found } = await assessPromotion(request);
     const hasGrown = target === "latest" && failure === undefined && reaches > position;
-    if (hasGrown && ++this.#roundCount < roundCountMax) {
-      this.#end = Math.max(this.#end ?? 0, reaches);
-      return false;
+    if (hasGrown && ++this.#checkCount < checkCountMax) {
+      this.#archiveEnd = Math.max(this.#archiveEnd ?? 0, reaches);
+      return "continue";
     }
+    // The check reports only what it cannot reach. The replay may also have missed something that was reachable.
+    const expected = Math.max(this.#expectedVersion(standby), failure === undefined ? 0 : reaches);
     const losses = [...found];
-    const expected = Math.max(promotion?.reaches ?? 0, target === "latest" ? this.#end ?? 0 : 0);
-    // What the check can read beyond the expected end has only just arrived, unless the replay failed.
-    const missed = Math.max(expected, failure === undefined ? 0 : reaches);
-    if (position < missed && (losses.length === 0 || reaches > position)) {
+    if (position < expected && (found.length === 0 || reaches > position)) {
       const cause = failure ?? "they could not be read from the archive";
-      losses.unshift(lostWrites({ from: position, to: missed }, cause));
+      losses.unshift(lostWrites({ from: position, to: expected }, cause));
     }
     const leftBehind = [...losses.map(({ reason }) => reason), ...skipped];
     if (promotion === undefined) {
-      report(leftBehind);
-      return true;
+      this.unstoredLosses = leftBehind;
+      return "release";
     }
-    const refusal = refusalOf({ reaches: position, losses }, { ...promotion, place });
-    await decide(promotion.number, refusal === undefined ? { leftBehind } : { refusal });
-    return false;
+    const refusal = refusalOf({ reaches: position, losses }, { ...promotion, replayed });
+    const decision = refusal === undefined ? { leftBehind } : { refusal };
+    const change = { step: "decide", number: promotion.number, decision } as const;
+    await node.commit({ kind: "standby_control", change }, signal);
+    return "continue";
+  }
+
+  /** Returns the version that the replay should reach, according to the checks so far. */
+  #expectedVersion(standby: StandbyState): number {
+    const end = targetOf(standby) === "latest" ? this.#archiveEnd : undefined;
+    return Math.max(standby.promotion?.reaches ?? 0, end ?? 0);
   }
 }
 
-/** Tells whether a standby has selected a pending log, and replayed nothing of it. */
-export function hasUnusedPendingLog(
-  { pendingLog, until }: StandbyState,
-  { target }: ReplayPosition,
-): boolean {
-  return until === undefined && pendingLog !== undefined && target <= pendingBase(pendingLog);
+function targetOf(standby: StandbyState): ReplayTarget {
+  return standby.promotion?.target ?? defaultTarget(standby);
 }
 
-/** Returns what a promotion has left behind, including writes that were archived after its last check. */
-export async function finalReport(
-  store: ObjectStore,
-  { promotion, leftBehind, ...timeline }: TimelinePosition & {
-    readonly promotion: Promotion | undefined;
-    /** Of a promotion without a record. */
-    readonly leftBehind: readonly string[];
-  },
-): Promise<{ readonly lost: readonly string[]; readonly warnings: readonly string[] }> {
-  if (promotion === undefined) return { lost: leftBehind, warnings: [] };
-  const { target, leftBehind: lost = [], warnings } = promotion;
-  if (promotion.isRehearsal) return { lost, warnings };
-  const to = target === "latest" && lost.length === 0 ? await laterEnd(store, timeline) : undefined;
-  if (to === undefined) return { lost, warnings };
-  const late = lostWrites({ from: timeline.position, to }, "they arrived during the promotion");
-  return { lost: [late.reason], warnings: [...new Set([...warnings, stillWritingWarning])] };
+/** Tells whether the shards have data, and no part of an interrupted step. */
+function isConsistent({ position, target }: ReplayPosition): boolean {
+  return position > 0 && position === target;
 }

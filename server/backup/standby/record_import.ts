@@ -1,36 +1,32 @@
 /**
  * Imports the idempotency records of an archive, and chooses the retry scope at a promotion.
  *
+ * A record holds the result of a write for ten minutes, so that a retry does not apply the write again. A missing
+ * record proves that a write was not applied only if the standby has all records of that period. In that case a
+ * switchover keeps the primary's _retry scope_. Any other promotion begins a new one, which refuses such retries.
+ *
  * Each step also writes a marker at its last version, which says from where on the standby has all records. The marker
  * is stored as a record, so it is replicated with the step and expires with the records that it describes. A step
  * without one, such as that of an older release, interrupts the coverage.
  *
  * @module
  */
-import { type Clock, latin1Bytes } from "../../../storage/env/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
 import {
   EntryKind,
   type FetchedRoute,
   isBaseBackup,
   mergeIdempotencyRecords,
   requestMemoryMicros,
-  type Scratch,
   SegmentMerge,
   versionMax,
 } from "../../../storage/mod.ts";
 import {
-  type GateSources,
   importedName,
-  type ImportedWrite,
   isClientRecord,
-  isInUse,
-  type MetaCommand,
-  type ReplayedData,
   requestTreeKey,
-  type RetryScope,
   retryScopeId,
   retryScopeOf,
-  whyUnavailable,
 } from "../../../sharding/backup/mod.ts";
 import {
   coverageKey,
@@ -39,114 +35,88 @@ import {
   type RecordCoverage,
 } from "../record_coverage.ts";
 import { runScratchJob } from "../scratch_job.ts";
+import type { ReplayContext } from "./replay_context.ts";
+import type { ShardImports } from "./shard_imports.ts";
 
-/** The retry scope in the meta group. */
-export interface RetryScopeStore {
-  /** Returns false while a member may run a release that cannot import records. */
-  enable(): Promise<boolean>;
-  get(): RetryScope;
-  set(scope: RetryScope): Promise<void>;
-}
-
-/** Dependencies of the import. */
-export interface RecordImportConfig {
-  readonly clusterId: string;
-  readonly data: Pick<ReplayedData, "get">;
-  readonly retryScope: RetryScopeStore;
-  readonly scratch: Scratch;
-  readonly clock: Clock;
-  readonly signal: AbortSignal;
-}
-
-// On disk: never change. The fingerprint repeats the ID, so the marker is no client's record.
+// On disk: never change. The marker's fingerprint repeats its ID, which tells it from a client's record.
 const markerId = "replay coverage.";
 const markerKey = requestTreeKey("", { id: latin1Bytes(markerId) });
 const markerHead = latin1Bytes(`\x01${markerId}`);
 
-const recordsPerTurn = 1_024;
+const recordsPerYield = 1_024;
 
-/** Returns the scope of the cluster that a node belongs to. */
-export function retryScopeStore(
-  node: GateSources & Parameters<typeof retryScopeOf>[0],
-  commit: (command: MetaCommand) => Promise<void>,
-): RetryScopeStore {
-  return {
-    async enable() {
-      // A former primary must replace its scope even while a member is down. It already requires the same protocol.
-      if (isInUse(node, "retryScopes") || isInUse(node, "timelines")) return true;
-      if (whyUnavailable(node, "retryScopes") !== undefined) return false;
-      await commit({ kind: "feature", feature: "retryScopes" });
-      return true;
-    },
-    get: () => retryScopeOf(node),
-    set: (scope) => commit({ kind: "retry_scope", scope }),
-  };
-}
-
-/** Passes the records of a route above `from` to `add`, and then the marker. */
+/** Adds a route's records above `from` to the imports, and then the marker. */
 export async function importRecords(
-  config: RecordImportConfig,
+  context: ReplayContext,
   route: FetchedRoute,
-  { from, add }: { readonly from: number; add(write: ImportedWrite): Promise<void> },
+  { from, imports }: { readonly from: number; readonly imports: ShardImports },
 ): Promise<void> {
-  const { scratch, clock, signal, retryScope } = config;
-  if (!await retryScope.enable()) return;
-  const coverage = await coverageAfter(config, route, from);
+  const { scratch, clock, signal } = context;
+  if (!await enableRecords(context)) return;
+  const coverage = await coverageAfter(context, route, from);
   using merge = await runScratchJob(() => mergeIdempotencyRecords(route.steps, { scratch, clock }));
   let lastKey = coverageKey;
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
-    if (count % recordsPerTurn === 0) {
+    if (count % recordsPerYield === 0) {
       signal.throwIfAborted();
       await clock.yield();
     }
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     const value = source.subarray(valueStart, valueEnd);
     if (key !== lastKey && version > from && isClientRecord(key, value)) {
-      await add({ ...importedName(key), version, kind, value });
+      await imports.add({ ...importedName(key), version, kind, value });
     }
     lastKey = key;
   }
   const value = Uint8Array.of(...markerHead, ...encodeCoverage(coverage));
-  await add({ ...importedName(markerKey), version: route.reached, kind: EntryKind.value, value });
+  await imports.add({
+    ...importedName(markerKey),
+    version: route.reached,
+    kind: EntryKind.value,
+    value,
+  });
 }
 
 /** Commits the scope in which a cluster that is promoted at `position` will execute writes. */
 export async function chooseRetryScope(
-  config: RecordImportConfig,
-  { position, now, isSwitchover }: {
-    readonly position: number;
-    readonly now: number;
-    readonly isSwitchover: boolean;
-  },
+  context: ReplayContext,
+  { position, now }: { readonly position: number; readonly now: number },
 ): Promise<void> {
-  const { retryScope, clusterId } = config;
-  // Then it has never been a primary, so no client knows its initial scope.
-  if (!await retryScope.enable()) return;
-  const { from = position, scope } = await markerAt(config, position) ?? {};
+  const { node, signal } = context;
+  // Without the feature, the cluster has never been a primary, so no client knows its initial scope.
+  if (!await enableRecords(context)) return;
+  const { from = position, scope } = await markerAt(context, position) ?? {};
   const isComplete = from <= Math.max(position - requestMemoryMicros, scope?.since ?? 0);
   // Clients retry for half of a record's life. With a clock further ahead, records would expire too early here.
   const isTimely = now - position < requestMemoryMicros / 2;
-  await retryScope.set(
-    isSwitchover && isComplete && isTimely && scope !== undefined
-      ? { since: 0, ...scope }
-      : { id: retryScopeId(clusterId, now), since: now, ...scope && { previous: scope.id } },
-  );
+  const id = retryScopeId(node.config.identity.clusterId, now);
+  const chosen = node.replay?.isSwitchover && isComplete && isTimely && scope !== undefined
+    ? { since: 0, ...scope }
+    : { id, since: now, ...scope && { previous: scope.id } };
+  await node.commit({ kind: "retry_scope", scope: chosen }, signal);
+}
+
+/** Returns false while a member may run a release that cannot import records. */
+async function enableRecords({ node, signal }: ReplayContext): Promise<boolean> {
+  // A former primary must replace its scope even while a member is down. It already requires the same protocol.
+  return node.features.isInUse("timelines") || await node.tryEnable("retryScopes", signal);
 }
 
 /** Returns the standby's coverage once it has imported a route. */
 async function coverageAfter(
-  config: RecordImportConfig,
+  context: ReplayContext,
   route: FetchedRoute,
   position: number,
 ): Promise<RecordCoverage> {
-  const spans = await coverageEntries(config, route);
-  const marker = await markerAt(config, position);
+  const spans = await coverageEntries(context, route);
+  const marker = await markerAt(context, position);
   const { segment } = route.steps[0].fetched;
   const scope = spans.at(-1)?.scope;
   // A former primary has its own records, and a full backup has the tables with all of them.
-  const hasOwn = marker === undefined && scope?.id === config.retryScope.get().id;
+  const hasOwn = marker === undefined && scope?.id === retryScopeOf(context.node.config).id;
   let from = hasOwn ? 0 : marker?.from ?? position;
   let to = isBaseBackup(segment) ? segment.to : position;
+  // (from, to] is covered without interruption. It starts again after each hole.
   for (const span of spans) {
     if (span.from > to) from = span.from;
     to = Math.max(to, span.to);
@@ -156,14 +126,15 @@ async function coverageAfter(
 
 /** Returns the coverage entries for the last ten minutes of a route, oldest first. */
 async function coverageEntries(
-  { scratch, clock }: RecordImportConfig,
+  { scratch, clock }: ReplayContext,
   { steps, reached }: FetchedRoute,
 ): Promise<(RecordCoverage & { readonly to: number })[]> {
-  // A route can end within a segment, below the version of its entry.
+  // An entry has its segment's last version, which lies beyond a route that ends within the segment.
   const uncut = steps.map(({ fetched, after }) => ({
     fetched,
     after: Math.max(after, reached - requestMemoryMicros),
-    to: versionMax,
+    // An entry beyond a branch describes writes that the history has abandoned.
+    to: fetched.segment.cutAt ?? versionMax,
   }));
   const range = { start: coverageKey, end: `${coverageKey}\0` };
   using merge = await runScratchJob(() =>
@@ -179,7 +150,7 @@ async function coverageEntries(
 }
 
 async function markerAt(
-  { data }: RecordImportConfig,
+  { data }: ReplayContext,
   version: number,
 ): Promise<RecordCoverage | undefined> {
   const entry = await data.get({ key: "", treeKey: markerKey, version, isRaw: true });

@@ -14,10 +14,10 @@ import {
   putStandbyPosition,
   registrationNames,
 } from "../../../storage/mod.ts";
-import { commonProtocol, memberOfId } from "../../../sharding/backup/mod.ts";
+import { commonProtocol, memberOfId, type StandbyState } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
-import type { Standby, StandbyConfig } from "./standby.ts";
+import type { StandbyNode } from "./standby_node.ts";
 
 const renewalMs = 60_000;
 /** The interval at which the job checks whether it has anything to write. */
@@ -29,8 +29,8 @@ const nameCountMax = 1_000;
 /** Runs on every data node of a standby, and writes only on that of the worker. */
 export class Registration implements JobState {
   failure: string | undefined;
-  readonly #config: StandbyConfig;
-  readonly #standby: Standby;
+  needsOperator = false;
+  readonly #node: StandbyNode;
   readonly #task: PeriodicTask;
   /** The URL of the archive in which the standby may be registered. */
   #url: string | undefined;
@@ -39,12 +39,11 @@ export class Registration implements JobState {
   /** The last registration. A change of its `summary` is published without waiting for the renewal. */
   #published: { readonly summary: string; readonly atMs: number } | undefined;
 
-  constructor(config: StandbyConfig, standby: Standby, signal: AbortSignal) {
-    this.#config = config;
-    this.#standby = standby;
+  constructor(node: StandbyNode) {
+    this.#node = node;
     this.#task = new PeriodicTask({
-      clock: config.clock,
-      signal,
+      clock: node.config.clock,
+      signal: node.stopping,
       periodMs: () => this.failure === undefined ? checkMs : retryMs,
       run: async () => {
         await this.#update().then(() => this.failure = undefined, (error) => this.#fail(error));
@@ -53,14 +52,18 @@ export class Registration implements JobState {
     });
   }
 
-  /** Starts the job. It suspends itself once the cluster has withdrawn its registration. */
+  /** Runs the job whenever the cluster replays. It suspends itself after the withdrawal. */
   start(): void {
-    this.#task.start();
+    const startIfReplaying = (): void => {
+      if (this.#node.replay !== undefined) this.#task.start();
+    };
+    this.#node.config.machine.observe(startIfReplaying);
+    startIfReplaying();
   }
 
   async #update(): Promise<void> {
-    const { here, leadsReplay } = this.#standby;
-    const standby = here?.until === undefined && here?.end === undefined ? here : undefined;
+    const { replay, leadsReplay } = this.#node;
+    const standby = replay?.until === undefined ? replay : undefined;
     const previousUrl = this.#url;
     this.#url = standby?.from;
     if (!leadsReplay || this.#url !== previousUrl) this.#names = this.#published = undefined;
@@ -70,11 +73,12 @@ export class Registration implements JobState {
     if (standby !== undefined) await this.#publish(standby);
   }
 
-  async #publish(standby: NonNullable<Standby["here"]>): Promise<void> {
-    const { clock, machine, replica, identity: { clusterId, nodeId } } = this.#config;
-    const { from, past: timeline, position } = standby;
-    const isHeld = standby.delayMs > 0 || standby.isPaused;
-    const protocol = commonProtocol(this.#config);
+  async #publish(standby: StandbyState): Promise<void> {
+    const { clock, machine, replica, identity: { clusterId, nodeId } } = this.#node.config;
+    const { from, past: timeline } = standby;
+    const { position } = this.#node;
+    const isHeld = standby.delayMs > 0 || standby.isPaused === true;
+    const protocol = commonProtocol(this.#node.config);
     const url = memberOfId(machine.state, nodeId)?.apiUrl || null;
     const summary = [timeline, isHeld, position === 0, protocol, url].join();
     const store = this.#open(from);
@@ -91,14 +95,14 @@ export class Registration implements JobState {
     for (const name of this.#names?.slice(0, -2) ?? []) {
       await store.delete(name).catch((cause) => {
         const message = `The standby is registered, but cannot delete ${name}: ${errorText(cause)}`;
-        throw new ArchiveError("store_refused", message, { cause });
+        throw cause instanceof ArchiveError ? new ArchiveError(cause.code, message) : cause;
       });
       this.#names?.shift();
     }
   }
 
   async #withdraw(url: string): Promise<void> {
-    const { identity, logger } = this.#config;
+    const { identity, logger } = this.#node.config;
     const store = this.#open(url);
     try {
       for (const name of await registrationNames(store, identity.clusterId)) {
@@ -112,12 +116,13 @@ export class Registration implements JobState {
   #fail(error: unknown): void {
     const reason = errorText(error);
     if (this.failure === undefined && !this.#task.isStopped) {
-      this.#config.logger.log("warn", "standby_unregistered", { reason });
+      this.#node.config.logger.log("warn", "standby_unregistered", { reason });
     }
     this.failure = reason;
+    this.needsOperator = error instanceof ArchiveError && error.code === "store_refused";
   }
 
   #open(url: string): ObjectStore {
-    return withCallTimeout(this.#standby.storeOf(url), this.#config.clock);
+    return withCallTimeout(this.#node.storeOf(url), this.#node.config.clock);
   }
 }

@@ -1,29 +1,26 @@
 /**
- * The standby worker's part in changes of role and timeline.
+ * The commits with which a standby changes what it follows: a former primary's shards begin to replay, or the cluster
+ * moves to another timeline. Both need the feature `timelines` of peer protocol 17.
  *
  * @module
  */
-import type { Clock, Random } from "../../../storage/env/mod.ts";
-import type { TimelineParent } from "../../../storage/mod.ts";
 import {
   featureRefusal,
   type GateSources,
   isFollowing,
   isInUse,
   type MetaCommand,
-  type NewTimeline,
+  type NextTimeline,
   offerOf,
+  shardCallMsMax,
   ShardError,
-  type StandbyState,
   whyUnconfirmed,
 } from "../../../sharding/backup/mod.ts";
-import { newTimelineName } from "../archiving/log_shipping.ts";
-import type { FollowerConfig } from "./follower_config.ts";
+import type { ReplayContext } from "./replay_context.ts";
 import { catchUp } from "./shard_imports.ts";
+import type { StandbyNode } from "./standby_node.ts";
 
-const rejoinMsMax = 5_000;
-
-/** Records the use of the feature `timelines`. Returns the reason if a member is too old for it. */
+/** Records the use of the feature. Returns the reason if a member is known to be too old for it. */
 export async function enableTimelines(
   sources: GateSources,
   commit: (command: MetaCommand) => Promise<void>,
@@ -34,26 +31,32 @@ export async function enableTimelines(
   return refusal;
 }
 
-/** As {@linkcode enableTimelines}, but never at the cost of a member that is down and may run an older release. */
-export async function enableTimelinesForAll(
-  sources: GateSources,
-  commit: (command: MetaCommand) => Promise<void>,
-): Promise<string | undefined> {
-  const reason = isInUse(sources, "timelines") ? undefined : whyUnconfirmed(sources, "timelines");
-  if (reason === undefined) return await enableTimelines(sources, commit);
-  return `Following a new timeline needs peer protocol 17, and ${reason}`;
+/** Says why the worker must not use the feature. Unlike a switchover, it never locks out a member that is down. */
+export function whyNoTimelines({ config }: StandbyNode): string | undefined {
+  const reason = isInUse(config, "timelines") ? undefined : whyUnconfirmed(config, "timelines");
+  return reason && `Following a new timeline or archive needs peer protocol 17, and ${reason}`;
 }
 
-/** Makes the shards of a former primary follow, unless they have done so already. @throws {ShardError} */
-export async function rejoinShards(
-  { demotion, isEnding }: StandbyState,
-  config: Pick<FollowerConfig, "shards" | "calls" | "worker"> & { readonly clock: Clock },
+/** Stores the timeline that the worker's next attempt replays. @throws {ShardError} */
+export async function followTimeline(
+  { node, source, signal }: ReplayContext,
+  next: NextTimeline,
+  position: number,
 ): Promise<void> {
+  const commit = (command: MetaCommand): Promise<void> => node.commit(command, signal);
+  const older = whyNoTimelines(node) ?? await enableTimelines(node.config, commit);
+  if (older !== undefined) throw new ShardError("upgrading", older);
+  await commit({ kind: "follow_timeline", parent: source.past, position, next });
+}
+
+/** Replaces the write fences of a former primary with replay positions, unless that is done. @throws {ShardError} */
+export async function rejoinShards(context: ReplayContext): Promise<void> {
+  const { node, source: { demotion }, shards, calls, worker, clock } = context;
   if (demotion === undefined) return;
-  const { shards, calls, worker, clock } = config;
+  const isPromoting = node.replay?.isEnding;
   const { id, version } = demotion;
   const offer = offerOf({ kind: "rejoin", id, version, worker }, {}, { isRemembered: true });
-  const options = { deadlineMs: clock.monotonicMs() + rejoinMsMax };
+  const options = { deadlineMs: clock.monotonicMs() + shardCallMsMax };
   const results = await calls.retry(
     () => Promise.all(shards.map(({ leader }) => leader.runStep(offer, options))),
     { ...options, effect: "idempotent" },
@@ -61,33 +64,9 @@ export async function rejoinShards(
   if (results.some(({ outcome }) => outcome !== "committed")) {
     throw new ShardError("contended", "Cannot follow yet: a transaction is still being settled");
   }
-  await catchUp(config, options);
-  // The worker would take such a shard for the start of a promotion, and complete it.
-  if (!isEnding && !shards.every(({ replica }) => isFollowing(replica.following))) {
-    const reason =
-      "a shard was recovered or vacuumed after the switchover, so create a new standby";
-    throw new ShardError("standby", `Cannot follow the new primary: ${reason}`);
-  }
-}
-
-/** Returns the timeline that a standby begins with its promotion at `position`. */
-export function timelineAfter(
-  { past, isSwitchover, takeover }: StandbyState,
-  { position, versionNow, targets, archiverId, random }: Pick<NewTimeline, "archiverId"> & {
-    readonly position: number;
-    readonly versionNow: number;
-    readonly targets: readonly string[];
-    readonly random: Random;
-  },
-): NewTimeline {
-  const promotedAt = Math.max(versionNow, position);
-  const parent: TimelineParent = {
-    timeline: past,
-    version: position,
-    cause: isSwitchover === true ? "switchover" : "failover",
-    promotedAt,
-    ...takeover && { switchoverId: takeover.id },
-  };
-  const archives = targets.map((target) => ({ target, past: newTimelineName(promotedAt, random) }));
-  return { parent, archives, archiverId };
+  await catchUp(context, options);
+  // A shard that does not follow would look like an interrupted promotion, which the worker would then complete.
+  if (isPromoting || shards.every(({ replica }) => isFollowing(replica.following))) return;
+  const reason = "a shard was recovered or vacuumed after the switchover, so create a new standby";
+  throw new ShardError("standby", `Cannot follow the new primary: ${reason}`);
 }

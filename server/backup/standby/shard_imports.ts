@@ -1,127 +1,209 @@
 /**
- * The replay worker's access to all shards: it routes imports to them, and reads their common position.
+ * Sends the replay's writes to all shards, and reads how far the shards have replayed.
+ *
+ * A replay step uses it as follows:
+ *
+ * ```
+ * beginStep({ from, to })   the writes will have versions in (from, to]
+ * add(write) …              batched per shard, and invisible to readers
+ * completeStep()            each shard's position becomes `to`, and readers use the lowest position
+ * ```
+ *
+ * Each batch is an `import` command in the shard's Raft log (`sharding/shard/commands/import.ts`). Methods that reach
+ * the shards throw `ShardError`.
  *
  * @module
  */
-import { type Catalog, type Declared, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
+import { type Catalog, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
 import {
-  type Following,
   type ImportedWrite,
   type ImportEnd,
   ImportFeed,
+  isFollowing,
   shardCallMsMax,
   ShardError,
   StandbyIndexes,
   type StepSpan,
   valueBodyStart,
 } from "../../../sharding/backup/mod.ts";
-import type { ReplayPosition } from "./promotion_check.ts";
-import type { FollowerConfig } from "./follower_config.ts";
+import type { ReplayContext } from "./replay_context.ts";
+import type { Deadline } from "./standby_node.ts";
+
+/** How far the shards have replayed. */
+export interface ReplayPosition {
+  /** All shards have every write up to this version. */
+  readonly position: number;
+  /** No shard has a write above this version. If it is above the position, an interrupted step must be completed. */
+  readonly target: number;
+}
 
 /** The span of an import that belongs to no step. */
 export const emptySpan: StepSpan = { from: 0, to: 0 };
 
-/** The imports of one worker. */
+/** The imports of one attempt. */
 export class ShardImports {
-  readonly feeds: readonly ImportFeed[];
   readonly indexes: StandbyIndexes;
-  /** What each import declares, from the next `beginStep` on; undefined until this worker keeps history. */
+  /** The last known position of the shards. */
+  position = 0;
+  /**
+   * The version above which the shards have their _history_: every write and its change record, so that watches can
+   * resume. Undefined until {@linkcode enableHistory} succeeds. A higher value takes effect with `beginStep`.
+   */
   historyFrom: number | undefined;
-  readonly #config: FollowerConfig;
+  readonly #context: ReplayContext;
+  /** One for each shard, in the same order. */
+  readonly #feeds: readonly ImportFeed[];
 
-  constructor(config: FollowerConfig) {
-    this.#config = config;
-    this.feeds = config.shards.map(({ leader }) => new ImportFeed({ ...config, leader }));
+  constructor(context: ReplayContext) {
+    this.#context = context;
+    this.#feeds = context.shards.map(({ leader }) =>
+      new ImportFeed({ ...context, leader, onAttempt: (wait) => context.status.shardWait = wait })
+    );
     this.indexes = new StandbyIndexes({
-      ...config,
-      catalogs: () => config.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog),
+      ...context,
+      catalogs: () => this.catalogs,
       add: (write) => this.add(write),
-      flush: (catalog) => this.end("none", { catalog }),
+      flush: (catalog) => this.flush(catalog),
     });
   }
 
-  get keepsHistory(): boolean {
-    return this.#config.shards.some(({ replica }) => replica.following?.historyFrom !== undefined);
+  /** Each shard's indexes, partition rules and links. */
+  get catalogs(): readonly Catalog[] {
+    return this.#context.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog);
   }
 
-  get journal(): readonly Declared[] {
-    return this.#config.shards[0].replica.horizons.catalog?.declarations ?? [];
+  /** True if this attempt or an earlier one has enabled the history. */
+  get shardsKeepHistory(): boolean {
+    return this.#context.shards.some(({ replica }) => replica.following?.historyFrom !== undefined);
   }
 
-  async place(): Promise<ReplayPosition> {
-    const deadlineMs = this.#config.clock.monotonicMs() + shardCallMsMax;
-    const place = await replayPosition(this.#config, { deadlineMs });
-    if (place !== undefined) return place;
+  /** The current time, as a version of this cluster. */
+  get versionNow(): number {
+    return this.#context.shards[0].replica.versionNow;
+  }
+
+  /**
+   * Sends an empty import to each shard, which from then on refuses clients' writes and earlier workers' imports.
+   *
+   * @returns False if a shard no longer replays, because it was released or a client has written to it.
+   */
+  async claimShards(): Promise<boolean> {
+    if (await this.#tryReadPosition() === undefined) return false;
+    try {
+      await this.flush();
+      return true;
+    } catch (error) {
+      if (await this.#tryReadPosition() === undefined) return false;
+      throw error;
+    }
+  }
+
+  /** Makes the shards keep history and maintain indexes from their current position on, if all members can. */
+  async enableHistory(): Promise<void> {
+    const { node, shards, signal } = this.#context;
+    if (this.historyFrom !== undefined) return;
+    if (!this.shardsKeepHistory && !await node.tryEnable("standbyHistory", signal)) return;
+    await this.readPosition();
+    const positions = shards.flatMap(({ replica }) => replica.following ?? []);
+    this.historyFrom = Math.max(0, ...positions.map((one) => one.historyFrom ?? one.target));
+    this.beginStep(emptySpan);
+    await this.flush();
+  }
+
+  /** Waits until this node's view of the shards is current, and returns their position. */
+  async readPosition(): Promise<ReplayPosition> {
+    const replayed = await this.#tryReadPosition();
+    if (replayed !== undefined) return replayed;
     throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
   }
 
+  /** Sets the versions of the following imports, and discards any writes that were not flushed. */
   beginStep(span: StepSpan): void {
-    for (const feed of this.feeds) feed.begin({ ...span, historyFrom: this.historyFrom });
+    for (const feed of this.#feeds) feed.begin({ ...span, historyFrom: this.historyFrom });
   }
 
+  /** Adds a write to its shard's batch. @param indexCount The number of indexes that the write affects. */
   async add(write: ImportedWrite, indexCount?: number): Promise<void> {
-    const { map, progress } = this.#config;
-    const { entry, kind, value } = write;
-    // In the log, a value that only a later version knows would stop all nodes.
+    const { map, status: { progress } } = this.#context;
+    const { key, entry, kind, value } = write;
+    // Throws for a value in the format of a newer release. Once in the Raft log, it would stop every replica.
     if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);
-    progress.doneBytes = Math.min(
-      progress.doneBytes + write.key.length + write.value.length,
-      progress.totalBytes,
-    );
-    await this.feeds[map.shardOf(write.key)].add(write, indexCount);
+    const doneBytes = progress.doneBytes + key.length + value.length;
+    progress.doneBytes = Math.min(doneBytes, progress.totalBytes);
+    await this.#feeds[map.shardOf(key)].add(write, indexCount);
   }
 
-  /** Has shards take an end: all of them by default. @param options.span Begins another step first. */
-  async end(
-    end: ImportEnd,
-    { feeds = this.feeds, span, catalog }: {
-      feeds?: readonly ImportFeed[];
-      span?: StepSpan;
-      catalog?: Catalog;
-    } = {},
+  /** Waits until the shards have applied the added writes, and the new catalog if there is one. */
+  flush(catalog?: Catalog): Promise<void> {
+    return endAll(this.#feeds, "none", catalog);
+  }
+
+  /** Flushes, and forbids reads before the end of the current span, because older versions were not imported. */
+  cutHistory(): Promise<void> {
+    return endAll(this.#feeds, "cut");
+  }
+
+  /** Flushes, and advances the shards' position to the end of the step. */
+  completeStep(): Promise<void> {
+    return endAll(this.#feeds, "step");
+  }
+
+  /** Ends the replay in all shards (`shard_release.ts`). @param options.isResumed Skips those where it has ended. */
+  release(
+    end: "release" | "takeover",
+    { catalog, isResumed }: { readonly catalog?: Catalog; readonly isResumed: boolean },
   ): Promise<void> {
-    if (span !== undefined) this.beginStep(span);
-    // All have answered before anything else is done.
-    const ended = await Promise.allSettled(feeds.map((feed) => feed.end(end, catalog)));
-    for (const result of ended) if (result.status === "rejected") throw result.reason;
+    const { shards } = this.#context;
+    const remaining = this.#feeds.filter((_, at) => isFollowing(shards[at].replica.following));
+    return endAll(isResumed ? remaining : this.#feeds, end, catalog);
   }
 
-  /** Has all later versions of this cluster lie above one. */
-  async drawAbove(version: number): Promise<void> {
-    const { shards, oracle, clock, signal } = this.#config;
-    // Only the leader of the first shard may.
+  /** Makes all future versions of this cluster higher than `version`. */
+  async advanceVersionsPast(version: number): Promise<void> {
+    const { shards, oracle, clock, signal } = this.#context;
+    // Only the leader of the first shard may do this.
     signal.throwIfAborted();
     if (oracle === undefined) return shards[0].replica.drawAbove(version);
     await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + shardCallMsMax });
   }
 
-  get versionNow(): number {
-    return this.#config.shards[0].replica.versionNow;
+  async #tryReadPosition(): Promise<ReplayPosition | undefined> {
+    const deadlineMs = this.#context.clock.monotonicMs() + shardCallMsMax;
+    const replayed = await replayPosition(this.#context, { deadlineMs });
+    this.position = replayed?.position ?? this.position;
+    return replayed;
   }
 }
 
-/** Has this node know all that the shards have applied. @throws {ShardError} */
+/** Waits until this node's view of each shard includes all that the shard has committed. */
 export async function catchUp(
-  { shards, calls }: Pick<FollowerConfig, "shards" | "calls">,
-  options: { readonly deadlineMs: number },
+  { shards, calls }: Pick<ReplayContext, "shards" | "calls">,
+  { deadlineMs }: Deadline,
 ): Promise<void> {
-  await Promise.all(
-    shards.map((shard) =>
-      calls.retry(() => shard.catchUp(options), { ...options, effect: "read" })
-    ),
-  );
+  const options = { deadlineMs, effect: "read" } as const;
+  await Promise.all(shards.map((shard) => calls.retry(() => shard.catchUp(options), options)));
 }
 
-/** Returns what all shards have; undefined once one was released. @throws {ShardError} */
+/** Returns the current position of the shards; undefined if one of them no longer replays. */
 export async function replayPosition(
-  config: Pick<FollowerConfig, "shards" | "calls">,
-  options: { readonly deadlineMs: number },
+  cluster: Pick<ReplayContext, "shards" | "calls">,
+  options: Deadline,
 ): Promise<ReplayPosition | undefined> {
-  await catchUp(config, options);
-  const places = config.shards.map(({ replica }) => replica.following)
-    .filter((following): following is Following => following !== undefined);
-  if (places.length < config.shards.length) return undefined;
-  const position = Math.min(...places.map((place) => place.position));
-  const target = Math.max(...places.map((place) => place.target));
-  return { position, target };
+  await catchUp(cluster, options);
+  const positions = cluster.shards.flatMap(({ replica }) => replica.following ?? []);
+  if (positions.length < cluster.shards.length) return undefined;
+  return {
+    position: Math.min(...positions.map(({ position }) => position)),
+    target: Math.max(...positions.map(({ target }) => target)),
+  };
+}
+
+/** Sends the last batch of each feed. It waits for all of them even after a failure, so that none is left in flight. */
+async function endAll(
+  feeds: readonly ImportFeed[],
+  end: ImportEnd,
+  catalog?: Catalog,
+): Promise<void> {
+  const results = await Promise.allSettled(feeds.map((feed) => feed.end(end, catalog)));
+  for (const result of results) if (result.status === "rejected") throw result.reason;
 }

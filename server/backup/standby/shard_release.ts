@@ -1,168 +1,165 @@
 /**
- * Ends a replay: releases the shards, and waits until they can accept writes.
+ * _Releases_ the shards at the end of a promotion or a restore: they stop replaying, and can commit clients' writes.
+ *
+ * The old cluster may have issued versions above the replayed position, for writes that this cluster lacks. Clients
+ * may still hold them, so they must never be reused. Each shard stores them as its _abandoned_ range:
+ *
+ * ```
+ * ── replayed ──┤ position ── abandoned ──┤ last old version ── new commits ──▶
+ * ```
+ *
+ * A switchover loses nothing, so it abandons no version and keeps the history for watches.
+ *
+ * Each shard is released by a command of its own. If the worker stops in between, the next one copies the range from
+ * a released shard to the others.
  *
  * @module
  */
-import { ArchiveError, type Catalog, emptyCatalog, hasLinks } from "../../../storage/mod.ts";
+import { ArchiveError, type Catalog, hasLinks } from "../../../storage/mod.ts";
 import {
   catalogOf,
   enforcedIndexes,
-  type FollowingShard,
-  type ImportFeed,
   indexWarnings,
   isBeingBuilt,
-  isFollowing,
+  type Keeping,
   keepingsAt,
   pause,
   pausedRuleWarning,
   restoredJournal,
   shardCallMsMax,
+  type StepSpan,
   withNewPast,
 } from "../../../sharding/backup/mod.ts";
-import { chooseRetryScope } from "./record_import.ts";
-import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import type { FollowerConfig } from "./follower_config.ts";
+import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
+import { chooseRetryScope } from "./record_import.ts";
+import type { ReplayContext } from "./replay_context.ts";
 import { catchUp, emptySpan, type ShardImports } from "./shard_imports.ts";
 
-const builtLookMs = 25;
+/** The result of a release. */
+export interface Released {
+  /** The version of the data; undefined if nothing was replayed, because a client wrote first. */
+  readonly position: number | undefined;
+  /** Paused partition rules and failed indexes. */
+  readonly warnings: readonly string[];
+}
 
-/** The last stage of a promotion or a restore. */
+const indexPollMs = 25;
+
+/** Releases the shards, and waits for the indexes that writes depend on. */
 export class ShardRelease {
-  readonly #config: FollowerConfig;
+  readonly #context: ReplayContext;
   readonly #imports: ShardImports;
 
-  constructor(config: FollowerConfig, imports: ShardImports) {
-    this.#config = config;
+  constructor(context: ReplayContext, imports: ShardImports) {
+    this.#context = context;
     this.#imports = imports;
   }
 
-  /** Lets the cluster go on by itself. All shards have everything up to `position`. */
-  async run(position: number): Promise<void> {
+  /** Releases all shards. They must have exactly the writes up to `position`. */
+  async run(position: number): Promise<Released> {
     if (this.#imports.historyFrom !== undefined) await this.#completeUniqueIndexes(position);
-    const to = await this.#lastAbandoned(position);
-    // The versions may have just jumped ahead, which must not count toward the age of the scope.
-    await chooseRetryScope(this.#config, {
-      position,
-      now: Math.max(to, this.#imports.versionNow),
-      isSwitchover: this.#config.promotion.isSwitchover(),
-    });
-    const catalog = this.#releasedCatalog(position);
-    await this.#imports.end(this.#isLossless ? "takeover" : "release", {
-      span: { from: position, to },
-      catalog,
-    });
-    await this.#finish(position);
+    const lastOldVersion = await this.#skipOldVersions(position);
+    // The versions may have just jumped ahead, which must not count toward the age of the retry scope.
+    const now = Math.max(lastOldVersion, this.#imports.versionNow);
+    await chooseRetryScope(this.#context, { position, now });
+    return await this.#release({ from: position, to: lastOldVersion }, { isResumed: false });
   }
 
   /** Releases the remaining shards, after an earlier worker or a client's write has released one. */
-  async resume(): Promise<void> {
-    const { shards, end } = this.#config;
-    const released = shards.map(({ replica: { following, abandoned } }) =>
-      following === undefined ? abandoned : undefined
-    ).find((abandoned) => abandoned !== undefined);
-    const span = released && { from: released.after, to: released.before - 1 };
-    const catalog = span && this.#releasedCatalog(span.from);
-    await this.#imports.end(this.#isLossless ? "takeover" : "release", {
-      span: span ?? emptySpan,
-      feeds: this.#followers(),
-      catalog,
-    });
-    if (span === undefined) await end("it already contains keys and is not a standby");
-    else await this.#finish(span.from);
+  async resume(): Promise<Released> {
+    for (const { replica: { following, abandoned } } of this.#context.shards) {
+      if (following !== undefined || abandoned === undefined) continue;
+      const span = { from: abandoned.after, to: abandoned.before - 1 };
+      return await this.#release(span, { isResumed: true });
+    }
+    this.#imports.beginStep(emptySpan);
+    await this.#imports.release("release", { isResumed: true });
+    return { position: undefined, warnings: [] };
   }
 
-  /** Returns the feeds of the shards that follow. */
-  #followers(): readonly ImportFeed[] {
-    const { shards } = this.#config;
-    return this.#imports.feeds.filter((_, shard) => isFollowing(shards[shard].replica.following));
+  /** The highest version that the primary of a switchover has issued; 0 if it has not reported one. */
+  get #versionCeiling(): number {
+    return this.#context.node.replay?.takeover?.versionCeiling ?? 0;
+  }
+
+  async #release(abandoned: StepSpan, { isResumed }: { isResumed: boolean }): Promise<Released> {
+    const imports = this.#imports;
+    const position = abandoned.from;
+    const isLossless = this.#versionCeiling > 0 && imports.shardsKeepHistory;
+    const catalog = this.#catalogAfterRelease(position);
+    imports.beginStep(abandoned);
+    await imports.release(isLossless ? "takeover" : "release", { catalog, isResumed });
+    await this.#waitForIndexes();
+    const pausedRules = this.#rulesToPause(position).map(pausedRuleWarning);
+    return { position, warnings: [...pausedRules, ...indexWarnings(imports.catalogs[0])] };
   }
 
   /** Completes the backfills of unique indexes, which must be enforced from the first write on. */
   async #completeUniqueIndexes(position: number): Promise<void> {
+    const { indexes } = this.#imports;
     this.#imports.beginStep({ from: position, to: position });
     for (;;) {
-      const index = this.#imports.indexes.unbuilt.find(({ isUnique }) => isUnique);
+      const index = indexes.unbuilt.find(({ isUnique }) => isUnique);
       if (index === undefined) return;
-      await this.#imports.indexes.backfill(index, position);
-      await this.#imports.place();
+      await indexes.backfill(index, position);
+      await this.#imports.readPosition();
     }
   }
 
-  /** Returns the catalog with which the shards are released; undefined if they have it. */
-  #releasedCatalog(position: number): Catalog | undefined {
-    const own = this.#imports.journal.filter(({ version }) => version <= position);
-    const isPaused = this.#pausedAt(position).length > 0;
-    if (!isPaused && !hasLinks({ declarations: own })) return undefined;
-    const journal = isPaused ? restoredJournal(own, position) : own;
-    return catalogOf(withNewPast(journal, { to: position, clusterId: this.#config.clusterId }));
-  }
-
-  /** Returns the rules that are to drop nothing from now on: those of a restore. A standby goes on with its own. */
-  #pausedAt(position: number): ReturnType<typeof keepingsAt> {
-    return this.#config.standby()?.until === undefined
-      ? []
-      : keepingsAt(this.#imports.journal, position);
-  }
-
-  /** Above all versions that the primary of a switchover has issued; 0 unless it has reported that. */
-  get #versionCeiling(): number {
-    return this.#config.standby()?.takeover?.versionCeiling ?? 0;
-  }
-
-  /** True if every version of the old primary keeps its meaning in this cluster. */
-  get #isLossless(): boolean {
-    return this.#versionCeiling > 0 && this.#imports.keepsHistory;
-  }
-
-  /** Returns a version above all commits of the old cluster, once this cluster has passed it. */
-  async #lastAbandoned(position: number): Promise<number> {
-    const { clock, signal, promotion } = this.#config;
+  /** Moves this cluster's versions beyond all that the old cluster may have issued, and returns the last of those. */
+  async #skipOldVersions(position: number): Promise<number> {
+    const { node, store, clock, signal } = this.#context;
     const now = this.#imports.versionNow;
-    // No commit lies above the position, so the clocks need no margin.
-    if (promotion.isSwitchover()) {
+    // The primary is fenced, so no margin for its clock is needed.
+    if (node.replay?.isSwitchover) {
       const last = Math.max(position + 1, now, this.#versionCeiling);
-      await this.#imports.drawAbove(last);
+      await this.#imports.advanceVersionsPast(last);
       return last;
     }
-    const newest = await this.#newestArchived();
-    const to = firstVersionAfter(newest, now) - 1;
-    if (newest > now) await this.#imports.drawAbove(to);
-    else await pause((to - now) / 1_000, { clock, signal });
-    return to;
+    const newest = await newestVersion(withCallTimeout(store, clock)).catch((error) => {
+      // A forced promotion must work without the archive.
+      if (error instanceof ArchiveError) return 0;
+      throw error;
+    });
+    const last = firstVersionAfter(newest, now) - 1;
+    // Waiting for a short margin keeps the versions in step with the clock.
+    if (newest <= now) await pause((last - now) / 1_000, { clock, signal });
+    else await this.#imports.advanceVersionsPast(last);
+    return last;
   }
 
-  /** Waits until the released shards have built their indexes. Then clients may write. */
-  async #finish(position: number): Promise<void> {
-    const { shards, clock, signal, onAttempt, end } = this.#config;
-    // A build that was running during a switchover continues in the background.
-    const isBuilding = ({ replica: { horizons: { catalog = emptyCatalog } } }: FollowingShard) =>
-      (this.#versionCeiling > 0 && this.#imports.historyFrom !== undefined
-        ? enforcedIndexes(catalog)
-        : catalog.indexes).some(isBeingBuilt);
-    while (shards.some(isBuilding)) {
-      onAttempt("indexes are being built");
-      await pause(builtLookMs, { clock, signal });
+  /**
+   * Returns the catalog of the released shards; undefined if it does not change. Links get a new identity, because
+   * their peers may know writes that this cluster lacks.
+   */
+  #catalogAfterRelease(position: number): Catalog | undefined {
+    const { clusterId } = this.#context.node.config.identity;
+    const all = this.#imports.catalogs[0].declarations ?? [];
+    const declarations = all.filter(({ version }) => version <= position);
+    const pausesRules = this.#rulesToPause(position).length > 0;
+    if (!pausesRules && !hasLinks({ declarations })) return undefined;
+    const journal = pausesRules ? restoredJournal(declarations, position) : declarations;
+    return catalogOf(withNewPast(journal, { to: position, clusterId }));
+  }
+
+  /** A restore pauses the rules that drop old partitions, which would delete what it has just restored. */
+  #rulesToPause(position: number): readonly Keeping[] {
+    const isRestore = this.#context.source.until !== undefined;
+    return isRestore ? keepingsAt(this.#imports.catalogs[0].declarations ?? [], position) : [];
+  }
+
+  async #waitForIndexes(): Promise<void> {
+    const { clock, signal, status } = this.#context;
+    // A switchover must be brief, so a build that the primary had not finished continues in the background.
+    const isBrief = this.#versionCeiling > 0 && this.#imports.historyFrom !== undefined;
+    const isBuilding = (catalog: Catalog): boolean =>
+      (isBrief ? enforcedIndexes(catalog) : catalog.indexes).some(isBeingBuilt);
+    while (this.#imports.catalogs.some(isBuilding)) {
+      status.shardWait = "indexes are being built";
+      await pause(indexPollMs, { clock, signal });
       signal.throwIfAborted();
-      await catchUp(this.#config, { deadlineMs: clock.monotonicMs() + shardCallMsMax });
-    }
-    await end(
-      [
-        "the cluster no longer follows an archive",
-        ...this.#pausedAt(position).map(pausedRuleWarning),
-        ...indexWarnings(shards[0].replica.horizons.catalog),
-      ].join("; "),
-      position,
-    );
-  }
-
-  /** Returns the newest version in the archive. The old cluster may have told clients of it. */
-  async #newestArchived(): Promise<number> {
-    try {
-      return await newestVersion(withCallTimeout(this.#config.store, this.#config.clock));
-    } catch (error) {
-      if (!(error instanceof ArchiveError)) throw error;
-      return 0;
+      await catchUp(this.#context, { deadlineMs: clock.monotonicMs() + shardCallMsMax });
     }
   }
 }

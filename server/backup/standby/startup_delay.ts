@@ -1,94 +1,49 @@
 /**
- * Applies a `--delay` that is longer than the stored one: an operator who has noticed a mistake restarts with it.
+ * Applies a `--delay` that is longer than the stored one. An operator who has noticed a mistake may restart with it.
  *
- * It binds this node's worker at once, and the whole cluster as soon as it is committed. A shorter one is never
- * applied, because it may be the outdated flag of another node.
+ * The delay binds this node's worker at once (`StandbyNode.delayMsMin`), and the whole cluster as soon as it is stored.
+ * A shorter one is never applied, because it may be an outdated flag.
  *
  * @module
  */
-import {
-  type Clock,
-  errorText,
-  type Logger,
-  PeriodicTask,
-  type RunResult,
-} from "../../../storage/env/mod.ts";
-import type { ClusterState, StandbyState } from "../../../sharding/backup/mod.ts";
-import type { StandbyCommands } from "./standby_commands.ts";
-
-/** Dependencies of a {@linkcode StartupDelay}. */
-export interface StartupDelayConfig {
-  /** The setting of this node. */
-  readonly delayMs: number;
-  readonly machine: Pick<ClusterState, "state">;
-  readonly commands: Pick<StandbyCommands, "change">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
+import { errorText, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
+import { changeStandby } from "./standby_commands.ts";
+import type { StandbyNode } from "./standby_node.ts";
 
 const retryMs = 250;
 const refusedRetryMs = 5_000;
 const proposalMsMax = 5_000;
 
-/** The delay of this node's settings, until the replicated state has it. */
-export class StartupDelay {
-  readonly #config: StartupDelayConfig;
-  readonly #task: PeriodicTask;
-  #isPending: boolean;
-  #refusal: string | undefined;
+/** Stores the node's delay in the background, and retries until that succeeds or the node stops. */
+export function storeStartupDelay(node: StandbyNode): void {
+  const { config: { machine, clock, logger }, delayMsMin: delayMs, stopping: signal } = node;
+  let refusal: string | undefined;
 
-  constructor(config: StartupDelayConfig) {
-    this.#config = config;
-    this.#isPending = config.delayMs > 0;
-    this.#task = new PeriodicTask({
-      clock: config.clock,
-      periodMs: () => this.#refusal === undefined ? retryMs : refusedRetryMs,
-      run: () => this.#commit(),
-    });
-  }
-
-  start(): void {
-    if (this.#isPending) this.#task.startNow();
-  }
-
-  stop(): void {
-    this.#task.stop();
-  }
-
-  /** Returns the state with the delay that applies on this node. */
-  applyTo(standby: StandbyState | undefined): StandbyState | undefined {
-    const { delayMs } = this.#config;
-    return this.#isPending && isShorter(standby, delayMs) ? { ...standby, delayMs } : standby;
-  }
-
-  async #commit(): Promise<RunResult> {
-    const { machine, commands, delayMs, clock, logger } = this.#config;
-    const { standby } = machine.state;
-    // The log may not be applied yet.
-    if (standby === undefined) return;
-    if (isShorter(standby, delayMs)) {
+  async function run(): Promise<RunResult> {
+    const previousMs = machine.state.standby?.delayMs;
+    // The node may not have applied its log yet.
+    if (previousMs === undefined) return;
+    if (node.state?.delayMs !== previousMs) {
       try {
-        const deadlineMs = clock.monotonicMs() + proposalMsMax;
-        const outcome = await commands.change({ step: "lengthen_delay", delayMs }, { deadlineMs });
-        if (!outcome.isDone) return this.#warn(outcome.reason);
-        logger.log("info", "standby_delay_changed", { delayMs, previousMs: standby.delayMs });
+        const options = { deadlineMs: clock.monotonicMs() + proposalMsMax };
+        const outcome = await changeStandby(node, { step: "lengthen_delay", delayMs }, options);
+        if (!outcome.isDone) return warnOnce(outcome.reason);
+        logger.log("info", "standby_delay_changed", { delayMs, previousMs });
       } catch (error) {
         return logger.log("debug", "standby_delay_not_shared", { reason: errorText(error) });
       }
     }
-    this.#isPending = false;
+    node.delayMsMin = 0;
     return "idle";
   }
 
-  #warn(refusal: string): void {
-    if (refusal === this.#refusal) return;
-    this.#refusal = refusal;
-    const reason = `${refusal}; until then, every data node needs the longer --delay`;
-    this.#config.logger.log("warn", "standby_delay_not_shared", { reason });
+  function warnOnce(cause: string): void {
+    if (cause === refusal) return;
+    refusal = cause;
+    const reason = `${cause}; until then, every data node needs the longer --delay`;
+    logger.log("warn", "standby_delay_not_shared", { reason });
   }
-}
 
-function isShorter(standby: StandbyState | undefined, delayMs: number): standby is StandbyState {
-  return standby !== undefined && standby.end === undefined && standby.until === undefined &&
-    standby.delayMs < delayMs;
+  const periodMs = (): number => refusal === undefined ? retryMs : refusedRetryMs;
+  if (delayMs > 0) new PeriodicTask({ clock, signal, periodMs, run }).startNow();
 }

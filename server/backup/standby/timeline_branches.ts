@@ -1,30 +1,29 @@
 /**
- * Finds the timeline on which a standby continues after another standby was promoted.
+ * Chooses the timeline on which a standby continues after another standby was promoted.
  *
- * | Promotion | The standby follows the new timeline unless |
+ * | Promotion | The standby follows the new timeline, unless |
  * | --- | --- |
  * | Switchover | the old timeline has writes after the branch version, as after a forced abort |
- * | Failover | it has replayed such writes, or the old primary has archived since the promotion |
+ * | Failover | the standby has replayed such writes, or the old primary has archived since the promotion |
+ *
+ * After a failover, the standby waits at the branch version until the old primary has had time to show that it runs.
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
-  fetchRoute,
-  listTimelineRecords,
+  getTimelineRecord,
+  hasWrites,
   type ObjectStore,
-  planRoute,
-  type Scratch,
-  SegmentMerge,
+  type Successor,
+  successorsOf,
   type TimelineParent,
-  type TimelineRecord,
 } from "../../../storage/mod.ts";
 import type { NextTimeline } from "../../../sharding/backup/mod.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import { timeOf } from "../archive_event.ts";
 import { runScratchJob } from "../scratch_job.ts";
-import { withCallTimeout } from "../abortable_store.ts";
-import { endBeyond } from "./timeline_end.ts";
+import type { ReplayContext } from "./replay_context.ts";
 
 /** An archive, and the URL that opens it. */
 export interface NamedArchive {
@@ -32,140 +31,124 @@ export interface NamedArchive {
   readonly store: ObjectStore;
 }
 
-/** A timeline that a promotion has begun. */
+/** A timeline that a promotion has branched off the standby's. */
 export interface Branch {
   readonly next: NextTimeline;
   readonly parent: TimelineParent;
-  /** The time in which the old primary shows whether it is still running. */
-  readonly waitMs: number;
-}
-
-/** The branch that a standby will take. It must not replay its own timeline beyond it. */
-export interface BranchAhead {
-  readonly next: NextTimeline;
-  /** False while the old primary still has time to show that it is running. */
+  /** The end of the old timeline, and the time since which it has not grown. */
+  readonly parentEnd: number;
+  readonly silentSinceMs: number;
+  /** True if the old primary has continued, so that the standby stays with it for good. */
+  readonly isRejected: boolean;
+  /** False while the old primary still has time to show that it runs. */
   readonly isCertain: boolean;
 }
 
-/** Dependencies of {@linkcode TimelineBranches}. */
-export interface TimelineBranchesConfig {
-  readonly timeline: string;
-  readonly archive: NamedArchive;
-  /** Another archive, in which the new primary may have begun its timeline. */
-  readonly other: NamedArchive | undefined;
-  readonly scratch: Scratch;
-  readonly clock: Clock;
-}
-
-const pollMs = 2_000;
-/** A running primary archives a segment as soon as it sees the promotion. */
+/** A running primary archives a segment as soon as it sees a promotion. */
 const graceMs = 15_000;
-/** One of an earlier release only archives once a minute while it is idle. */
+/** An idle primary of a release before 0.4.0 archives only once a minute. */
 const olderGraceMs = 75_000;
 
-/** Lists the timelines that branch off one, newest first. @throws {ArchiveError} */
-export async function branchesOf(
-  { url: from, store }: NamedArchive,
-  timeline: string,
-): Promise<readonly Branch[]> {
-  const all: readonly Pick<TimelineRecord, "name" | "parent" | "answersPromotions">[] =
-    await listTimelineRecords(store, {
-      since: timeline,
-      isLenient: true,
-    });
-  const isPrompt = all.some((past) => past.name === timeline && past.answersPromotions === true);
-  const waitMs = isPrompt ? graceMs : olderGraceMs;
-  return all.flatMap(({ name, parent }) =>
-    parent?.timeline === timeline
-      ? [{
-        parent,
-        waitMs,
-        next: {
-          from,
-          timeline: name,
-          version: parent.version,
-          ...parent.cause === "failover" && { abandonedThrough: parent.promotedAt },
-        },
-      }]
-      : []
-  );
-}
-
-/** The branches of one timeline, as the worker of a standby sees them. */
+/** The branches of the standby's timeline. The poller refreshes them, and the replay chooses among them. */
 export class TimelineBranches {
-  readonly #config: TimelineBranchesConfig;
+  readonly #context: ReplayContext;
   readonly #store: ObjectStore;
-  /** By branch: the end of the old timeline, and the time since which it has not grown. */
-  readonly #silences = new Map<string, { readonly end: number; readonly sinceMs: number }>();
-  /** The timelines that this standby will never follow. */
-  readonly #rejected = new Set<string>();
-  #polledAtMs = -Infinity;
-  #ahead: BranchAhead | undefined;
-  #obstacle: string | undefined;
+  readonly #alternative: NamedArchive | undefined;
+  /** All branches seen so far, by their timeline. */
+  readonly #known = new Map<string, Branch>();
+  /** The branches that the standby may take. It can proceed only if there is exactly one. */
+  #candidates: readonly Branch[] = [];
+  /** A later timeline that has replaced the standby's without a usable branch, as after a restore. */
+  #replacement: Successor | undefined;
+  /** The timeline whose branch version this standby has passed with writes. */
+  #divergedFrom: string | undefined;
 
-  constructor(config: TimelineBranchesConfig) {
-    this.#config = config;
-    this.#store = withCallTimeout(config.archive.store, config.clock);
+  /** @param alternative Another archive, in which the new primary may have begun its timeline. */
+  constructor(context: ReplayContext, alternative: NamedArchive | undefined) {
+    this.#context = context;
+    this.#store = withCallTimeout(context.archive, context.clock);
+    this.#alternative = alternative;
   }
 
-  /** The result of the last poll. */
-  get ahead(): BranchAhead | undefined {
-    return this.#ahead;
+  get hasBranch(): boolean {
+    return this.#candidates.length > 0;
   }
 
-  /** The reason why the standby cannot follow the new primary. */
+  /** Why the standby cannot follow the new primary, if there is one. */
   get obstacle(): string | undefined {
-    return this.#obstacle;
+    const advice = "create a new standby";
+    const [next, ...others] = this.#candidates.map((branch) => branch.next);
+    if (next === undefined) {
+      const { timeline, beganAt = 0 } = this.#replacement ?? {};
+      return timeline &&
+        `The archive has the newer timeline ${timeline} since ${
+          timeOf(beganAt)
+        }: ${advice} to follow it`;
+    }
+    if (others.length > 0) {
+      const names = [next, ...others].map(({ timeline }) => timeline).join(" and ");
+      return `Several standbys were promoted, to the newer timelines ${names}: ${advice} with ` +
+        "--follow ARCHIVE/TIMELINE";
+    }
+    if (next.timeline !== this.#divergedFrom) return undefined;
+    return `The newer timeline ${next.timeline} branches off at ${timeOf(next.version)}, and ` +
+      `this standby has replayed later writes: ${advice} to follow it`;
   }
 
-  /** Polls the archive if that is due. @param replayed No shard has a write above it. @throws {ArchiveError} */
-  async find(replayed: number): Promise<BranchAhead | undefined> {
-    const nowMs = this.#config.clock.monotonicMs();
-    if (nowMs - this.#polledAtMs < pollMs) return this.#ahead;
-    const live: Branch[] = [];
-    for (const branch of await this.#list()) {
-      // A cluster whose archive was forgotten begins another timeline with the same parent.
-      if (live.some(({ parent }) => parent.promotedAt === branch.parent.promotedAt)) continue;
-      if (this.#rejected.has(branch.next.timeline)) continue;
-      if (await this.#hasParentContinued(branch)) this.#rejected.add(branch.next.timeline);
-      else live.push(branch);
+  /** Looks for new timelines. @param end The newest version of the standby's. @throws {ArchiveError} */
+  async refresh(end: number): Promise<void> {
+    const { source, pace } = this.#context;
+    if (source.pendingLog !== undefined) return;
+    const successors = await successorsOf(this.#store, { timeline: source.past, end });
+    const here = this.#childrenAmong(successors, source.from);
+    const open: Branch[] = [];
+    for (const child of here.length > 0 ? here : await this.#childrenElsewhere(end)) {
+      // After `archive forget`, one promotion has two timelines. The newer one comes first.
+      if (open.some(({ parent }) => parent.promotedAt === child.parent.promotedAt)) continue;
+      const branch = await this.#assess(child, end);
+      this.#known.set(branch.next.timeline, branch);
+      if (!branch.isRejected) open.push(branch);
     }
-    const chosen = await this.#choose(live, replayed);
-    this.#ahead = typeof chosen === "string" ? undefined : chosen;
-    this.#obstacle = typeof chosen === "string" ? chosen : undefined;
-    this.#polledAtMs = nowMs;
-    return this.#ahead;
+    const planned = open.find(({ parent }) => parent.cause === "switchover");
+    this.#candidates = planned === undefined ? open : [planned];
+    this.#replacement = successors.find((one) => one.timeline !== undefined && !one.isConcurrent);
+    if (open.some(({ isCertain }) => !isCertain)) pace.activate();
   }
 
-  /** Returns the branch to take, or the reason why none of them can be taken. */
-  async #choose(
-    live: readonly Branch[],
-    replayed: number,
-  ): Promise<BranchAhead | string | undefined> {
-    if (live.length === 0) return undefined;
-    const planned = live.find(({ parent }) => parent.cause === "switchover");
-    if (planned !== undefined) return { next: planned.next, isCertain: true };
-    if (live.length > 1) {
-      const names = live.map(({ next }) => next.timeline).join(" and ");
-      return `Several standbys were promoted, to the newer timelines ${names}: create a new ` +
-        "standby with --follow ARCHIVE/TIMELINE";
-    }
-    const [{ next, waitMs }] = live;
-    if (await this.#hasWrites({ from: next.version, to: replayed })) {
-      return `The newer timeline ${next.timeline} branches off at ${timeOf(next.version)}, and ` +
-        "this standby has replayed later writes: create a new standby to follow it";
-    }
-    const nowMs = this.#config.clock.monotonicMs();
-    const sinceMs = this.#silences.get(next.timeline)?.sinceMs ?? nowMs;
-    return { next, isCertain: nowMs - sinceMs >= waitMs };
+  /** Returns the branch beyond which the standby must not replay. @param replayed No shard has a write above it. */
+  async choose(replayed: number): Promise<Branch | undefined> {
+    const branch = this.#candidates.at(0);
+    if (branch === undefined || this.obstacle !== undefined) return undefined;
+    const { timeline, version } = branch.next;
+    if (!await this.#hasWrites({ from: version, to: replayed })) return branch;
+    this.#divergedFrom = timeline;
+    return undefined;
   }
 
-  async #list(): Promise<readonly Branch[]> {
-    const { archive, other, timeline, clock } = this.#config;
-    const found = await branchesOf({ ...archive, store: this.#store }, timeline);
-    if (found.length > 0 || other === undefined) return found;
+  /** Determines whether the old primary has continued beside a branch, or can be considered stopped. */
+  async #assess({ next, parent }: Pick<Branch, "next" | "parent">, end: number): Promise<Branch> {
+    const known = this.#known.get(next.timeline);
+    const isUnchanged = known?.parentEnd === end;
+    if (known?.isRejected || (isUnchanged && known.isCertain)) return known;
+    const nowMs = this.#context.clock.monotonicMs();
+    // Any growth restarts the wait: a primary whose clock is behind has not reached the time of the promotion yet.
+    const silentSinceMs = isUnchanged ? known.silentSinceMs : nowMs;
+    const branch = { next, parent, parentEnd: end, silentSinceMs };
+    if (parent.cause === "switchover") {
+      const isRejected = await this.#hasWrites({ from: parent.version, to: end });
+      return { ...branch, isRejected, isCertain: true };
+    }
+    const record = await getTimelineRecord(this.#store, parent.timeline);
+    const isCertain = nowMs - silentSinceMs >= (record?.answersPromotions ? graceMs : olderGraceMs);
+    return { ...branch, isRejected: end > parent.promotedAt, isCertain };
+  }
+
+  async #childrenElsewhere(end: number): Promise<Pick<Branch, "next" | "parent">[]> {
+    if (this.#alternative === undefined) return [];
+    const { url, store } = this.#alternative;
+    const timeline = this.#context.source.past;
     try {
-      return await branchesOf({ ...other, store: withCallTimeout(other.store, clock) }, timeline);
+      return this.#childrenAmong(await successorsOf(store, { timeline, end }), url);
     } catch (error) {
       // An outdated `--follow` must not stop the replay.
       if (error instanceof ArchiveError) return [];
@@ -173,38 +156,18 @@ export class TimelineBranches {
     }
   }
 
-  async #hasParentContinued({ parent, next }: Branch): Promise<boolean> {
-    const { timeline: past, version, cause, promotedAt } = parent;
-    const end = await endBeyond(this.#store, { past, position: version });
-    // A primary whose clock or archiver is behind has not reached the time of the promotion yet.
-    if (end > (this.#silences.get(next.timeline)?.end ?? -1)) {
-      this.#silences.set(next.timeline, { end, sinceMs: this.#config.clock.monotonicMs() });
-    }
-    if (cause !== "switchover") return end > promotedAt;
-    return await this.#hasWrites({ from: version, to: end });
+  #childrenAmong(successors: readonly Successor[], url: string): Pick<Branch, "next" | "parent">[] {
+    return successors.flatMap(({ timeline, parent }) => {
+      if (timeline === undefined || parent?.timeline !== this.#context.source.past) return [];
+      const abandoned = parent.cause === "failover" && { abandonedThrough: parent.promotedAt };
+      return { parent, next: { from: url, timeline, version: parent.version, ...abandoned } };
+    });
   }
 
-  /** Tells whether the timeline has writes in (from, to], or may. An idle primary archives empty segments. */
-  async #hasWrites({ from, to }: { readonly from: number; readonly to: number }): Promise<boolean> {
-    if (to <= from) return false;
-    const { timeline, scratch, clock, archive: { store } } = this.#config;
-    const request = { store, folder: `${timeline}/` };
-    const { steps, reached } = await planRoute({ ...request, from, to });
-    for (const step of reached < to ? [] : steps) {
-      const span = { from: Math.max(from, step.from), to: Math.min(to, step.to) };
-      const isEmpty = await runScratchJob(async () => {
-        await using opened = new AsyncDisposableStack();
-        const route = await fetchRoute({ ...request, ...span }, { scratch, clock });
-        opened.defer(() => route.remove());
-        const merge = await SegmentMerge.open(route.steps, { scratch, clock, keeps: "newest" });
-        opened.defer(() => merge.close());
-        while (merge.cursor !== undefined && merge.cursor.version <= from) merge.next();
-        const { declarations = [], drops = [] } = route.changes ?? {};
-        return route.reached === span.to && merge.cursor === undefined &&
-          [...declarations, ...drops].every(({ version }) => version <= from);
-      });
-      if (!isEmpty) return true;
-    }
-    return reached < to;
+  /** Tells whether the standby's timeline may have writes in (from, to]. An idle primary archives empty segments. */
+  async #hasWrites(span: { readonly from: number; readonly to: number }): Promise<boolean> {
+    const { archive: store, source, scratch, clock } = this.#context;
+    const request = { store, folder: `${source.past}/`, ...span };
+    return span.to > span.from && await runScratchJob(() => hasWrites(request, { scratch, clock }));
   }
 }

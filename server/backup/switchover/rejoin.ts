@@ -13,6 +13,7 @@ import {
   PeriodicTask,
   type RunResult,
 } from "../../../storage/env/mod.ts";
+import { listTimelineRecords } from "../../../storage/mod.ts";
 import {
   type ClusterState,
   type GateSources,
@@ -24,7 +25,6 @@ import {
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { OpenArchive } from "../standby/standby.ts";
-import { branchesOf } from "../standby/timeline_branches.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Rejoin}. */
@@ -34,7 +34,7 @@ export type RejoinConfig = GateSources & {
   readonly logger: Logger;
   /** The archives of this node. */
   readonly archiveUrls: readonly string[];
-  /** Its `--follow`, with which an operator can name the successor's archive. */
+  /** This node's `--follow`, with which an operator can name the successor's archive. */
   readonly followUrl: string | undefined;
   readonly open: OpenArchive | undefined;
   /** Returns the version up to which VACUUM may have run. */
@@ -43,9 +43,10 @@ export type RejoinConfig = GateSources & {
   commit(command: MetaCommand): Promise<void>;
 };
 
+/** The interval between attempts grows by a second every ten attempts. */
 const pollMsMin = 1_000;
 const pollMsMax = 30_000;
-/** A promotion that takes longer is worth a warning. */
+/** The promotion normally completes within this many attempts, so only later failures are logged. */
 const quietAttemptCount = 10;
 
 /** Looks for the successor's timeline for as long as the cluster is demoted. */
@@ -63,11 +64,11 @@ export class Rejoin {
       periodMs: () => Math.min(pollMsMax, pollMsMin * Math.ceil((1 + this.#attemptCount) / 10)),
       run: () => this.#poll(),
     });
-    const review = (): void => {
+    const startIfDemoted = (): void => {
       if (this.#switchover !== undefined && !this.#stopping.signal.aborted) this.#task.start();
     };
-    config.machine.observe(review);
-    review();
+    config.machine.observe(startIfDemoted);
+    startIfDemoted();
   }
 
   stop(): void {
@@ -91,6 +92,7 @@ export class Rejoin {
     await commit({ kind: "rejoin", id: switchover.id, next });
   }
 
+  /** The switchover that has demoted this cluster, until it has rejoined. */
   get #switchover(): SwitchoverState | undefined {
     const { state } = this.#config.machine;
     return roleOf(state).role === "demoted" ? state.switchover : undefined;
@@ -111,16 +113,20 @@ export class Rejoin {
     }
   }
 
+  /** Searches this node's archives, its `--follow`, and the archive that the successor has named. */
   async #findSuccessor({ id, timeline, archive }: SwitchoverState): Promise<NextTimeline> {
     const { archiveUrls, followUrl, open, clock } = this.#config;
     const findings: string[] = [];
     for (const url of new Set([...archiveUrls, followUrl, archive])) {
       if (url === undefined || open === undefined) continue;
       try {
-        const ending = abortableStore((await open(url)).store, this.#stopping.signal);
-        const branches = await branchesOf({ url, store: withCallTimeout(ending, clock) }, timeline);
-        const found = branches.find(({ parent }) => parent.switchoverId === id);
-        if (found !== undefined) return found.next;
+        const store = abortableStore((await open(url)).store, this.#stopping.signal);
+        const options = { since: timeline, isLenient: true };
+        const records = await listTimelineRecords(withCallTimeout(store, clock), options);
+        for (const { name, parent } of records) {
+          const isSuccessor = parent?.timeline === timeline && parent.switchoverId === id;
+          if (isSuccessor) return { from: url, timeline: name, version: parent.version };
+        }
         findings.push(`it is not in ${url}`);
       } catch (error) {
         findings.push(`${url} cannot be read (${errorText(error)})`);

@@ -1,13 +1,13 @@
 /**
- * `ankylo promote-standby`: a cluster that follows an archive goes on by itself.
+ * `ankylo promote-standby`: makes a standby the primary in a failover, or rehearses that.
  *
  * @module
  */
 import type { Command } from "commander";
 import type { CliIo } from "../cli_io.ts";
-import { CliError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import { runJob } from "../support/job_follower.ts";
-import { printJson } from "../support/output.ts";
+import { printJson, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
 import { requireStandbyControl, standbyPath } from "./standby_verb.ts";
@@ -18,6 +18,7 @@ interface PromotionOptions extends ServerVerbOptions {
   readonly to?: string;
   readonly force?: boolean;
   readonly rehearsal?: boolean;
+  readonly serveEtcd?: boolean;
   readonly dryRun?: boolean;
 }
 
@@ -33,6 +34,7 @@ export function definePromoteStandby(command: Command, io: CliIo): void {
       "--rehearsal",
       "promote a spare standby as a test: it never archives, and the primary is not affected",
     )
+    .option("--serve-etcd", "let a rehearsal serve etcd clients, which take it for the primary")
     .option("--dry-run", "check the promotion and change nothing; fails if it would be refused");
   withServer(command, [
     "promote-standby --url http://standby:4512 --dry-run",
@@ -41,6 +43,7 @@ export function definePromoteStandby(command: Command, io: CliIo): void {
     "promote-standby --url http://spare:4512 --rehearsal",
   ]);
   command.action(async (options: PromotionOptions) => {
+    if (options.serveEtcd && !options.rehearsal) throw usageError("--serve-etcd needs --rehearsal");
     const client = clientOf(io, options);
     if (options.dryRun) await requireStandbyControl(client, "--dry-run");
     else if (options.to !== undefined) await requireStandbyControl(client, "--to");
@@ -48,45 +51,40 @@ export function definePromoteStandby(command: Command, io: CliIo): void {
   });
 }
 
-async function runCheck(
-  io: CliIo,
-  client: ServerCalls,
-  { to, force, rehearsal, output }: PromotionOptions,
-): Promise<void> {
-  const path = `${standbyPath}/promote/check` as const;
-  const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true } as const;
-  const check = await client.json<PromotionCheck>(path, request);
-  if (output === "json") await printJson(io, check);
-  else for (const warning of check.warnings) io.writeError(`warning: ${warning}\n`);
+async function runCheck(io: CliIo, client: ServerCalls, options: PromotionOptions): Promise<void> {
+  const check = await fetchCheck(client, options);
+  if (options.output === "json") await printJson(io, check);
+  else printLines(io, "warning", check.warnings);
   if (check.refusal !== null) throw new CliError("refused", check.refusal.detail);
-  if (output === "json") return;
-  for (const line of check.leftBehind) io.writeError(`warning: ${line}\n`);
-  for (const line of check.notes) io.writeError(`note: ${line}\n`);
+  if (options.output === "json") return;
+  printLines(io, "warning", check.leftBehind);
+  printLines(io, "note", check.notes);
   await io.write(`would promote with data as of ${check.time}; nothing was changed\n`);
-  if (check.archivedUpTo === null) return;
-  await io.write(
-    `the primary last archived at ${check.archivedUpTo}\n`,
-  );
+  if (check.archivedUpTo !== null) {
+    await io.write(`the primary last archived at ${check.archivedUpTo}\n`);
+  }
+  for (const effect of check.effects ?? []) await io.write(`${visible(effect)}\n`);
 }
 
 async function runPromotion(
   io: CliIo,
   client: ServerCalls,
-  { to, force, rehearsal, output }: PromotionOptions,
+  options: PromotionOptions,
 ): Promise<void> {
+  const { to, force, rehearsal, serveEtcd, output } = options;
+  const printed = rehearsal ? [] : await announce(io, client, options);
   // An older server ignores the body, so a target or a rehearsal goes to a route that it does not have.
-  const path = `${standbyPath}/promote${
-    rehearsal ? "/rehearsal" : to === undefined ? "" : "/to"
-  }` as const;
-  const result = await runJob(io, client, { path, name: "promotion", body: { to, force } });
+  const variant = rehearsal ? "/rehearsal" : to === undefined ? "" : "/to";
+  const path = `${standbyPath}/promote${variant}` as const;
+  const body = { to, force, serveEtcd };
+  const result = await runJob(io, client, { path, name: "promotion", body });
   if (result.paused === undefined) {
     io.writeError("warning: the server runs an older version, which promotes without a check\n");
   }
   if (output === "json") return await printJson(io, result);
-  for (const line of result.warnings as string[] | undefined ?? []) {
-    io.writeError(`warning: ${line}\n`);
-  }
-  for (const line of result.notes as string[] | undefined ?? []) io.writeError(`note: ${line}\n`);
+  const { warnings = [], notes } = result as { warnings?: string[]; notes?: string[] };
+  printLines(io, "warning", warnings.filter((line) => !printed.includes(line)));
+  printLines(io, "note", notes);
   printNotRestored(io, result.notRestored);
   await io.write(`promoted with data as of ${result.time}; the cluster now accepts writes\n`);
   await io.write(
@@ -94,4 +92,34 @@ async function runPromotion(
       ? "this is a rehearsal: its writes are not archived, so discard the cluster afterwards\n"
       : "make sure that the old primary is not running, and redirect the clients\n",
   );
+  if (rehearsal && !serveEtcd) await io.write("without --serve-etcd, it refuses etcd clients\n");
+}
+
+/** Says what the promotion will fence and delete, before it is requested. Returns the warnings that it has printed. */
+async function announce(
+  io: CliIo,
+  client: ServerCalls,
+  options: PromotionOptions,
+): Promise<readonly string[]> {
+  const check = await fetchCheck(client, options).catch((error) => {
+    // The promotion checks for itself, and may be a repeat. But a server without the check has no `--to` either.
+    if (!(error instanceof CliError) || (error.code === "not_found" && options.to)) throw error;
+    return undefined;
+  });
+  if (check?.refusal !== null) return [];
+  printLines(io, "note", check.effects);
+  printLines(io, "warning", check.warnings);
+  return check.warnings;
+}
+
+function fetchCheck(
+  client: ServerCalls,
+  { to, force, rehearsal }: PromotionOptions,
+): Promise<PromotionCheck> {
+  const request = { method: "POST", json: { to, force, rehearsal }, isReadOnly: true } as const;
+  return client.json<PromotionCheck>(`${standbyPath}/promote/check`, request);
+}
+
+function printLines(io: CliIo, label: "warning" | "note", lines: readonly string[] = []): void {
+  for (const line of lines) io.writeError(`${label}: ${visible(line)}\n`);
 }

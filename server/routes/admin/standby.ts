@@ -1,5 +1,5 @@
 /**
- * `/v1/admin/standby`: a cluster that takes its data from an archive, to stand by or to be restored.
+ * `/v1/admin/standby`: monitors, pauses and promotes a standby, and restores into an empty cluster.
  *
  * @module
  */
@@ -56,7 +56,7 @@ const promotionTarget: Field<NonNullable<PromotionOptions["to"]>> = {
 };
 const promotionFields = { force: boolean };
 const targetFields = { to: required(promotionTarget), force: boolean };
-const rehearsalFields = { to: promotionTarget, force: boolean };
+const rehearsalFields = { to: promotionTarget, force: boolean, serveEtcd: boolean };
 const checkFields = { ...rehearsalFields, rehearsal: boolean };
 const resumeFields = { delay: duration() };
 
@@ -88,7 +88,8 @@ export const checkSchema = objectSchema("PromotionCheck", {
   time: described(nullable(time), "Point in time at which the standby would be promoted"),
   archivedUpTo: described(nullable(time), "End of the archive; null if it cannot be read"),
   leftBehind: described(listSchema({ type: "string" }), "Writes that would not be replayed"),
-  warnings: listSchema({ type: "string" }),
+  effects: described(listSchema({ type: "string" }), "What it fences, and where it archives"),
+  warnings: described(listSchema({ type: "string" }), "Such as backups that would be deleted"),
   notes: described(listSchema({ type: "string" }), "Doubts, such as a primary that may be idle"),
   refusal: described(
     nullable(objectSchema("PromotionRefusal", { reason: "string", detail: "string" })),
@@ -96,8 +97,8 @@ export const checkSchema = objectSchema("PromotionCheck", {
   ),
 });
 
-/** Time for which an order may wait for the archive. */
-const orderMsMax = 60_000;
+/** The time for which a request may wait for the archive. */
+const archiveWaitMsMax = 60_000;
 
 /** Routes of a standby. */
 export function standbyRoutes(jobs: Jobs) {
@@ -132,8 +133,7 @@ export function standbyRoutes(jobs: Jobs) {
           ...to?.isTime && { isWallTime: true, mayBeCommitTime: to.mayBeCommitTime },
         };
         const standby = standbyOf(exchange);
-        // The archive may take its time.
-        const deadlineMs = exchange.startedAtMs + orderMsMax;
+        const deadlineMs = exchange.startedAtMs + archiveWaitMsMax;
         checkDone(
           await standby.follow({ from, past, ...target, renewsTtl, ...others }, { deadlineMs }),
         );
@@ -199,7 +199,7 @@ export function standbyRoutes(jobs: Jobs) {
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const { value } = await exchange.readMessage({ isOptional: true });
-        const deadlineMs = exchange.startedAtMs + orderMsMax;
+        const deadlineMs = exchange.startedAtMs + archiveWaitMsMax;
         const request = { ...readFields(checkFields, value), deadlineMs };
         const plan = await standbyOf(exchange).planPromotion(request);
         if ("code" in plan) throw refusalError(plan);
@@ -262,7 +262,7 @@ async function startPromotion(
   options: PromotionOptions,
 ): Promise<Response> {
   const standby = standbyOf(exchange);
-  const deadlineMs = exchange.startedAtMs + orderMsMax;
+  const deadlineMs = exchange.startedAtMs + archiveWaitMsMax;
   const { number, plan, ...outcome } = await standby.promote({ ...options, deadlineMs });
   checkDone(outcome);
   return jobs.start(exchange, {
@@ -281,7 +281,7 @@ async function startPromotion(
 }
 
 function standbyOf({ context: { node } }: MainExchange): NonNullable<NodeView["standby"]> {
-  // Nodes without data pass these requests on.
+  // Nodes without data forward these requests.
   if (node.standby !== undefined) return node.standby;
   throw new RequestError("not_found", "This operation requires a data node");
 }
@@ -304,6 +304,7 @@ function checkObject(plan: PromotionPlan) {
     time: timeOrNull(reaches),
     archivedUpTo: timeOrNull(archiveEnd),
     leftBehind,
+    effects: plan.effects,
     warnings: isVerified ? warnings : [...warnings, unread],
     notes: plan.notes,
     refusal: refusal === undefined ? null : { reason: refusal.code, detail: refusal.reason },

@@ -49,7 +49,7 @@ export type RoleCommand =
   | { readonly kind: "fencing"; readonly change: FencingChange }
   /** Makes a demoted primary a standby of its successor. Known since version 17, as is the next. */
   | { readonly kind: "rejoin"; readonly id: number; readonly next: NextTimeline }
-  /** Moves a standby that has replayed `parent` up to `position` to the timeline of a new primary. */
+  /** Moves a standby that has replayed `parent` up to `position` to a new primary's timeline, or to a new URL. */
   | {
     readonly kind: "follow_timeline";
     readonly parent: string;
@@ -255,6 +255,8 @@ function followTimeline(
     // The first snapshot of the new timeline may be older than the last one of its parent.
     ...imported && { imported: { ...imported, version: 0, tokenVersion: 0 } },
   };
-  const event = `the cluster follows timeline ${next.timeline}, which continues ${parent}`;
+  const event = next.timeline === parent
+    ? `the cluster follows its archive at ${next.from}`
+    : `the cluster follows timeline ${next.timeline}, which continues ${parent}`;
   return { set: { standby: moved }, event };
 }

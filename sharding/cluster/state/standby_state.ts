@@ -1,7 +1,7 @@
 /**
  * The state of a cluster that takes its data from an archive, in the meta group: which archive, and how far.
  *
- * A **standby** follows for ever, until an operator promotes it. A **restore** into an empty cluster is a standby that
+ * A **standby** replays until an operator promotes it. A **restore** into an empty cluster is a standby that
  * is promoted once it has everything up to a version.
  *
  * @module
@@ -16,7 +16,7 @@ import type { SwitchoverState } from "./switchover_state.ts";
 export interface FollowRequest {
   /** URL of the archive. */
   readonly from: string;
-  /** The folder of one past in it, without "/". */
+  /** The name of the timeline. */
   readonly past: string;
   /** Time by which the cluster stays behind on purpose. */
   readonly delayMs: number;
@@ -34,7 +34,7 @@ export interface FollowRequest {
 export interface StandbyState extends FollowRequest {
   /** An operator has asked for its promotion. */
   readonly isEnding: boolean;
-  /** Set once the cluster is on its own: the reason. */
+  /** Set once the replay has ended: the reason, and any warnings. */
   readonly end?: string;
   /** Known since version 16, as is `promotion`. */
   readonly isPaused?: true;
@@ -129,7 +129,7 @@ export type StandbyChange =
     readonly timeline?: NewTimeline;
   };
 
-/** The outcome of a change: the new state and what the events tell of it, or the reason why there is none. */
+/** The outcome of a change: the new state and the text of its event, or a refusal. */
 export type StandbyOutcome =
   | { readonly standby: StandbyState; readonly event?: string }
   | { readonly code: string; readonly reason: string };
@@ -140,6 +140,11 @@ export function replayTermsOf(standby: StandbyState | undefined): string {
     .join();
 }
 
+/** Encodes {@linkcode StandbyState.end}. A warning that contains the separator would be read as two. */
+export function endText(reason: string, warnings: readonly string[]): string {
+  return [reason, ...new Set(warnings)].map((part) => part.replaceAll("; ", ", ")).join("; ");
+}
+
 /**
  * Decodes the warnings that follow the reason in {@linkcode StandbyState.end}. The separator is part of the stored
  * format, and released CLIs split on it.
@@ -148,7 +153,7 @@ export function endWarningsOf(end: string | undefined): readonly string[] {
   return end?.split("; ").slice(1) ?? [];
 }
 
-/** Returns the state after a change. The same change twice is one. */
+/** Returns the state after a change. Repeating a change has no further effect. */
 export function withStandby(
   standby: StandbyState | undefined,
   change: StandbyChange,

@@ -58,6 +58,8 @@ export interface SiteOptions {
   /** Its `--backup-*` flags. */
   readonly backupFlags?: ArchiveTarget["schedule"];
   readonly secondArchive?: ArchiveTarget;
+  /** Lets a standby import API tokens. */
+  readonly hasRootToken?: boolean;
   /** The archive that it writes, and the one that it follows; `archiveUrl` by default. */
   readonly archive?: string;
   readonly follow?: string;
@@ -93,6 +95,16 @@ export class Sites {
     const store = this.#otherStores.get(url) ?? new FolderStore(new MemoryDisk(), "/archive");
     this.#otherStores.set(url, store);
     return store;
+  }
+
+  /** Copies the shared archive to another URL, and returns the copy. */
+  async copyArchive(url: string): Promise<ObjectStore> {
+    const copy = this.storeOf(url);
+    for (const { name } of await this.store.list("")) {
+      const bytes = await this.store.get(name);
+      if (bytes !== undefined) await copy.put(name, bytes);
+    }
+    return copy;
   }
 
   /** Starts a cluster. */
@@ -169,6 +181,7 @@ export class Site {
       isArchiving = true,
       backupFlags: schedule = { keepMs: 1e9 },
       secondArchive,
+      hasRootToken,
       archive: target = archiveUrl,
       follow = archiveUrl,
       ...options
@@ -193,6 +206,7 @@ export class Site {
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive].concat(secondArchive ?? []) : [],
       standby: {
+        hasRootToken,
         openArchive: (url) => {
           const past = url.startsWith(`${archiveUrl}/`)
             ? url.slice(archiveUrl.length + 1)

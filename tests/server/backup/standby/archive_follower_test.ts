@@ -2,7 +2,11 @@ import { deepEqual, equal, match, notEqual, rejects } from "node:assert/strict";
 import { isBeingBuilt } from "../../../../sharding/shard/model/declarations.ts";
 import { ArchiveFollower } from "../../../../server/backup/standby/archive_follower.ts";
 import { localData } from "../../../../sharding/backup/replayed_data.ts";
-import type { FollowerConfig } from "../../../../server/backup/standby/follower_config.ts";
+import type { ReplayContext } from "../../../../server/backup/standby/replay_context.ts";
+import { ReplayStatus } from "../../../../server/backup/standby/replay_status.ts";
+import { ReplaySteps } from "../../../../server/backup/standby/replay_steps.ts";
+import { ShardImports } from "../../../../server/backup/standby/shard_imports.ts";
+import type { MetaCommand } from "../../../../sharding/cluster/state/meta_state.ts";
 import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_context.ts";
 import { ReplayPace } from "../../../../server/backup/standby/replay_pace.ts";
 import type { StandbyState } from "../../../../sharding/cluster/state/standby_state.ts";
@@ -12,7 +16,7 @@ import type { AppliedResult } from "../../../../sharding/shard/model/command_res
 import { type Following, nothingFollowed } from "../../../../sharding/shard/commands/following.ts";
 import { changesOf } from "../../../../sharding/shard/model/change_record.ts";
 import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
-import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { ByteWriter, silentLogger } from "../../../../storage/env/mod.ts";
 import { noHorizons, segmentName } from "../../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
@@ -264,23 +268,32 @@ class BareShard {
   }
 }
 
-type BareConfig = Partial<FollowerConfig> & Pick<FollowerConfig, "store" | "scratch" | "clock"> & {
+type BareConfig = Partial<ReplayContext> & Pick<ReplayContext, "store" | "scratch" | "clock"> & {
+  /** Receives the commands for the meta group. */
+  readonly committed?: MetaCommand[];
   onImport?(): void;
 };
 
-/** Returns the second worker of some shards. */
-function bareFollower(
+const bareState = { from: url, past: folder.slice(0, -1), delayMs: 0, isEnding: false, until: 400 };
+
+/** Returns the context of the second worker of some shards, in a cluster without optional features. */
+function bareContext(
   shards: readonly BareShard[],
-  { onImport, ...given }: BareConfig,
-): ArchiveFollower {
-  return new ArchiveFollower({
-    retryScope: {
-      enable: () => Promise.resolve(true),
-      get: () => ({ id: "0123456789abcdef" }),
-      set: () => Promise.resolve(),
-    },
+  { onImport, committed = [], ...given }: BareConfig,
+): ReplayContext {
+  const node = {
+    replay: bareState satisfies StandbyState,
+    config: { identity: { clusterId: "ab" } },
+    features: { isInUse: () => false, isAvailable: () => false },
+    tryEnable: () => Promise.resolve(false),
+    commit: (command: MetaCommand) => Promise.resolve(void committed.push(command)),
+  };
+  return {
+    node: node as unknown as ReplayContext["node"],
+    source: bareState,
+    archive: given.store,
+    historyBytesMax: Infinity,
     worker: 2,
-    clusterId: "ab",
     map: new ShardMap(shards.length, { kind: "whole" }),
     shards: shards.map((shard) => ({
       replica: {
@@ -314,22 +327,20 @@ function bareFollower(
     }),
     oracle: undefined,
     signal: new AbortController().signal,
-    progress: { doneBytes: 0, totalBytes: 0 },
+    status: new ReplayStatus(silentLogger),
     pace: new ReplayPace(given.clock),
-    promotion: {
-      isSwitchover: () => false,
-      selectPendingLog: () => Promise.resolve(false),
-      assess: () => Promise.reject(new Error("It is not promoted")),
-      decide: () => Promise.resolve(),
-      forgetPendingLog: () => Promise.resolve(),
-      report: () => {},
-    },
-    standby: () => undefined,
-    onStep: () => {},
-    onAttempt: () => {},
-    end: () => Promise.resolve(),
     ...given,
-  });
+  };
+}
+
+/** Replays all that the archive has. */
+async function replayAll(shard: BareShard, config: BareConfig): Promise<void> {
+  const context = bareContext([shard], config);
+  const imports = new ShardImports(context);
+  const steps = new ReplaySteps(context, imports);
+  await imports.claimShards();
+  await imports.enableHistory();
+  while (await steps.advance(bareState, { replayed: await imports.readPosition(), limit: 400 }));
 }
 
 Deno.test("ArchiveFollower ends a release that the worker before it goes on with", async () => {
@@ -337,19 +348,22 @@ Deno.test("ArchiveFollower ends a release that the worker before it goes on with
   const shards = [new BareShard(), new BareShard()];
   const before = { kind: "import", worker: 1, writes: [] } as const;
   for (const shard of shards) shard.take({ ...before, number: 1, from: 0, to: 100, end: "step" });
-  const end: string[] = [];
-  const follower = bareFollower(shards, {
+  const committed: MetaCommand[] = [];
+  const context = bareContext(shards, {
     store,
     scratch,
     clock,
-    end: (reason) => Promise.resolve(void end.push(reason)),
+    committed,
     onImport() {
       // The release of the worker before it was on its way.
       shards[0].take({ ...before, number: 2, from: 100, to: 900, end: "release" });
     },
   });
-  await follower.run();
-  deepEqual(end, ["the cluster no longer follows an archive"]);
+  await new ArchiveFollower(context).run();
+  match(
+    JSON.stringify(committed),
+    /"step":"end","reason":"the cluster no longer follows an archive"/,
+  );
   const abandoned = { after: 100, before: 901 };
   deepEqual(shards.map((shard) => shard.abandoned), [abandoned, abandoned]);
 });
@@ -364,9 +378,7 @@ Deno.test("ArchiveFollower shows no history with holes in a step that another wo
     // Its way led over a backup.
     const writes = [write("a", 150)];
     if (isBegun) shard.take({ ...before, number: 2, from: 100, to: 200, end: "none", writes });
-    const state = { past: folder.slice(0, -1), until: 200, delayMs: 0 } as StandbyState;
-    const standby = () => shard.following?.position === 100 ? state : undefined;
-    await bareFollower([shard], { ...archive, standby }).run();
+    await replayAll(shard, archive);
     deepEqual(
       [shard.applied.story("a"), shard.applied.horizons.userVersion],
       isBegun ? [["150 delete"], 200] : [["120 delete", "150 delete"], 0],
@@ -376,10 +388,7 @@ Deno.test("ArchiveFollower shows no history with holes in a step that another wo
 
 /** Replays until a shard is at the version 400. Returns the versions of its change records. */
 async function replayHistory(shard: BareShard, config: BareConfig): Promise<unknown[]> {
-  const state = { past: folder.slice(0, -1), delayMs: 0 } as StandbyState;
-  const standby = () => shard.following?.position === 400 ? undefined : state;
-  const pace = Object.assign(new ReplayPace(config.clock), { sleep: () => config.clock.yield() });
-  await bareFollower([shard], { ...config, standby, pace }).run();
+  await replayAll(shard, config);
   const commits = changesOf(shard.applied.store, { after: 0, through: 400 });
   return Array.from(commits, (commit) => commit?.version);
 }

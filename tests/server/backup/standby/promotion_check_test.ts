@@ -66,7 +66,7 @@ Deno.test("a promotion reports a single change of any kind exactly if it stops b
         const { reaches, losses, skipped } = await assessPromotion({
           ...{ store, scratch, clock, readsPendingLog: true },
           standby: { past, isPaused: true, pendingLog: undefined, until: undefined },
-          place: { position, target: position },
+          replayed: { position, target: position },
           target: isStated ? stop : "current",
         });
         const isLeft = stop < version;

@@ -1,8 +1,8 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import {
-  ReplayStalls,
-  type WatchedReplay,
-} from "../../../../server/backup/standby/replay_stalls.ts";
+import { StallDetector } from "../../../../server/backup/standby/replay_stalls.ts";
+import { ReplayStatus } from "../../../../server/backup/standby/replay_status.ts";
+import { listHistoryFrom } from "../../../../server/backup/standby/timeline_end.ts";
+import type { StandbyState } from "../../../../sharding/backup/mod.ts";
 import { type Logger, silentLogger } from "../../../../storage/env/mod.ts";
 import { putTimelineRecord } from "../../../../storage/mod.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
@@ -17,25 +17,29 @@ async function watched(logger: Logger = silentLogger) {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const pairs = await PairArchive.begun();
-  const stalls = new ReplayStalls({ clock, logger });
+  const stalls = new StallDetector(pairs.store, clock);
+  const status = new ReplayStatus(logger);
   const archive = () => pairs.archive.log(pairs.position, pairs.position = clock.wallMicros(), []);
   const look = async (
     afterMs: number,
-    given: Partial<WatchedReplay["standby"]> & { position?: number } = {},
+    given: Partial<StandbyState> & { position?: number } = {},
   ) => {
     await scheduler.until(clock.sleep(afterMs));
-    const standby = { past: folder.slice(0, -1), delayMs: 0, ...given };
+    const standby = { from: "", past: folder.slice(0, -1), isEnding: false, delayMs: 0, ...given };
     const { position = pairs.position } = given;
-    await stalls.look(pairs.store, {
+    const reason = await stalls.diagnose({
+      ...await listHistoryFrom(pairs.store, { ...standby, position }),
+      branches: { hasBranch: false, obstacle: undefined },
       standby,
       position,
       doneBytes: 0,
       versionNow: clock.wallMicros(),
     });
-    return stalls.reason ?? "";
+    status.setStall("archive", reason);
+    return reason ?? "";
   };
   await archive();
-  await look(0);
+  await look(5_000);
   return { pairs, archive, look };
 }
 
@@ -56,7 +60,7 @@ Deno.test("a standby names a fault of its archive within ten seconds, and forget
   }
 });
 
-Deno.test("ReplayStalls tells an idle primary from a silent one, and logs each change once", async () => {
+Deno.test("StallDetector tells an idle primary from a silent one, and logs each change once", async () => {
   const logged: string[] = [];
   const { archive, look } = await watched({
     ...silentLogger,
@@ -72,7 +76,7 @@ Deno.test("ReplayStalls tells an idle primary from a silent one, and logs each c
   deepEqual(logged, ["warn standby_waits", "info standby_continues"]);
 });
 
-Deno.test("ReplayStalls learns a long interval between segments", async () => {
+Deno.test("StallDetector learns a long interval between segments", async () => {
   const { archive, look } = await watched();
   await look(300_000);
   await archive();
@@ -81,7 +85,7 @@ Deno.test("ReplayStalls learns a long interval between segments", async () => {
   match(await look(200_000), /received nothing/);
 });
 
-Deno.test("ReplayStalls reports a replay that hangs, but not one that is paused or delayed", async () => {
+Deno.test("StallDetector reports a replay that hangs, but not one that is paused or delayed", async () => {
   const cases = [[{}, true], [{ isPaused: true }, false], [{ delayMs: 600_000 }, false]] as const;
   for (const [given, isReported] of cases) {
     const { pairs, archive, look } = await watched();
@@ -95,11 +99,14 @@ Deno.test("ReplayStalls reports a replay that hangs, but not one that is paused 
   }
 });
 
-Deno.test("ReplayStalls ignores the timeline of another cluster that runs beside the primary", async () => {
-  const { pairs, archive, look } = await watched();
-  const other = { name: "20991231T000000-00000002", clusterId: "other", reason: "new" };
+Deno.test("a standby ignores the timeline of another cluster that runs beside the primary", async () => {
+  const rig = await StandbyRig.open();
+  const { pairs } = rig;
+  const other = { name: "20981231T000000-00000002", clusterId: "other", reason: "new" };
   await putTimelineRecord(pairs.store, { ...other, beganAt: pairs.position });
-  match(await look(130_000), /newer timeline/);
-  await archive();
-  equal(await look(0), "");
+  await rig.run(8_000);
+  match((await rig.view())?.waiting ?? "", /newer timeline/);
+  await pairs.archive.log(pairs.position, rig.first.clock.wallMicros(), []);
+  await rig.run(10_000);
+  equal((await rig.view())?.waiting, undefined);
 });

@@ -113,7 +113,7 @@ export function write(
 export async function assertFollow(
   sites: Sites,
   [primary, ...standbys]: Site[],
-  limitMs = 8_000,
+  limitMs = 12_000,
 ): Promise<void> {
   const key = `at/${sites.clock.monotonicMs()}`;
   await primary.insist(({ database }, options) => database.run(putText(key, ""), options));

@@ -1,0 +1,194 @@
+/**
+ * The one loop that polls a standby's archive. It runs beside the replay, so that a long or hanging step delays
+ * neither the revocation of tokens nor the report of a stall.
+ *
+ * A _poll_ lists the log. Some polls are also _surveys_, which look for new timelines and configuration. An idle
+ * primary archives one empty segment a minute, so an idle standby lists about eleven times a minute.
+ *
+ * @module
+ */
+import { errorText } from "../../../storage/env/mod.ts";
+import {
+  findRoute,
+  getPromotion,
+  hasTimelineRecord,
+  type ObjectStore,
+  type SegmentListing,
+  versionMax,
+} from "../../../storage/mod.ts";
+import { abortableStore, withCallTimeout } from "../abortable_store.ts";
+import { isOperationalError } from "../scratch_job.ts";
+import { ArchiveMove } from "./archive_move.ts";
+import { ConfigurationImport } from "./configuration_import.ts";
+import type { ReplayContext } from "./replay_context.ts";
+import { StallDetector } from "./replay_stalls.ts";
+import { stepStart } from "./replay_steps.ts";
+import type { ShardImports } from "./shard_imports.ts";
+import { TimelineBranches } from "./timeline_branches.ts";
+import { endOf, listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
+
+/** The sleep of the loop at each pace. While idle, most rounds only check for a promotion, which needs no listing. */
+const roundMs = { hurried: 50, active: 1_000, idle: 2_000 } as const;
+const idlePollMs = 8_000;
+/** The time between surveys: the first while the standby is active or the log grows, and otherwise the second. */
+const surveyMsMin = 2_000;
+const surveyMsMax = 75_000;
+
+/** Polls for one attempt of the worker. */
+export class ArchivePoller {
+  /** The segments from the replay position on; undefined before the first poll, and while polls fail. */
+  listing: SegmentListing | undefined;
+  readonly branches: TimelineBranches;
+  readonly #context: ReplayContext;
+  readonly #imports: Pick<ShardImports, "position">;
+  readonly #store: ObjectStore;
+  readonly #configuration: ConfigurationImport;
+  readonly #move: ArchiveMove;
+  readonly #stalls: StallDetector;
+  readonly #stopping = new AbortController();
+  #running: Promise<void> | undefined;
+  /** The last listing that included backups and ancestor timelines. */
+  #fullListing: SegmentListing = { segments: [], sizes: new Map() };
+  #lastSurvey = { atMs: -Infinity, end: 0 };
+  #isConfigurationDue = false;
+  #seenPromotionCount = 0;
+
+  constructor(attempt: ReplayContext, imports: Pick<ShardImports, "position">) {
+    // `stop` interrupts calls to the archive, but waits for a commit.
+    const { signal } = this.#stopping;
+    const { node, source, clock } = attempt;
+    const archive = abortableStore(attempt.archive, signal);
+    const context = { ...attempt, archive, store: abortableStore(attempt.store, signal) };
+    const url = node.config.follow?.url ?? source.from;
+    const alternative = url === source.from
+      ? undefined
+      : { url, store: withCallTimeout(node.storeOf(url, signal), clock) };
+    this.#context = context;
+    this.#imports = imports;
+    this.#store = withCallTimeout(context.store, clock);
+    this.#configuration = new ConfigurationImport(context);
+    this.#move = new ArchiveMove(context, alternative);
+    this.#stalls = new StallDetector(this.#store, clock);
+    this.branches = new TimelineBranches(context, alternative);
+  }
+
+  start(): void {
+    const { node, pace, signal } = this.#context;
+    pace.activate();
+    this.#running = this.#run().catch((error) => {
+      if (!signal.aborted && !this.#stopping.signal.aborted) node.config.onFatal(error);
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    const { clock, pace } = this.#context;
+    const { signal } = this.#stopping;
+    for (let polledAtMs = -Infinity; !signal.aborted;) {
+      if (pace.current === "idle" && clock.monotonicMs() - polledAtMs < idlePollMs) {
+        await this.#checkForPromotion();
+      } else {
+        polledAtMs = clock.monotonicMs();
+        await this.#reportStall("archive", this.#poll());
+        // The import must not prolong a switchover, which ends with one anyway.
+        if (this.#isConfigurationDue && pace.current !== "hurried") {
+          await this.#reportStall("configuration", this.#importConfiguration());
+        }
+      }
+      await pace.poller.sleep(roundMs[pace.current], signal);
+    }
+  }
+
+  /** Becomes active if another standby was promoted, because its timeline is about to appear. */
+  async #checkForPromotion(): Promise<void> {
+    const { source, pace } = this.#context;
+    const next = { timeline: source.past, number: this.#seenPromotionCount + 1 };
+    // The next poll reports an unreadable archive.
+    if (await getPromotion(this.#store, next).catch(() => undefined) === undefined) return;
+    this.#seenPromotionCount++;
+    pace.activate();
+  }
+
+  /** Updates the listing. Returns the reason if the standby cannot advance. */
+  async #poll(): Promise<string | undefined> {
+    const { node, source, pace, status } = this.#context;
+    const previous = this.listing;
+    const position = stepStart(source, this.#imports.position);
+    try {
+      const listing = await this.#list(position);
+      // The replay gets the new segments only after the survey, so that it does not pass a branch.
+      await this.#surveyIfDue(listing, position);
+      this.listing = listing;
+    } catch (error) {
+      this.listing = undefined;
+      await this.#move.follow(Math.max(position, this.#lastSurvey.end));
+      throw error;
+    }
+    const { segments } = this.listing;
+    const standby = node.replay;
+    if (standby === undefined) return undefined;
+    // A delayed standby advances with the time instead.
+    const isDue = standby.delayMs === 0 && endOf(segments) > position;
+    if (isDue || previous === undefined) pace.follower.wake();
+    const { versionNow } = node.config.replica;
+    const replay = { standby, position, versionNow, doneBytes: status.progress.doneBytes };
+    return await this.#stalls.diagnose({ ...replay, segments, branches: this.branches });
+  }
+
+  /** Lists the log. Backups and ancestors are listed again only if the known ones do not lead to its end. */
+  async #list(position: number): Promise<SegmentListing> {
+    const { past } = this.#context.source;
+    const log = await listLogFrom(this.#store, { past, position });
+    const others = this.#fullListing.segments.filter(({ folder, job, to }) =>
+      to >= position && (job !== undefined || folder !== `${past}/`)
+    );
+    const segments = [...others, ...log.segments];
+    const { reached } = findRoute(segments, { from: position, to: versionMax });
+    const isConnected = segments.length > 0 && reached >= logEndOf(segments);
+    const isMounted = log.segments.length > 0 || await hasTimelineRecord(this.#store, past);
+    if (!isConnected || !isMounted) {
+      return this.#fullListing = await listHistoryFrom(this.#store, { past, position });
+    }
+    const otherSizes = others.length === 0 ? [] : this.#fullListing.sizes;
+    return { segments, sizes: new Map([...otherSizes, ...log.sizes]) };
+  }
+
+  async #surveyIfDue({ segments }: SegmentListing, position: number): Promise<void> {
+    const { clock, pace } = this.#context;
+    const atMs = clock.monotonicMs();
+    const end = Math.max(position, endOf(segments), this.#lastSurvey.end);
+    const mayHaveNews = pace.current !== "idle" || end > this.#lastSurvey.end ||
+      segments.length === 0 || this.listing === undefined;
+    if (atMs - this.#lastSurvey.atMs < (mayHaveNews ? surveyMsMin : surveyMsMax)) return;
+    await this.#move.follow(end);
+    await this.branches.refresh(end);
+    this.#lastSurvey = { atMs, end };
+    this.#isConfigurationDue = true;
+  }
+
+  async #importConfiguration(): Promise<undefined> {
+    const { position } = this.#imports;
+    if (position === 0) return;
+    // A new snapshot applies only once the replay has reached it, so the next surveys must follow soon.
+    if (await this.#configuration.update(position) === "changed") this.#context.pace.activate();
+    this.#isConfigurationDue = false;
+  }
+
+  /** Reports the result of a check, or its failure, as the reason for a stall. */
+  async #reportStall(
+    source: "archive" | "configuration",
+    check: Promise<string | undefined>,
+  ): Promise<void> {
+    const reason = await check.catch((error) => {
+      if (!isOperationalError(error) || this.#stopping.signal.aborted) throw error;
+      return `${source === "archive" ? "" : "the configuration is not current: "}${
+        errorText(error)
+      }`;
+    });
+    this.#context.status.setStall(source, reason);
+  }
+}

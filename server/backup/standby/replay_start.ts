@@ -1,0 +1,119 @@
+/**
+ * Starts a replay in an empty cluster: validates the request, resolves its timeline and recovery target, and stores
+ * them in the meta group. The worker then loads the data.
+ *
+ * @module
+ */
+import type { Feature } from "../../../consensus/mod.ts";
+import { ArchiveError } from "../../../storage/mod.ts";
+import {
+  type AdminOutcome,
+  type FollowRequest,
+  refused,
+  whyUnavailable,
+} from "../../../sharding/backup/mod.ts";
+import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
+import { noRootToken } from "./configuration_import.ts";
+import { catchUp } from "./shard_imports.ts";
+import type { Deadline, StandbyNode } from "./standby_node.ts";
+import { findSource } from "./standby_source.ts";
+
+/** A standby to create, or with `until` a restore. */
+export interface ReplayRequest {
+  /** The URL of the archive. */
+  readonly from: string;
+  /** The timeline; by default the one that has the recovery target. */
+  readonly past?: string;
+  readonly delayMs?: number;
+  /** The recovery target; `versionMax` for the latest. */
+  readonly until?: number;
+  /** Set if `until` is a wall-clock time instead of a version. See `versionOfWallTime` for the next field. */
+  readonly isWallTime?: boolean;
+  readonly mayBeCommitTime?: boolean;
+  /** Gives each key the TTL that it had left at the target. */
+  readonly renewsTtl?: boolean;
+  /** The name of a pending log, or `none`; by default the one that continues the timeline. */
+  readonly pendingLog?: string;
+  readonly withTokens?: boolean;
+}
+
+/** Stores the request, or refuses it. @throws {ShardError} */
+export async function startReplay(
+  node: StandbyNode,
+  request: ReplayRequest,
+  options: Deadline,
+): Promise<AdminOutcome> {
+  const { open, disk, directory, shards } = node.config;
+  const { from, delayMs = 0, renewsTtl, withTokens } = request;
+  if (open === undefined) return refused("unsupported", "This node cannot open archives");
+  const refusal = await requireEmpty(node, options) ?? requireSupport(node, request);
+  if (refusal !== undefined) return refusal;
+  try {
+    const archive = await open(from);
+    const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
+    const source = await findSource(archive, { ...request, freeBytes });
+    if ("reason" in source) return refused(source.code, source.reason);
+    if (source.pendingLog !== undefined) {
+      const older = requireFeature(node, "configurationImport", "cannot read a pending log");
+      if (older !== undefined) return older;
+    }
+    let stored: FollowRequest = { from, delayMs, ...source, ...withTokens && { withTokens } };
+    if (renewsTtl && source.until !== undefined) {
+      // The cluster will start above the archive's versions, which may be ahead of the clock.
+      const newest = await newestVersion(archive.store);
+      const renewedAt = firstVersionAfter(newest, shards[0].replica.versionNow);
+      stored = { ...stored, renewMicros: renewedAt - source.until };
+    }
+    const change = { step: "follow", request: stored } as const;
+    return await node.propose({ kind: "standby", change }, options);
+  } catch (error) {
+    if (error instanceof ArchiveError) return refused(error.code, error.message);
+    throw error;
+  }
+}
+
+/** Returns a refusal unless the cluster is as new. */
+async function requireEmpty(
+  { config }: StandbyNode,
+  options: Deadline,
+): Promise<AdminOutcome | undefined> {
+  const { machine, shards } = config;
+  if (machine.state.shards !== undefined) {
+    return refused(
+      "not_empty",
+      "Shards were split, merged or moved: only a new cluster can follow",
+    );
+  }
+  if (shards.length === 0) {
+    return refused("unsupported", "An additional data thread has no shard yet");
+  }
+  await catchUp(config, options);
+  // A shard loses its replay position with the first write of a client.
+  if (shards.every(({ replica }) => replica.following !== undefined)) return undefined;
+  const reason =
+    "The cluster has or had keys: only a new cluster can load its data from an archive";
+  return refused("not_empty", reason);
+}
+
+/** Returns a refusal unless the members can do what the request asks for. */
+function requireSupport(
+  node: StandbyNode,
+  { renewsTtl, withTokens }: ReplayRequest,
+): AdminOutcome | undefined {
+  if (withTokens && node.config.hasRootToken !== true) {
+    return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
+  }
+  // Each of these features is newer than the next, and so implies it.
+  if (withTokens) return requireFeature(node, "configurationImport", "cannot restore API tokens");
+  if (renewsTtl) return requireFeature(node, "ttlRenewal", "cannot renew TTLs");
+  return requireFeature(node, "archives", "does not support archives");
+}
+
+function requireFeature(
+  { config }: StandbyNode,
+  feature: Feature,
+  lack: string,
+): AdminOutcome | undefined {
+  const older = whyUnavailable(config, feature);
+  return older === undefined ? undefined : refused("older_version", `${older}, which ${lack}`);
+}

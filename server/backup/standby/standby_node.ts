@@ -1,0 +1,194 @@
+/**
+ * The cluster as the standby code on one node sees it: the stored state of the replay, the ways to change that state,
+ * and the archives. The operator's commands and the replay worker share one {@linkcode StandbyNode}.
+ *
+ * @module
+ */
+import type { Feature } from "../../../consensus/mod.ts";
+import type { Clock, Disk, Logger, Random } from "../../../storage/env/mod.ts";
+import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
+import {
+  type AdminOutcome,
+  type ClusterRole,
+  type ClusterState,
+  FeatureGate,
+  type GateSources,
+  type GroupView,
+  type MetaCommand,
+  type MetaProposer,
+  type NodeIdentity,
+  type PeerCalls,
+  type ReplayedData,
+  type ReplicaView,
+  roleOf,
+  type ShardMap,
+  type StandbyShard,
+  type StandbyState,
+  startingStandby,
+  unlessAborted,
+  type VersionOracle,
+} from "../../../sharding/backup/mod.ts";
+import { abortableStore, lazyStore } from "../abortable_store.ts";
+import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { Succession } from "../fencing/succession.ts";
+import type { PromotionReadiness } from "../readiness.ts";
+import type { OpenedArchive } from "./standby_source.ts";
+
+/** Opens an archive by its URL. @throws {ArchiveError} */
+export type OpenArchive = (url: string) => Promise<OpenedArchive>;
+
+/** A node's `--follow` and `--delay`. */
+export interface FollowedArchive {
+  readonly url: string;
+  readonly delayMs: number;
+}
+
+/** The time limit of an operation, on the monotonic clock. */
+export interface Deadline {
+  readonly deadlineMs: number;
+}
+
+/** The parts of a data node that a standby uses. */
+export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"> {
+  readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
+  readonly machine: ClusterState;
+  /** `refreshAccess` waits until this node has applied all that the meta group has committed. */
+  readonly control: MetaProposer & { refreshAccess(options: Deadline): Promise<void> };
+  readonly calls: PeerCalls;
+
+  /** All shards, in order. This and the next three fields may change while the cluster is a primary. */
+  readonly shards: readonly StandbyShard[];
+  readonly map: ShardMap;
+  readonly data: ReplayedData;
+  /** Undefined with a single shard, which issues its own versions. */
+  readonly oracle: VersionOracle | undefined;
+  /** The combined view of all shards. */
+  readonly replica: ReplicaView;
+  /** Returns the Raft group of the first shard, if it has a replica on this node. */
+  firstGroup(): GroupView & { readonly term: number } | undefined;
+  /** Tells whether some shards of a former primary have yet to follow. */
+  isRejoining(): boolean;
+  /** The size at which a batch of writes is sent to a shard. */
+  readonly importSizeBytes?: number;
+
+  readonly open: OpenArchive | undefined;
+  readonly follow: FollowedArchive | undefined;
+  readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "prepareForPromotion">;
+  readonly readiness: Pick<PromotionReadiness, "check">;
+  readonly succession: Pick<Succession, "announce">;
+  /** True if the node has a token from a flag or a file. Only then are API tokens imported. */
+  readonly hasRootToken?: boolean;
+
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly disk: Disk;
+  /** The scratch directory for downloaded segments. */
+  readonly directory: string;
+  onFatal(error: unknown): void;
+}
+
+/** A lost leader does not respond, so a proposal is repeated after this time. */
+const proposalMsMax = 5_000;
+const commitMsMax = 30_000;
+
+/** Reads and changes the replicated state of a standby. */
+export class StandbyNode {
+  readonly config: StandbyConfig;
+  readonly features: FeatureGate;
+  /** Aborted when the node shuts down. */
+  readonly stopping: AbortSignal;
+  /** This node's `--delay`, until `startup_delay.ts` has stored it. Then 0. */
+  delayMsMin: number;
+  #scratchUse: Promise<unknown> = Promise.resolve();
+
+  constructor(config: StandbyConfig, stopping: AbortSignal) {
+    this.config = config;
+    this.features = new FeatureGate(config, config.control);
+    this.stopping = stopping;
+    this.delayMsMin = config.follow?.delayMs ?? 0;
+  }
+
+  /** The state of the current or last replay; undefined if the cluster has never followed an archive. */
+  get state(): StandbyState | undefined {
+    const { standby } = this.config.machine.state;
+    if (standby === undefined || standby.delayMs >= this.delayMsMin) return standby;
+    const isStandby = standby.end === undefined && standby.until === undefined;
+    return isStandby ? { ...standby, delayMs: this.delayMsMin } : standby;
+  }
+
+  /** The state of the replay until it has ended. */
+  get replay(): StandbyState | undefined {
+    return this.state?.end === undefined ? this.state : undefined;
+  }
+
+  /** True for an empty cluster that was started with `--follow`, and has not stored that yet. */
+  get isStarting(): boolean {
+    const { machine: { state }, follow } = this.config;
+    return follow !== undefined && state.standby === undefined && state.shards === undefined &&
+      this.config.shards.every(({ replica }) => replica.following !== undefined);
+  }
+
+  get role(): ClusterRole {
+    return this.isStarting ? startingStandby : roleOf(this.config.machine.state);
+  }
+
+  /** True if this node runs the worker whenever the cluster replays. */
+  get leadsReplay(): boolean {
+    return this.config.firstGroup()?.isLeader === true;
+  }
+
+  /** The version up to which this node has replayed, or at which the cluster was promoted. */
+  get position(): number {
+    const { replica, isRejoining } = this.config;
+    if (replica.isFollowing && !isRejoining()) return replica.closedVersion;
+    const promotedWith = replica.abandoned?.after;
+    const demotion = this.state?.demotion;
+    // Until all its shards follow, a former primary closes versions that it has not replayed.
+    if (demotion !== undefined) return Math.max(demotion.version, promotedWith ?? 0);
+    return promotedWith ?? replica.closedVersion;
+  }
+
+  /** Returns the store of an archive. It opens lazily, so that a forced promotion can do without the archive. */
+  storeOf(url: string, signal: AbortSignal = this.stopping): ObjectStore {
+    const { open } = this.config;
+    const store = lazyStore(async () => {
+      if (open !== undefined) return (await open(url)).store;
+      throw new ArchiveError("store_refused", "This node cannot open archives");
+    });
+    return abortableStore(store, signal);
+  }
+
+  /** Proposes an idempotent command, and repeats it across elections. @throws {ShardError} */
+  propose(command: MetaCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
+    const { calls, control, clock } = this.config;
+    const attempt = (): Promise<AdminOutcome> => {
+      const attemptEndMs = Math.min(deadlineMs, clock.monotonicMs() + proposalMsMax);
+      return control.propose(command, { deadlineMs: attemptEndMs });
+    };
+    return calls.retry(attempt, { deadlineMs, effect: "idempotent" });
+  }
+
+  /** Commits a command of the worker, and waits until this node has applied it. @throws {ShardError} */
+  commit(command: MetaCommand, signal: AbortSignal): Promise<void> {
+    const options = { deadlineMs: this.config.clock.monotonicMs() + commitMsMax };
+    return unlessAborted(signal, async () => {
+      await this.propose(command, options);
+      await this.config.control.refreshAccess(options);
+    });
+  }
+
+  /** Records the use of a protocol feature. Returns false if a member may lack it. @throws {ShardError} */
+  async tryEnable(feature: Feature, signal: AbortSignal): Promise<boolean> {
+    if (!this.features.isAvailable(feature)) return false;
+    if (!this.features.isInUse(feature)) await this.commit({ kind: "feature", feature }, signal);
+    return true;
+  }
+
+  /** Serializes the checks of promotions, which use the scratch directory, with the removal of that directory. */
+  withScratchLock<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.#scratchUse.then(work);
+    this.#scratchUse = result.catch(() => {});
+    return result;
+  }
+}

@@ -1,0 +1,59 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { getPromotion, registeredStandbys } from "../../../../storage/mod.ts";
+import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import { promote, standbyOf } from "../fencing/failover.ts";
+import { commit } from "../switchover/continuity_fixture.ts";
+import { assertFollow, scenario } from "../switchover/pair.ts";
+
+const movedUrl = "s3://moved";
+
+function stateOf(site: Site): Promise<{ from: string; past: string } | undefined> {
+  return site.insist((node) => Promise.resolve(standbyOf(node).here));
+}
+
+for (const isOldGone of [false, true]) {
+  scenario(
+    `a standby follows a moved archive whose old copy ${isOldGone ? "is gone" : "remains"}`,
+    {
+      west: { isArchiving: false },
+      isLong: true,
+    },
+    async ({ sites, east, west }) => {
+      west.kill("west0");
+      await commit(east, putText("k", "last"));
+      await sites.clock.sleep(2_000);
+      east.kill("east0");
+      const moved = await sites.copyArchive(movedUrl);
+      sites.store.isAway = isOldGone;
+      await west.start("west0", { follow: movedUrl });
+      await sites.clock.sleep(5_000);
+      const { from, past: timeline = "" } = await stateOf(west) ?? {};
+      deepEqual([from, (await west.contents()).get("k")], [movedUrl, "last"]);
+      await promote(west, {});
+      equal((await getPromotion(moved, { timeline, number: 1 }))?.timeline, timeline);
+      deepEqual(await registeredStandbys(moved, sites.clock.wallMicros()), []);
+      const states = await west.insist(({ archives }) => Promise.resolve(archives.states()));
+      deepEqual(states.map(({ target }) => target), [movedUrl]);
+    },
+  );
+}
+
+scenario("a standby takes neither a stale copy of its archive nor another archive", {
+  isLong: true,
+}, async ({ sites, east, west }) => {
+  await sites.copyArchive(movedUrl);
+  await assertFollow(sites, [east, west]);
+  const warnings: string[] = [];
+  sites.trace = (line) => void (line.includes("setting_ignored") && warnings.push(line));
+  for (const follow of [movedUrl, "s3://empty"]) {
+    west.configure({ follow });
+    sites.store.isAway = true;
+    await west.restart(0);
+    await sites.clock.sleep(2_000);
+    sites.store.isAway = false;
+    await assertFollow(sites, [east, west], 15_000);
+    equal((await stateOf(west))?.from, archiveUrl);
+  }
+  deepEqual(warnings.map((line) => /older copy|lacks/.exec(line)?.[0]), ["older copy", "lacks"]);
+});
