@@ -165,7 +165,7 @@ export class StandbyIndexes {
       owners.set(name, key);
       await add(claimWrite(name, { key, version }));
     }
-    // A key with too many entries may already be represented by one marker instead: see `collapse.ts`.
+    // A key whose lease is ending may already have one marker in place of its entries: see `collapse.ts`.
     const treeKey = collapseMarkerOf(index, { key, envelope });
     if (treeKey !== undefined && isCollapseMarker(await data.get({ key, treeKey, version }))) {
       return;

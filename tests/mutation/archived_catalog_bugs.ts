@@ -122,7 +122,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "a promotion ends before its indexes are whole",
     file: "server/backup/standby/shard_release.ts",
-    find: "while (shards.some(isBuilding))",
+    find: "while (this.#imports.catalogs.some(isBuilding))",
     replace: "while (false)",
     tests: follower,
     filter: "ends a restore",
@@ -130,8 +130,8 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "behind a gap a standby keeps an index that was dropped",
     file: "server/backup/standby/step_import.ts",
-    find: "isAnew ? [] : journal",
-    replace: "journal",
+    find: "replacesAll ? [] : declarations",
+    replace: "declarations",
     tests: follower,
     filter: "has a drop",
   },

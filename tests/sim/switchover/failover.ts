@@ -1,5 +1,5 @@
 /**
- * A failover for each cause that `docs/standby.md` names under "Fencing", and the return of the old primary.
+ * A failover for each cause that `docs/reference/standbys.md` names under "Fencing", and the return of the old primary.
  *
  * A running primary accepts writes until it has read the promotion record. As the manual demands, the operator keeps
  * clients away from it for that time. Clients can always reach one that was down or had no majority.
@@ -97,6 +97,7 @@ export async function rebuildStandby({ sites, primary, standby }: Stage): Promis
   standby.configure({
     delayMs: 0,
     replicaCount: undefined,
+    isArchiving: sites.random.below(2) === 0,
     follow: `${archiveUrl}/${primary.archiveStatus?.state.past}`,
   });
   await standby.restart(0);

@@ -59,6 +59,13 @@ const strikes: Record<StrikeName, (stage: Stage, target: Target) => Promise<unkn
     await clock.sleep(forMs);
     site.beforeArchiveCall = undefined;
   },
+  // With and without a timeline, the archive has two URLs, between which the standby moves.
+  "changed --follow": ({ standby, sites: { random } }, { forMs }) => {
+    const timeline = [...standby.members.values()].at(0)?.node.clusterRole.timeline;
+    const suffix = timeline !== undefined && random.below(3) > 0 ? `/${timeline}` : "";
+    standby.configure({ delayMs: 0, follow: archiveUrl + suffix });
+    return standby.restart(forMs);
+  },
   "split or merge": ({ primary, sites: { random } }) =>
     primary.call(({ cluster }, options) => cluster.run(drawJob(cluster.shardMap, random), options))
       .catch(unlessCoded),

@@ -31,6 +31,7 @@ export const strikeNames = [
   "archive outage",
   "archive cut",
   "unreliable archive",
+  "changed --follow",
   "split or merge",
   "leadership transfer",
   "index change",

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
@@ -19,7 +19,14 @@ Deno.test("promote-standby ends `serve --follow`: writes are refused before, and
       while (!(await run(["status", "-o", "json"])).stdout.includes('"standby":{')) {
         await clock.sleep(20);
       }
-      match((await run(["promote-standby"])).stdout, /^promoted with data as of 2026-/);
+      const effects = new RegExp(`fences the old primary.*\n.*archives to file://${archive}`);
+      match((await run(["promote-standby", "--dry-run"])).stdout, effects);
+      doesNotMatch((await run(["promote-standby", "--dry-run", "--rehearsal"])).stdout, /fences/);
+      equal((await run(["promote-standby", "--serve-etcd"])).exitCode, 2);
+      const { stdout, stderr } = await run(["promote-standby"]);
+      match(stdout, /^promoted with data as of 2026-/);
+      match(stderr, effects);
+      equal((await run(["promote-standby"])).exitCode, 0);
       equal((await run(["put", "x", "1"])).exitCode, 0);
       const [first] = pairs.at(pairs.position, versionMax);
       equal((await run(["get", first.split("=")[0]])).stdout.trim(), first.split("=")[1]);
