@@ -57,7 +57,7 @@ const transientCodes: ReadonlySet<ShardErrorCode> = new Set<ShardErrorCode>([
 ]);
 
 /** Wraps an idempotent command of the replay for a shard's leader. No client writes meanwhile, so it locks no keys. */
-export function replayOffer(command: Command): Parameters<Leader["runStep"]>[0] {
+export function replayOffer(command: Command | ImportCommand): Parameters<Leader["runStep"]>[0] {
   return {
     encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
     touched: { reads: noKeys, writes: noKeys },

@@ -68,6 +68,7 @@ export {
   type Promotion,
   type PromotionDecision,
   type PromotionRefusal,
+  type PromotionRequest,
   type ReplayTarget,
   replayTermsOf,
   type StandbyChange,

@@ -113,6 +113,7 @@ async function play(stage: Stage, lease: string, restores: Restores): Promise<vo
     }
     if (sites.random.below(2) === 0) await restores.expire();
     await restores.check(1);
+    if (sites.random.below(8) === 0) await clients.idle().then(() => stage.note("idle period"));
     await changePrimary(stage, { change, faults, lease });
     if (change === "failover") await restores.noteFailover();
     await restores.record();

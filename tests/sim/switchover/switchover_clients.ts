@@ -25,6 +25,7 @@ const burstMs = 60;
 const burstWriteCountMax = 25;
 /** The pauses of the clients grow with the time since the last burst, because long waits need little load. */
 const idleMsMin = 3_000;
+const standbyIdleMs = 18_000;
 
 /** The load on both clusters. */
 export class SwitchoverClients {
@@ -54,6 +55,7 @@ export class SwitchoverClients {
   #burst = Promise.withResolvers<void>();
   #burstUntilMs = 0;
   #burstWriteCount = 0;
+  #idleUntilMs = 0;
   #isStopped = false;
 
   constructor(
@@ -138,6 +140,12 @@ export class SwitchoverClients {
     this.#burst = Promise.withResolvers();
   }
 
+  /** Suspends the load for long enough that a standby slows its polling. */
+  idle(): Promise<void> {
+    this.#idleUntilMs = this.#sites.clock.monotonicMs() + standbyIdleMs;
+    return this.#sites.clock.sleep(standbyIdleMs);
+  }
+
   /** Stops the load, lets the worker and the watch catch up, and checks the primary's data. */
   finish(primary: Site): Promise<void> {
     return this.#process.enter(async () => {
@@ -204,7 +212,7 @@ export class SwitchoverClients {
         const idleMsMax = idleMsMin + Math.floor(clock.monotonicMs() - this.#burstUntilMs);
         await Promise.race([clock.sleep(random.below(idleMsMax)), this.#burst.promise]);
       }
-      await clock.sleep(random.below(15));
+      await clock.sleep(Math.max(random.below(15), this.#idleUntilMs - clock.monotonicMs()));
     }
   }
 
