@@ -16,7 +16,7 @@ import {
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
 import { ArchiveFollower } from "./archive_follower.ts";
-import { hurryMs, ReplayPace } from "./replay_pace.ts";
+import { hurryMs, ReplayPace, Sleeper } from "./replay_pace.ts";
 import { startReplay } from "./replay_start.ts";
 import { ReplayStatus, type WorkerReport } from "./replay_status.ts";
 import type { Deadline, StandbyNode } from "./standby_node.ts";
@@ -38,6 +38,8 @@ const historyBytesMax = 268_435_456;
 export class ReplayWorker {
   readonly #node: StandbyNode;
   readonly #pace: ReplayPace;
+  /** The wait after a failed attempt, which only an operator's command or a switchover interrupts. */
+  readonly #backoff: Sleeper;
   #status: ReplayStatus;
   /** The Raft group of the first shard. */
   #group: GroupView | undefined;
@@ -50,6 +52,7 @@ export class ReplayWorker {
   constructor(node: StandbyNode) {
     this.#node = node;
     this.#pace = new ReplayPace(node.config.clock);
+    this.#backoff = new Sleeper(node.config.clock);
     this.#status = new ReplayStatus(node.config.logger);
   }
 
@@ -63,6 +66,7 @@ export class ReplayWorker {
         this.#status.isHeld = false;
         this.#pace.activate();
         this.#pace.follower.wake();
+        this.#backoff.wake();
       }
       this.#workIfLeading();
     });
@@ -79,7 +83,11 @@ export class ReplayWorker {
     if (group === undefined || group === this.#group || stopping.aborted) return;
     this.#group = group;
     calls.handle(reportKind, group, () => Promise.resolve(this.#status.report));
-    calls.handle(hurryKind, group, () => Promise.resolve(this.#pace.hurry()));
+    calls.handle(hurryKind, group, () => {
+      this.#pace.hurry();
+      this.#backoff.wake();
+      return Promise.resolve();
+    });
     this.#stopObservingGroup?.();
     this.#stopObservingGroup = group.observe({
       roleChanged: () => {
@@ -144,7 +152,7 @@ export class ReplayWorker {
         status.shardWait = undefined;
         status.setStall("replay", errorText(error));
         if (clock.monotonicMs() - startMs > retryMsMax) retryMs = retryMsMin;
-        await this.#pace.follower.sleep(retryMs, signal);
+        await this.#backoff.sleep(retryMs, signal);
         retryMs = Math.min(retryMs * 2, retryMsMax);
       }
     }
