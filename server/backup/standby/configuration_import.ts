@@ -20,6 +20,7 @@ import {
   withImport,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
+import { archivedSettings } from "../policy/inheritance.ts";
 import {
   type ArchivedConfiguration,
   neverArchived,
@@ -104,7 +105,9 @@ export class ConfigurationImport {
       ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), refused),
       ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
-      ...Object.entries(archived.settings).filter(([name, value]) => values.get(name) !== value)
+      ...Object.entries(archivedSettings(archived.settings)).filter(([name, value]) =>
+        values.get(name) !== value
+      )
         .map(([name]) => `the setting ${name}: ${local}`),
       ...archived.notRestored,
     ];
@@ -154,9 +157,11 @@ export class ConfigurationImport {
     const standby = this.#node.replay;
     if (standby === undefined) return;
     const { imported = nothingImported } = standby;
-    // A new timeline may have no snapshot yet. The previous values then stay.
+    // A new timeline may have no snapshot yet. The previous values then stay, except for the backup policy.
     const isOutdated = archived.version === 0 || archived.version < imported.version;
-    const { version, settings, quotas } = isOutdated ? imported : archived;
+    const { version, settings: base, quotas } = isOutdated ? imported : archived;
+    const { policyHandover } = archived.settings;
+    const settings = policyHandover === undefined ? base : { ...base, policyHandover };
     const tokenVersion = archived.tokenVersion || imported.tokenVersion;
     // A stale listing must not undo the rotation of a token.
     if (tokenVersion < imported.tokenVersion) return;

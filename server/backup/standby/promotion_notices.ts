@@ -36,12 +36,24 @@ export async function describeEffects({ config, replay }: StandbyNode): Promise<
   const { readiness, archives, clock } = config;
   if (replay === undefined || replay.until !== undefined) return noNotices;
   const deadlineMs = clock.monotonicMs() + probeMsMax;
-  const { canFence, canArchive, warnings } = await readiness.check({ deadlineMs });
-  const targets = canArchive ? await archives.targetsAfterPromotion(replay.from) : [];
-  const archiving = targets.map(({ target }) => `the promoted cluster archives to ${target}`);
-  const fencing = "the promotion fences the old primary: if that is down or cut off now, it " +
-    "refuses writes when it returns (--rehearsal does not affect it)";
-  return { effects: canFence ? [fencing, ...archiving] : archiving, warnings, notes: [] };
+  const probed = await readiness.check({ deadlineMs });
+  const targets = (await archives.targetsAfterPromotion(replay.from)).map(({ target }) => target);
+  const [effects, warnings]: string[][] = [[], [...probed.warnings]];
+  if (probed.canFence) {
+    effects.push(
+      "the promotion fences the old primary: if that is down or cut off now, it refuses writes " +
+        "when it returns (a --rehearsal does not affect it)",
+    );
+  }
+  if (probed.canArchive) effects.push(`the promoted cluster archives to ${targets.join(" and ")}`);
+  const followed = `${replay.from.split("?")[0]}/`;
+  if (!targets.some((target) => followed.startsWith(`${target}/`))) {
+    warnings.push(
+      `the followed archive ${replay.from} ends at the promotion: restores and other standbys ` +
+        `find later writes only in ${targets.join(" and ")}`,
+    );
+  }
+  return { effects, warnings, notes: [] };
 }
 
 /** Looks for signs that the primary is still running. @param end The known end of its timeline. */
