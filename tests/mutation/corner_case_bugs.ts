@@ -37,9 +37,9 @@ export const cornerCaseBugs: readonly PlantedBug[] = [
   },
   {
     name: "corner case: a promotion overlooks a partition drop",
-    file: "server/backup/standby/promotion_check.ts",
-    find: "...changes?.drops ?? [], ",
-    replace: "",
+    file: "storage/archive/archive_route.ts",
+    find: "|| route.changes ||",
+    replace: "|| route.changes?.declarations.length ||",
     tests: ["tests/server/backup/standby/promotion_check_test.ts"],
   },
   {

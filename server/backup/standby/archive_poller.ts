@@ -12,6 +12,7 @@ import {
   findRoute,
   getPromotion,
   hasTimelineRecord,
+  newestEndOf,
   type ObjectStore,
   type SegmentListing,
   versionMax,
@@ -25,7 +26,7 @@ import { StallDetector } from "./replay_stalls.ts";
 import { stepStart } from "./replay_steps.ts";
 import type { ShardImports } from "./shard_imports.ts";
 import { TimelineBranches } from "./timeline_branches.ts";
-import { endOf, listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
+import { listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
 
 /** The sleep of the loop at each pace. While idle, most rounds only check for a promotion, which needs no listing. */
 const roundMs = { hurried: 50, active: 1_000, idle: 2_000 } as const;
@@ -132,7 +133,7 @@ export class ArchivePoller {
     const standby = node.replay;
     if (standby === undefined) return undefined;
     // A delayed standby advances with the time instead.
-    const isDue = standby.delayMs === 0 && endOf(segments) > position;
+    const isDue = standby.delayMs === 0 && newestEndOf(segments) > position;
     if (isDue || previous === undefined) pace.follower.wake();
     const { versionNow } = node.config.replica;
     const replay = { standby, position, versionNow, doneBytes: status.progress.doneBytes };
@@ -160,7 +161,7 @@ export class ArchivePoller {
   async #surveyIfDue({ segments }: SegmentListing, position: number): Promise<void> {
     const { clock, pace } = this.#context;
     const atMs = clock.monotonicMs();
-    const end = Math.max(position, endOf(segments), this.#lastSurvey.end);
+    const end = Math.max(position, newestEndOf(segments), this.#lastSurvey.end);
     const mayHaveNews = pace.current !== "idle" || end > this.#lastSurvey.end ||
       segments.length === 0 || this.listing === undefined;
     if (atMs - this.#lastSurvey.atMs < (mayHaveNews ? surveyMsMin : surveyMsMax)) return;

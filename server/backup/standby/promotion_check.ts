@@ -13,6 +13,7 @@ import {
   type FetchRouteOptions,
   hasWrites,
   listSegments,
+  newestEndOf,
   type ObjectStore,
   type PendingLog,
   type PlannedRoute,
@@ -29,7 +30,7 @@ import type { PromotionRefusal, ReplayTarget, StandbyState } from "../../../shar
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { runScratchJob } from "../scratch_job.ts";
 import type { ReplayPosition } from "./shard_imports.ts";
-import { endOf, timelineEnd } from "./timeline_end.ts";
+import { timelineEnd } from "./timeline_end.ts";
 
 /** The promotion to check. */
 export interface CheckRequest {
@@ -254,7 +255,7 @@ class PromotionCheck {
   /** Returns the newest version of a timeline, but at least `above`. */
   async #endOf(timeline: string, above: number): Promise<number> {
     const { segments } = await listSegments(this.#store, `${timeline}/`, { above });
-    return Math.max(above, endOf(segments));
+    return Math.max(above, newestEndOf(segments));
   }
 
   /** Downloads a route to verify its checksums. If that is not possible, it relies on the listing. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { exactTime, stillWritingWarning } from "./promotion_check.ts";
@@ -33,11 +33,18 @@ const idleSilenceMicrosMax = 75_000_000;
 
 /** Probes the permissions that a promotion needs, and describes its effects. */
 export async function describeEffects({ config, replay }: StandbyNode): Promise<Notices> {
-  const { readiness, archives, clock } = config;
+  const { readiness, archives, open, clock } = config;
   if (replay === undefined || replay.until !== undefined) return noNotices;
   const deadlineMs = clock.monotonicMs() + probeMsMax;
-  const probed = await readiness.check({ deadlineMs });
-  const targets = (await archives.targetsAfterPromotion(replay.from)).map(({ target }) => target);
+  const located = Promise.all([
+    archives.targetsAfterPromotion(replay.from),
+    open?.(replay.from).catch(() => undefined),
+  ]);
+  const [probed, [next = [], followed] = []] = await Promise.all([
+    readiness.check({ deadlineMs }),
+    withTimeLimit(located, { clock, limitMs: probeMsMax }),
+  ]);
+  const targets = next.map(({ target }) => target);
   const [effects, warnings]: string[][] = [[], [...probed.warnings]];
   if (probed.canFence) {
     effects.push(
@@ -46,10 +53,9 @@ export async function describeEffects({ config, replay }: StandbyNode): Promise<
     );
   }
   if (probed.canArchive) effects.push(`the promoted cluster archives to ${targets.join(" and ")}`);
-  const followed = `${replay.from.split("?")[0]}/`;
-  if (!targets.some((target) => followed.startsWith(`${target}/`))) {
+  if (followed?.target !== undefined && !targets.includes(followed.target)) {
     warnings.push(
-      `the followed archive ${replay.from} ends at the promotion: restores and other standbys ` +
+      `the followed archive ${followed.target} ends at the promotion: restores and other standbys ` +
         `find later writes only in ${targets.join(" and ")}`,
     );
   }

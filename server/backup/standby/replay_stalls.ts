@@ -8,14 +8,16 @@ import type { Clock } from "../../../storage/env/mod.ts";
 import {
   isBaseBackup,
   listPendingLogs,
+  newestEndOf,
   type ObjectStore,
   type Segment,
+  segmentEnd,
 } from "../../../storage/mod.ts";
 import type { StandbyState } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { replayLimit } from "./replay_steps.ts";
 import type { TimelineBranches } from "./timeline_branches.ts";
-import { endOf, missingTimeline } from "./timeline_end.ts";
+import { missingTimeline } from "./timeline_end.ts";
 
 /** The archive and the replay at one poll. */
 export interface Observation {
@@ -82,7 +84,7 @@ export class StallDetector {
     const nowMs = this.#clock.monotonicMs();
     const isSilent = (): boolean =>
       nowMs - this.#newest.atMs > Math.max(silenceMsMin, 1.5 * Math.min(...this.#segmentsMs));
-    this.#noteEnd(endOf(observation.segments), observation);
+    this.#noteEnd(newestEndOf(observation.segments), observation);
     // After a restart, the primary writes a pending log instead of its timeline.
     if (isSilent() && nowMs - this.#pendingListedAtMs >= pendingPollMs) {
       const logs = await listPendingLogs(this.#store, observation.standby.past);
@@ -105,7 +107,7 @@ export class StallDetector {
     const nowMs = this.#clock.monotonicMs();
     const limit = replayLimit(standby, versionNow);
     const usable = position === 0 ? segments.filter(isBaseBackup) : segments;
-    const hasWork = usable.some(({ to, cutAt = to }) => cutAt > position && cutAt <= limit);
+    const hasWork = usable.map(segmentEnd).some((end) => end > position && end <= limit);
     const mark = `${position} ${doneBytes}`;
     if (!hasWork || mark !== this.#progress.mark) this.#progress = { mark, atMs: nowMs };
     return nowMs - this.#progress.atMs > silenceMsMin;

@@ -32,9 +32,17 @@ import { abortableStore, lazyStore } from "../abortable_store.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
 import type { Succession } from "../fencing/succession.ts";
 import type { PromotionReadiness } from "../readiness.ts";
-import type { OpenedArchive } from "./standby_source.ts";
 
-/** Opens an archive by its URL. @throws {ArchiveError} */
+/** An archive that was opened by its URL. */
+export interface OpenedArchive {
+  readonly store: ObjectStore;
+  /** The URL in its normal form, without a timeline or parameters. */
+  readonly target?: string;
+  /** The timeline, if the URL names one. */
+  readonly past?: string;
+}
+
+/** @throws {ArchiveError} */
 export type OpenArchive = (url: string) => Promise<OpenedArchive>;
 
 /** A node's `--follow` and `--delay`. */

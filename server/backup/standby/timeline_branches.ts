@@ -62,6 +62,8 @@ export class TimelineBranches {
   #replacement: Successor | undefined;
   /** The timeline whose branch version this standby has passed with writes. */
   #divergedFrom: string | undefined;
+  /** An unreadable segment counts as a write, so a divergence is checked again after each refresh. */
+  #isRecheckDue = false;
 
   /** @param alternative Another archive, in which the new primary may have begun its timeline. */
   constructor(context: ReplayContext, alternative: NamedArchive | undefined) {
@@ -112,17 +114,20 @@ export class TimelineBranches {
     const planned = open.find(({ parent }) => parent.cause === "switchover");
     this.#candidates = planned === undefined ? open : [planned];
     this.#replacement = successors.find((one) => one.timeline !== undefined && !one.isConcurrent);
+    this.#isRecheckDue = true;
     if (open.some(({ isCertain }) => !isCertain)) pace.activate();
   }
 
   /** Returns the branch beyond which the standby must not replay. @param replayed No shard has a write above it. */
   async choose(replayed: number): Promise<Branch | undefined> {
-    const branch = this.#candidates.at(0);
-    if (branch === undefined || this.obstacle !== undefined) return undefined;
+    if (this.#candidates.length !== 1) return undefined;
+    const [branch] = this.#candidates;
     const { timeline, version } = branch.next;
-    if (!await this.#hasWrites({ from: version, to: replayed })) return branch;
-    this.#divergedFrom = timeline;
-    return undefined;
+    if (timeline === this.#divergedFrom && !this.#isRecheckDue) return undefined;
+    this.#isRecheckDue = false;
+    const hasDiverged = await this.#hasWrites({ from: version, to: replayed });
+    this.#divergedFrom = hasDiverged ? timeline : undefined;
+    return hasDiverged ? undefined : branch;
   }
 
   /** Determines whether the old primary has continued beside a branch, or can be considered stopped. */

@@ -10,13 +10,14 @@
 import {
   ArchiveError,
   listHistory,
+  listingOf,
   listPendingLogs,
   listSegments,
+  newestEndOf,
   type ObjectStore,
   readHistory,
   type Segment,
   type SegmentListing,
-  segmentsIn,
   versionName,
 } from "../../../storage/mod.ts";
 import { timeOf } from "../archive_event.ts";
@@ -35,9 +36,7 @@ export async function listLogFrom(
 ): Promise<SegmentListing> {
   // The name of a segment begins with its last version.
   const prefix = `${past}/log/`;
-  const objects = await store.list(prefix, { after: prefix + versionName(position) });
-  const sizes = new Map(objects.map(({ name, sizeBytes }) => [name, sizeBytes]));
-  return { segments: segmentsIn(sizes.keys()).filter(({ to }) => to >= position), sizes };
+  return listingOf(await store.list(prefix, { after: prefix + versionName(position) }));
 }
 
 /** Lists the log segments and backups of the timeline and its ancestors. */
@@ -52,7 +51,7 @@ export async function listHistoryFrom(
 /** Returns the newest version of a timeline. Fails if the archive lacks what the standby has replayed. */
 export async function timelineEnd(store: ObjectStore, replayed: TimelinePosition): Promise<number> {
   const { segments } = await listHistoryFrom(store, replayed);
-  if (segments.length > 0 || replayed.position === 0) return endOf(segments);
+  if (segments.length > 0 || replayed.position === 0) return newestEndOf(segments);
   throw new ArchiveError("store_unavailable", missingTimeline(replayed));
 }
 
@@ -70,7 +69,7 @@ export async function laterEnd(
   try {
     const { segments } = await listSegments(store, `${past}/`, { above: position });
     const logs = await listPendingLogs(store, past);
-    const end = Math.max(endOf(segments), ...logs.map(({ end }) => end));
+    const end = Math.max(newestEndOf(segments), ...logs.map(({ end }) => end));
     return end > position ? end : undefined;
   } catch (error) {
     if (error instanceof ArchiveError) return undefined;
@@ -78,12 +77,7 @@ export async function laterEnd(
   }
 }
 
-/** Returns the newest version in some segments; 0 if there are none. */
-export function endOf(segments: readonly Segment[]): number {
-  return segments.reduce((end, { to, cutAt = to }) => Math.max(end, cutAt), 0);
-}
-
-/** Like {@linkcode endOf}, but ignores backups. */
+/** Returns the newest version in the log segments among some segments; 0 if there are none. */
 export function logEndOf(segments: readonly Segment[]): number {
-  return endOf(segments.filter(({ job }) => job === undefined));
+  return newestEndOf(segments.filter(({ job }) => job === undefined));
 }

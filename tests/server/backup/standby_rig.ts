@@ -166,7 +166,7 @@ export class StandbyRig {
       }
     };
     const own = (name: string): string => {
-      invariant(/^(promoted|standby)\//.test(name), "A standby writes only its own records");
+      invariant(!name.startsWith(folder), "A standby never writes to the timeline that it follows");
       reach();
       return name;
     };

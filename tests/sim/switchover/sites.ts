@@ -211,7 +211,8 @@ export class Site {
           const past = url.startsWith(`${archiveUrl}/`)
             ? url.slice(archiveUrl.length + 1)
             : undefined;
-          return Promise.resolve({ store: this.#storeOf(past ? archiveUrl : url, name), past });
+          const target = past ? archiveUrl : url;
+          return Promise.resolve({ store: this.#storeOf(target, name), past, target, url: target });
         },
         follow: delayMs === undefined ? undefined : { url: follow, delayMs },
       },

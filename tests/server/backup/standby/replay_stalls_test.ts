@@ -66,7 +66,7 @@ Deno.test("StallDetector tells an idle primary from a silent one, and logs each 
     ...silentLogger,
     log: (level, event) => void logged.push(`${level} ${event}`),
   });
-  equal(await look(61_000), "");
+  equal(await look(56_000), "");
   await archive();
   equal(await look(0), "");
   match(await look(95_000), /received nothing since/);

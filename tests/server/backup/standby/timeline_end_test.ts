@@ -1,9 +1,9 @@
 import { deepEqual, rejects } from "node:assert/strict";
-import { successorsOf } from "../../../../server/backup/standby/timeline_end.ts";
 import {
   ArchiveError,
   type ObjectStore,
   putTimelineRecord,
+  successorsOf,
   versionName,
 } from "../../../../storage/mod.ts";
 import { wallStartMicros } from "../../../sim/sim_clock.ts";
@@ -20,7 +20,9 @@ async function addTimeline(store: ObjectStore, beganAt: number): Promise<string>
 }
 
 async function successors(store: ObjectStore, past: string): Promise<string[]> {
-  return (await successorsOf(store, { past, end })).map(({ name }) => name);
+  return (await successorsOf(store, { timeline: past, end })).flatMap((
+    { timeline, isConcurrent },
+  ) => isConcurrent ? [] : timeline ?? []);
 }
 
 Deno.test("successorsOf() needs no note that cannot be decrypted", async () => {
