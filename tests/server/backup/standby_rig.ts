@@ -179,7 +179,9 @@ export class StandbyRig {
       },
       get: async (name) => {
         reach();
-        if (this.fault() === "no key") throw new ArchiveError("key_missing", "It has another key");
+        if (this.fault() === "no key" && await store.get(name) !== undefined) {
+          throw new ArchiveError("key_missing", "It has another key");
+        }
         if (this.fault() === "corrupt" && name === this.#segment) return new Uint8Array(99);
         return isHidden(name) ? undefined : await store.get(name);
       },

@@ -1,6 +1,6 @@
 import { equal, ok, rejects } from "node:assert/strict";
 import { ArchiveError } from "../../../../storage/mod.ts";
-import type { Site } from "../../../sim/switchover/sites.ts";
+import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { isFenced, promote } from "../fencing/failover.ts";
 import { commit } from "../switchover/continuity_fixture.ts";
@@ -14,6 +14,10 @@ function failBackups(site: Site): void {
       : Promise.resolve();
 }
 
+function timelineUrlOf(primary: Site): Promise<string> {
+  return primary.insist((node) => Promise.resolve(`${archiveUrl}/${node.clusterRole.timeline}`));
+}
+
 scenario("a new standby loads across a failover, and keeps no history from before it", {
   isLong: true,
 }, async (pair) => {
@@ -25,7 +29,7 @@ scenario("a new standby loads across a failover, and keeps no history from befor
   await promote(west, {});
   const after = await commit(west, putText("k", "west"));
   await sites.clock.sleep(3_000);
-  const north = await sites.open("north", { delayMs: 0 });
+  const north = await sites.open("north", { delayMs: 0, follow: await timelineUrlOf(west) });
   await assertFollow(sites, [west, north]);
   await pair.switchOver(west.peer, north.peer);
   const readAt = (at: number) =>
@@ -43,7 +47,10 @@ scenario("a standby that is promoted before its timeline's branch fences the cur
   await pair.switchOver();
   await assertFollow(sites, [west, east]);
   east.kill("east0");
-  const north = await sites.open("north", { delayMs: 3_600_000 });
+  const north = await sites.open("north", {
+    delayMs: 3_600_000,
+    follow: await timelineUrlOf(west),
+  });
   await sites.clock.sleep(2_000);
   west.kill("west0");
   failBackups(north);
@@ -53,5 +60,6 @@ scenario("a standby that is promoted before its timeline's branch fences the cur
   await sites.until(() => isFenced(west), 20_000);
   // The new timeline's history ends its grandparent at the same version.
   await sites.clock.sleep(3_000);
-  await assertFollow(sites, [north, await sites.open("south", { delayMs: 0 })]);
+  const south = await sites.open("south", { delayMs: 0, follow: await timelineUrlOf(north) });
+  await assertFollow(sites, [north, south]);
 });

@@ -210,7 +210,8 @@ Deno.test(
       await rig.run(50_000);
       const plan = await first.scheduler.until(standbyOf(first).planPromotion(first.soon));
       ok("notes" in plan);
-      deepEqual([plan.notes.length, plan.warnings, plan.refusal], [noteCount, [], undefined]);
+      deepEqual([plan.notes.length, plan.warnings.length, plan.refusal], [noteCount, 1, undefined]);
+      match(plan.warnings[0], /recorded no recovery window/);
     }
   },
 );

@@ -75,7 +75,7 @@ for (const [title, shape] of Object.entries({ "placed shards": apart, "data thre
 
 scenario("placed shards cross a gap, build an index, move and fail over as a standby", {
   east: apart,
-  west: { isArchiving: false },
+  staysDemoted: true,
   isLong: true,
 }, async (pair) => {
   const { sites, east, west } = pair;
@@ -86,8 +86,11 @@ scenario("placed shards cross a gap, build an index, move and fail over as a sta
   await pair.switchOver();
   for (const key of ["k", "u/1", "u/99"]) await commit(west, { kind: "delete", key });
   await commit(west, createIndex("u/", "id", true));
-  west.configure({ isArchiving: true });
-  await west.restart(100);
+  await sites.clock.sleep(3_000);
+  const log = await sites.store.list(`${west.archiveStatus?.state.past}/log/`);
+  await west.insist(({ archives }) => archives.run(archiveUrl, "full"));
+  for (const { name } of log) await sites.store.delete(name);
+  east.beforeArchiveCall = undefined;
   await assertFollow(sites, [west, east], 120_000);
   await checkIndexes(sites, east, ["id"]);
   const [from, { node: worker }] = east.members.entries()

@@ -210,7 +210,8 @@ scenario("standbys follow a successor into another archive", {
   await assertFollow(sites, [east, west]);
 });
 
-scenario("a primary rejoins once its successor gets an archive", {
+scenario("a primary rejoins once it can read the archive that its successor has adopted", {
+  staysDemoted: true,
   west: { isArchiving: false },
   isLong: true,
 }, async (pair) => {
@@ -218,8 +219,8 @@ scenario("a primary rejoins once its successor gets an archive", {
   equal((await pair.switchOver()).hasRejoined, false);
   equal(await write(west, { kind: "delete", key: "k" }), "committed");
   await rejects(pair.switchOver(west.peer, east.peer), { message: /former primary/ });
-  west.configure({ isArchiving: true });
   await west.restart(600_000);
+  east.beforeArchiveCall = undefined;
   await assertFollow(sites, [west, east], 120_000);
 });
 
