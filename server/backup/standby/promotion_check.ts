@@ -10,7 +10,6 @@ import { type Clock, DiskError } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   fetchRoute,
-  type FetchRouteOptions,
   hasWrites,
   listSegments,
   newestEndOf,
@@ -270,7 +269,7 @@ class PromotionCheck {
   /** Calls a function that downloads segments. Returns undefined if time or disk space runs out. */
   async #tryDownload<Result>(
     request: RouteRequest,
-    download: (request: RouteRequest, options: FetchRouteOptions) => Promise<Result>,
+    download: (...call: Parameters<typeof hasWrites>) => Promise<Result>,
   ): Promise<Result | undefined> {
     const { scratch, clock } = this.#request;
     const { signal } = this.#timeLimit;

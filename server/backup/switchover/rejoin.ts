@@ -23,6 +23,7 @@ import {
   type SwitchoverState,
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
+import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { OpenArchive } from "../standby/standby.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
@@ -32,8 +33,7 @@ export type RejoinConfig = GateSources & {
   readonly machine: ClusterState;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** The archives of this node. */
-  readonly archiveUrls: readonly string[];
+  readonly archives: Pick<ArchiveAdmin, "targets">;
   /** This node's `--follow`, with which an operator can name the successor's archive. */
   readonly followUrl: string | undefined;
   readonly open: OpenArchive | undefined;
@@ -115,7 +115,8 @@ export class Rejoin {
 
   /** Searches this node's archives, its `--follow`, and the archive that the successor has named. */
   async #findSuccessor({ id, timeline, archive }: SwitchoverState): Promise<NextTimeline> {
-    const { archiveUrls, followUrl, open, clock } = this.#config;
+    const { archives, followUrl, open, clock } = this.#config;
+    const archiveUrls = archives.targets().map(({ url, target }) => url ?? target);
     const findings: string[] = [];
     for (const url of new Set([...archiveUrls, followUrl, archive])) {
       if (url === undefined || open === undefined) continue;

@@ -54,6 +54,8 @@ export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
   };
   readonly calls: PeerCalls;
   readonly clock: Clock;
+  /** This node's `--archive`. */
+  readonly archiveUrls: readonly string[];
   readonly archives: Pick<
     ArchiveAdmin,
     "archived" | "status" | "targets" | "targetsAfterPromotion"
