@@ -129,7 +129,8 @@ Deno.test("a standby takes no token without a root token, and nothing with an ol
   await primary.run(4_000);
   match(await promote(open), /^API tokens a, b, c: .*locked out/);
   deepEqual([open.node.cluster.access.isClosed, open.node.cluster.access.quotas], [false, quotas]);
-  match(await promote(older), /a member ran an older version/);
+  // The first promotion has begun a newer timeline.
+  match(await promote(older, { force: true }), /a member ran an older version/);
   deepEqual(older.node.cluster.access.quotas, []);
 });
 
@@ -159,7 +160,7 @@ Deno.test("a promotion or restore with an older member down brings the configura
     hasImport ||= new TextDecoder().decode(entry.payload).includes('"kind":"import"');
     return apply.call(this, entry);
   };
-  for (const until of [undefined, versionMax]) {
+  for (const until of [versionMax, undefined]) {
     // A shared hub would confuse the node ids of different clusters on a disconnect.
     const world = { ...primary.world, hub: new MemoryHub(primary.world.hub.clock, { delayMs: 1 }) };
     const names = ["s", "t", "u"];

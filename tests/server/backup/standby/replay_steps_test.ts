@@ -35,7 +35,7 @@ scenario("a new standby loads across a failover, and keeps no history from befor
   const readAt = (at: number) =>
     north.call(({ database }, options) => database.get("k", { ...options, at }));
   ok(await readAt(after));
-  await rejects(readAt(before), { code: "version_too_old" });
+  await rejects(readAt(before), { code: "version_vacuumed" });
 });
 
 scenario("a standby that is promoted before its timeline's branch fences the current primary", {
