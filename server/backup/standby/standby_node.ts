@@ -6,7 +6,7 @@
  */
 import type { Feature } from "../../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
+import { ArchiveError, type ObjectStore, type TimelineParent } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
   type ClusterRole,
@@ -30,7 +30,6 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore, lazyStore } from "../abortable_store.ts";
 import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
-import type { Succession } from "../fencing/succession.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 
 /** An archive that was opened by its URL. */
@@ -83,7 +82,8 @@ export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"
   readonly follow: FollowedArchive | undefined;
   readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "prepareForPromotion">;
   readonly readiness: Pick<PromotionReadiness, "check">;
-  readonly succession: Pick<Succession, "announce">;
+  /** `announce` writes the record that fences the old primary, and returns warnings. */
+  readonly succession: { announce(parent: TimelineParent): Promise<readonly string[]> };
   /** True if the node has a token from a flag or a file. Only then are API tokens imported. */
   readonly hasRootToken?: boolean;
 
