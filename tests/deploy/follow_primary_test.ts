@@ -69,28 +69,28 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
   });
   stack.use(await startListening(["haproxy", "-db", "-f", `${folder}/cfg`], proxyPort));
 
-  const check = async (primary: string, other: string, role: string): Promise<void> => {
+  const check = async (primary: string, other: string, round: string): Promise<void> => {
     const [both, proxy] = [`${other},${primary}`, `http://127.0.0.1:${proxyPort}`];
     await untilPasses(async () => void await ankylo(proxy, "put", "k", "proxied"));
-    await ankylo(both, "put", "k", role);
-    for (const url of [both, proxy, proxy]) equal((await ankylo(url, "get", "k")).trim(), role);
-    await ankylo(both, "quota", "set", `${role}/`, "1MiB");
-    match(await ankylo(primary, "quota"), new RegExp(role));
+    await ankylo(both, "put", "k", round);
+    for (const url of [both, proxy, proxy]) equal((await ankylo(url, "get", "k")).trim(), round);
+    await ankylo(both, "quota", "set", `${round}/`, "1MiB");
+    match(await ankylo(primary, "quota"), new RegExp(round));
     // A lock takes a lease, a transaction and a delete, which go to the endpoints in turn.
     equal(await etcdctl(etcdPorts, "lock", "l", "echo", "held"), "held");
-    equal(await etcdctl(etcdPorts, "get", "k", "--print-value-only"), role);
+    equal(await etcdctl(etcdPorts, "get", "k", "--print-value-only"), round);
     await untilPasses(async () =>
-      equal(await etcdctl([proxyEtcdPort], "get", "k", "--print-value-only"), role)
+      equal(await etcdctl([proxyEtcdPort], "get", "k", "--print-value-only"), round)
     );
     await Promise.all(Array.from({ length: 12 }, async () => {
       const response = await fetch(`${other}/v1/kv/k`);
       await response.bytes();
-      equal(response.headers.get("ankylo-role"), role);
-      equal(response.status, role === "standby" ? 200 : 503);
+      equal(response.headers.get("ankylo-role"), "standby");
+      equal(response.status, 200);
     }));
   };
   await ankylo(west, "standby", "pause");
-  await check(east, west, "standby");
+  await check(east, west, "before");
   equal((await ankylo(`${west},${west}`, "get", "k")).trim(), "first");
   await ankylo(west, "standby", "resume");
   const written = await fetch(`${east}/v1/kv/k`, { method: "PUT", body: "session" });
@@ -106,7 +106,7 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
     equal(await response.text(), "session");
   }
   await ankylo(east, "switchover", "--to", west, "--yes");
-  await check(west, east, "former-primary");
+  await check(west, east, "after");
 
   // HAProxy's probes lag only briefly. This proxy always sends the first requests to the former primary.
   let requestCount = 0;
@@ -119,6 +119,6 @@ Deno.test("the CLI, etcdctl and HAProxy follow the primary, with HTTP workers", 
   );
   equal(
     (await ankylo(`http://127.0.0.1:${lagging.addr.port}`, "get", "k")).trim(),
-    "former-primary",
+    "after",
   );
 });

@@ -18,6 +18,17 @@ export const knownFailures: readonly KnownFailure[] = [
   {
     kind: "wrong_result",
     reason:
+      "A successor without --archive ended all backups. It now archives, so the old primary follows it.",
+    releases: ["0.4.0"],
+    tests: {
+      "tests/server/cli/backup/switchover_verb_test.ts": [
+        "switchover moves writes and quotas to the standby",
+      ],
+    },
+  },
+  {
+    kind: "wrong_result",
+    reason:
       "A former primary answered a linearizable read with stale data. The read needs --max-staleness.",
     releases: ["0.3.0"],
     tests: {

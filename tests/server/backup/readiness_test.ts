@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { ArchiveError } from "../../../storage/mod.ts";
 import type { Site } from "../../sim/switchover/sites.ts";
-import { promote } from "./fencing/failover.ts";
+import { isFenced, promote, whileDown } from "./fencing/failover.ts";
 import { type Pair, scenario, write } from "./switchover/pair.ts";
 
 /** Refuses the calls of a cluster that match `METHOD NAME`. */
@@ -83,3 +83,22 @@ scenario(
     equal(await write(east), "read_only");
   },
 );
+
+scenario("a primary that has adopted its archive is fenced from its first write", {
+  west: { isArchiving: false },
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  ok((await pair.switchOver()).hasRejoined);
+  await sites.clock.sleep(10_000);
+  await whileDown(west, () => promote(east));
+  equal(await write(west), "read_only");
+  ok(isFenced(west));
+});
+
+scenario("a switchover says beforehand that the standby's flag shortens the recovery window", {
+  west: { backupFlags: { keepMs: 60_000 } },
+}, async (pair) => {
+  const { isReady, warnings } = await plan(pair);
+  ok(isReady);
+  match(warnings.join(), /window/);
+});
