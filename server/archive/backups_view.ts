@@ -1,7 +1,6 @@
 /**
- * An archive as answers and the command line show it: what can be restored, and the backups.
- *
- * The same object comes from a node and, with `--from URL`, from the archive itself.
+ * The response of `GET /v1/admin/backups`: the restorable times and the backups of each timeline. With `--from`, the
+ * command line builds the same object from the archive itself.
  *
  * @module
  */
@@ -31,10 +30,10 @@ import { timeText, versionstampText } from "../wire/times.ts";
 export interface BackupView {
   readonly name: string;
   readonly type: "full" | "incremental" | "differential";
-  /** The moment to which it leads. */
+  /** The time that it restores. */
   readonly time: string;
   readonly versionstamp: string;
-  /** The moment from which it leads there; null for a full backup. */
+  /** The time on which it builds; null for a full backup. */
   readonly from: string | null;
   readonly tookMs: number | null;
   readonly sizeBytes: number;
@@ -51,7 +50,7 @@ export interface SpanView {
   readonly to: string;
 }
 
-/** One past of the cluster, with its own log and backups. */
+/** A timeline. Its restorable times include those that it has inherited through promotions. */
 export interface PastView {
   readonly past: string;
   /** The oldest and the newest moment that can be restored; null if there is none. */
@@ -63,7 +62,7 @@ export interface PastView {
   readonly backups: readonly BackupView[];
   readonly logSizeBytes: number;
   readonly points: readonly { readonly name: string; readonly time: string }[];
-  /** Moments that `keep` has set aside for ever. */
+  /** Its long-term backups. */
   readonly kept: readonly {
     readonly name: string;
     readonly time: string;
@@ -71,12 +70,12 @@ export interface PastView {
   }[];
 }
 
-/** An archive: the past of the cluster, or the newest, and all others. */
+/** An archive: the cluster's timeline, or else the newest, and all others. */
 export interface BackupsView extends PastView {
   readonly target: string;
   /** The complete URL, for `--from`. Nodes of older releases do not send it. */
   readonly url?: string;
-  /** Pasts from before a restore or a loss, and those of other clusters, newest first. */
+  /** The other timelines, newest first. */
   readonly older: readonly PastView[];
 }
 
@@ -134,7 +133,7 @@ export async function readBackups(
     readonly store: ObjectStore;
     readonly target: string;
     readonly url?: string;
-    /** The past of the cluster that shows them (default: the newest). */
+    /** The timeline to show first; the newest by default. */
     readonly past?: string;
   },
 ): Promise<Required<BackupsView>> {

@@ -1,5 +1,5 @@
 /**
- * The declarations of an archive, on their way into a cluster.
+ * Validates the declarations of indexes, partition rules and links that a restore or a standby reads from an archive.
  *
  * @module
  */
@@ -9,8 +9,8 @@ import { whyInvalid } from "../shard/commands/declare.ts";
 import { declarationOf } from "../shard/model/catalog_journal.ts";
 
 /**
- * Returns the declarations among some changes. Refuses those of a later version: in a catalog they would stop all
- * nodes.
+ * Returns the declarations among some changes. One that only a newer release understands is refused here, because in a
+ * catalog it would stop every node.
  *
  * @throws {ArchiveError} `invalid_archive`
  */

@@ -1,5 +1,5 @@
 /**
- * The folder that a restore writes into. It may hold files of others, which stay; it must not hold a node's data.
+ * Checks and cleans the directory that a restore writes into. Unrelated files in it stay, and a node's data is refused.
  *
  * @module
  */

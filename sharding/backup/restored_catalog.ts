@@ -1,9 +1,10 @@
 /**
- * The catalog of a restored folder: the indexes and partitions as of its moment.
+ * Rebuilds the catalog and the indexes of a restored data directory. `buildTrees` calls `begin` with the archived
+ * declarations, derives the index entries of every value, and finally stores `catalog`.
  *
- * The entries of the indexes are made while the trees are built, each at the version of its key. So every index is
- * whole from the start, also one that was still being built then. So are the claims of a unique index that was whole.
- * Any other may have two holders of a value: its build begins anew, unless it had failed.
+ * An ordinary index is therefore complete at once, even if it was still being built at the target. A unique index also
+ * needs a _claim_ for each value, naming the key that owns it. Claims are restored only if its build had finished;
+ * otherwise duplicates may exist, and the build starts again.
  *
  * After a forced recovery even a completed unique index may have duplicates. Claims are therefore sorted as
  * `claim | 0 | position of the index | user key`, which puts duplicates next to each other. All keys are restored,
@@ -42,22 +43,22 @@ import { archivedDeclarations } from "./archived_declarations.ts";
 
 const units = [["d", 864e8], ["h", 36e8], ["m", 6e7], ["s", 1e6]] as const;
 
-/** Gathers the catalog of one restore. */
+/** The catalog of one restore. */
 export class RestoredCatalog {
-  /** The rules that dropped old partitions at that moment. */
+  /** The partition rules whose `--keep` the restore suspends. */
   paused: readonly Keeping[] = [];
   readonly #to: number;
   readonly #expiredThrough: number;
   #unbuilt = emptyCatalog;
-  /** The indexes that are to be whole. */
+  /** The indexes that the restore completes. */
   #whole: readonly DeclaredIndex[] = [];
-  /** Those of each index, in their order. */
+  /** For each index, a bit mask of the fields in which an array was seen. */
   #arrayFields: number[] = [];
   /** Two keys with the same value, for each completed unique index that has duplicates. */
   readonly #duplicates = new Map<DeclaredIndex, readonly [string, string]>();
   #lastClaim = { claim: "", owner: "" };
 
-  /** @param to The version that comes back. @param renewedAt That version as expiries have it, if they are renewed. */
+  /** @param to The target version. @param renewedAt The version to which renewed TTLs have moved the target. */
   constructor(to: number, renewedAt: number = to) {
     this.#to = to;
     this.#expiredThrough = renewedAt;
@@ -68,7 +69,7 @@ export class RestoredCatalog {
     return mayRenew(linksOf(this.#unbuilt), userKeyOf(treeKey));
   }
 
-  /** The catalog once all values have passed; undefined if nothing is declared. */
+  /** The final catalog, valid after the build; undefined if nothing is declared. */
   get catalog(): Catalog | undefined {
     if (this.#unbuilt.declarations === undefined) return undefined;
     const indexes = this.#unbuilt.indexes.map((index, place) => ({
@@ -102,9 +103,9 @@ export class RestoredCatalog {
   }
 
   /**
-   * See `BuildRequest.derive`.
+   * Implements `TreeContent.derive`.
    *
-   * @param options.isPartial Only some keys come back. Then it forgets links: its peers would delete all others.
+   * @param options.isPartial Only a prefix is restored. Links are then removed, or their peers would delete all other keys.
    * @throws {ArchiveError} `invalid_archive`
    */
   begin(
@@ -137,7 +138,7 @@ export class RestoredCatalog {
       for (const key of entries.keys) derived.push({ key, value });
       this.#arrayFields[place] |= entries.arrayFields;
     }
-    // Another key may hold what an expired value had.
+    // An expired key gets no claim, because another key may have taken its value.
     if (due <= this.#expiredThrough) return derived;
     const key = userKeyOf(treeKey);
     for (const [name, index] of claimsIn(this.#whole, key, document)) {

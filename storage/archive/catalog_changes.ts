@@ -1,23 +1,23 @@
 /**
- * The changes of a catalog, as pieces have them: drops of user keys, and declarations of indexes and partitions.
+ * The catalog changes that segments carry: dropped prefixes, and declarations of indexes, partition rules and links.
  *
- * Each has a version, so the rule for writes holds for them too (`segment.ts`). A tree forgets them in the end. So each
- * piece has those of its own span, and a full backup all that its trees still knew.
+ * Each change has a version, and is replayed like a write. A segment has the changes in its version range. A base backup
+ * has all that its trees still remembered, which includes every declaration in effect.
  *
  * @module
  */
 import { byPrefix, type Declared, type Drop } from "../model/catalog.ts";
 import { userSpace } from "../model/key_space.ts";
 
-/** Changes of a catalog. A catalog has these fields too. */
+/** Some catalog changes. A whole `Catalog` also has this shape. */
 export interface CatalogChanges {
-  /** In the order of their prefixes, then of their versions. */
+  /** Sorted by prefix, and then by version. */
   readonly drops: readonly Drop[];
-  /** In the order of their versions. */
+  /** Sorted by version. */
   readonly declarations: readonly Declared[];
 }
 
-/** Returns the changes in (after, to] that an archive is to have; undefined if there is none. */
+/** Returns the changes in (after, to] that belong in an archive, or undefined if there are none. */
 export function changesWithin(
   changes: Partial<CatalogChanges> | undefined,
   { after, to }: { readonly after: number; readonly to: number },
@@ -25,13 +25,13 @@ export function changesWithin(
   if (changes === undefined) return undefined;
   const isInside = ({ version }: Drop | Declared) => version > after && version <= to;
   return mergeCatalogChanges([{
-    // Entries of indexes are never restored.
+    // A restore rebuilds indexes, so only drops of user keys matter.
     drops: changes.drops?.filter((drop) => isInside(drop) && drop.prefix[0] === userSpace),
     declarations: changes.declarations?.filter(isInside),
   }]);
 }
 
-/** Returns the changes of several shards or pieces, each once; undefined if there is none. */
+/** Combines the changes of several shards or segments without duplicates. Returns undefined if there are none. */
 export function mergeCatalogChanges(
   all: readonly (Partial<CatalogChanges> | undefined)[],
 ): CatalogChanges | undefined {
@@ -40,9 +40,10 @@ export function mergeCatalogChanges(
   for (const changes of all) {
     for (const drop of changes?.drops ?? []) drops.set(`${drop.version} ${drop.prefix}`, drop);
     let previousVersion: number | undefined;
-    // One write may end several builds.
+    // Several declarations can share a version, as when one write fails several index builds.
     for (const one of changes?.declarations ?? []) {
-      // A rebuild drops and creates an index at one version. Another shard may have kept only the second entry.
+      // Their order matters: a rebuild drops and creates an index at one version. If another shard has contributed only
+      // the second declaration, deleting that first moves it to its place behind the drop.
       if (one.version === previousVersion) declarations.delete(`${one.version} ${one.text}`);
       previousVersion = one.version;
       declarations.set(`${one.version} ${one.text}`, one);
@@ -55,7 +56,7 @@ export function mergeCatalogChanges(
   };
 }
 
-/** Returns the changes that count in some steps of a way; undefined if there is none. */
+/** Returns the changes along a route, taking from each segment only those in its step's version range. */
 export function changesOfSteps(
   steps: readonly {
     readonly fetched: { readonly metadata: { readonly changes?: CatalogChanges } };
@@ -68,7 +69,7 @@ export function changesOfSteps(
   );
 }
 
-/** Tells whether a value of JSON has the form of changes. */
+/** Validates the shape of parsed JSON. */
 export function isCatalogChanges(value: unknown): value is CatalogChanges {
   const { drops, declarations } = Object(value);
   const allHave = (items: unknown, field: string) =>

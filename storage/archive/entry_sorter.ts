@@ -1,5 +1,8 @@
 /**
- * An external sort of entries with distinct keys. What does not fit in memory goes to the scratch directory.
+ * An external sort for entries with distinct keys. Restores and standbys derive entries from the writes that they read,
+ * such as index entries, and those come out of order and may not fit in memory.
+ *
+ * Call `add` for each entry and `writeRun` whenever `isFull`, then read the result of `finish` with `SegmentMerge`.
  *
  * @module
  */
@@ -18,8 +21,8 @@ export interface SortedEntry {
   readonly version: number;
 }
 
-const sortedCount = 65_536;
-const sortedSizeBytes = 16_777_216;
+const bufferedCountMax = 65_536;
+const bufferedBytesMax = 16_777_216;
 
 /** Sorts entries into runs, which `SegmentMerge` reads as one sequence. */
 export class EntrySorter {
@@ -36,7 +39,7 @@ export class EntrySorter {
 
   /** True if `writeRun` is due. */
   get isFull(): boolean {
-    return this.#entries.length >= sortedCount || this.#sizeBytes >= sortedSizeBytes;
+    return this.#entries.length >= bufferedCountMax || this.#sizeBytes >= bufferedBytesMax;
   }
 
   /** True once some entries are on disk. */
@@ -77,7 +80,7 @@ export class EntrySorter {
     return { fetched: { runs: this.#runs }, after: -1, to: versionMax };
   }
 
-  /** Removes its files. */
+  /** Removes the runs from the scratch directory. */
   remove(): void {
     removeTables(this.#scratch, this.#runs.flat());
   }

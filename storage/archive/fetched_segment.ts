@@ -1,8 +1,8 @@
 /**
- * A piece whose tables are files in the scratch folder.
+ * Downloads a segment into the scratch directory, as table files that `SegmentMerge` can read.
  *
- * All checksums are verified on the way: of a backup's tables by its manifest, of a log piece's blocks by its
- * name. So a merge of fetched pieces fails only if the scratch folder's own disk does.
+ * Every checksum is verified during the download: a backup's tables against its manifest, and a log segment block by
+ * block. Corruption is therefore found while another route can still be chosen, and not in the middle of a merge.
  *
  * @module
  */
@@ -27,50 +27,50 @@ import {
 } from "./log_segment.ts";
 import { type Scratch, staysInScratch } from "./scratch.ts";
 
-/** A table in the scratch folder, with its place in the tree that it comes from. */
+/** A downloaded table, with its level in the tree that it came from. */
 export interface FetchedTable extends LeveledTable {
-  /** As in the manifest; 0 for a piece of the log. */
+  /** The index of that tree in the backup; 0 for a log segment. */
   readonly tree: number;
-  /** The key that has encrypted it, if it was opened. */
+  /** The ID of its encryption key, known once the table has been opened. */
   keyId?: string;
 }
 
-/** A piece whose tables are files in the scratch folder. */
+/** A segment whose tables are in the scratch directory. */
 export interface FetchedSegment {
   readonly segment: Segment;
-  /** The content of its manifest; undefined for a piece of the log. */
+  /** The manifest; undefined for a log segment. */
   readonly backup: Backup | undefined;
   readonly metadata: SegmentMetadata;
   readonly tables: readonly FetchedTable[];
-  /** The same tables as runs: those of one are in key order and share no key. */
+  /** The same tables, grouped into sorted runs. The tables of one run do not overlap. */
   readonly runs: readonly (readonly TableMeta[])[];
-  /** Removes the files that are still there. */
+  /** Removes the downloaded files. */
   remove(): void;
 }
 
-/** Tables of a backup that are fetched at once. */
-const fetchCountMax = 4;
-/** Bytes whose checksum is computed in one step. */
+/** The number of tables that are downloaded at once. */
+const downloadCountMax = 4;
+/** The number of bytes that are checksummed before the thread is yielded. */
 const checkedSizeBytes = 1_048_576;
 
-/** The way to fetch a piece. */
+/** The source and the destination of a download. */
 export interface FetchOptions {
   readonly store: ObjectStore;
   readonly scratch: Scratch;
-  /** With it, checks of many bytes let requests in between. */
+  /** If set, long checks yield the thread to other work. */
   readonly clock?: Clock;
-  /** Leaves out tables without tree keys that begin so. */
+  /** Skips the tables that have no tree key with this prefix. */
   readonly prefix?: string;
   readonly signal?: AbortSignal;
-  /** Called with the bytes of each object. */
+  /** Receives the size of each object, for progress reports. */
   onBytes?(sizeBytes: number): void;
 }
 
 /**
- * Fetches a piece and checks all its bytes.
+ * Downloads a segment and verifies it.
  *
- * @throws {ArchiveError} `object_damaged`, also if something is missing, and as the store.
- * @throws {StorageError} `disk_full`, `io` of the scratch folder.
+ * @throws {ArchiveError} `object_damaged` if an object is corrupt or missing, and the store's errors.
+ * @throws {StorageError} `disk_full` or `io` in the scratch directory.
  */
 export async function fetchSegment(
   segment: Segment,
@@ -90,7 +90,7 @@ export async function fetchSegment(
     const wanted = backup.tables.filter(({ meta }) => overlaps(meta, options.prefix));
     await inParallel(
       wanted,
-      fetchCountMax,
+      downloadCountMax,
       (table) => fetchTable(name, table, { ...options, tables }),
     );
     const { rules, changes } = backup;
@@ -102,12 +102,7 @@ export async function fetchSegment(
   }
 }
 
-/**
- * Fetches one table of a backup as a restore does, reads all its blocks, and removes it again.
- *
- * @returns The id of the key that encrypts it.
- * @throws As `fetchSegment`.
- */
+/** Downloads one table of a backup, reads all its blocks, and removes it again. Returns the ID of its encryption key. */
 export async function checkTable(
   folder: string,
   table: ArchivedTable,
@@ -136,7 +131,7 @@ function fetchFailure(name: string, error: unknown): unknown {
   });
 }
 
-/** Reads the manifest of a backup. @param name Of its folder. @throws {ArchiveError} As `fetchSegment`. */
+/** Reads the manifest in a backup's folder. @throws {ArchiveError} `object_damaged` if it is corrupt or missing. */
 export async function fetchManifest(name: string, store: ObjectStore): Promise<Backup> {
   const path = `${name}manifest.json`;
   return decodeManifest(path, await fetchObject(path, { store }));
@@ -147,7 +142,7 @@ export function overlaps({ smallestKey, largestKey }: TableMeta, prefix = ""): b
   return smallestKey.slice(0, prefix.length) <= prefix && largestKey >= prefix;
 }
 
-/** Removes fetched pieces in time slices. There may be thousands, and on a busy disk each takes milliseconds. */
+/** Removes downloaded segments in time slices. There may be thousands, and on a busy disk each takes milliseconds. */
 export async function removeSegments(
   segments: readonly Pick<FetchedSegment, "remove">[],
   clock?: Clock,
@@ -159,28 +154,28 @@ export async function removeSegments(
   }
 }
 
-/** Removes tables of the scratch folder, but for those that stay and those that were taken out of it. */
+/** Removes table files, except those that a resumable scratch directory preserves. Missing files are ignored. */
 export function removeTables(
   { disk, directory }: Pick<Scratch, "disk" | "directory">,
   tables: readonly TableMeta[],
 ): void {
   for (const { number } of tables) {
-    // After a failure, the next start empties the folder.
+    // If a removal fails, the next `openScratch` cleans up.
     if (!staysInScratch(number)) removeQuietly(disk, `${directory}/${tableFileName(number)}`);
   }
 }
 
-/** A fetch that puts its tables on a list, so that they can be removed if it fails. */
-interface Fetching extends FetchOptions {
+/** A download in progress. It records each table in `tables`, so that a failure can remove them. */
+interface Download extends FetchOptions {
   readonly tables: FetchedTable[];
 }
 
-async function fetchLog(segment: Segment, options: Fetching): Promise<SegmentMetadata> {
+async function fetchLog(segment: Segment, options: Download): Promise<SegmentMetadata> {
   const { scratch, tables } = options;
   const name = segmentName(segment);
   const bytes = await fetchObject(name, options);
   const number = scratch.reserve(1);
-  const path = await write(scratch, number, bytes);
+  const path = await writeTableFile(scratch, number, bytes);
   const file = scratch.disk.open(path, "read");
   let meta: TableMeta;
   try {
@@ -199,39 +194,40 @@ async function fetchLog(segment: Segment, options: Fetching): Promise<SegmentMet
   const entry = reader.get(archiveSpace, versionMax) ?? reader.get(catalogMetadataKey, versionMax);
   if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no metadata`);
   const metadata = entry.source.subarray(entry.valueStart, entry.valueEnd);
-  // Its checksum is right, so `LogSegmentWriter` wrote it.
+  // The checksums have passed, so the JSON needs no validation.
   return JSON.parse(new TextDecoder().decode(metadata)) as SegmentMetadata;
 }
 
 async function fetchTable(
   folder: string,
   { name, tree, level, crc32: wanted, meta: written }: ArchivedTable,
-  options: Fetching,
+  options: Download,
 ): Promise<void> {
   const { scratch, tables, clock } = options;
   const meta = { ...written, number: scratch.numberOf(folder + name) };
   const path = `${scratch.directory}/${tableFileName(meta.number)}`;
-  const before = staysInScratch(meta.number) && scratch.disk.exists(path)
+  // An interrupted restore may have downloaded the table already.
+  const existing = staysInScratch(meta.number) && scratch.disk.exists(path)
     ? readScratchFile(scratch, path)
     : undefined;
-  if (before === undefined || await checksumOf(before, clock) !== wanted) {
+  if (existing === undefined || await checksumOf(existing, clock) !== wanted) {
     const bytes = await fetchObject(folder + name, options);
     const found = await checksumOf(bytes, clock);
     if (found !== wanted) {
       const message = `Cannot use ${folder}${name}: its checksum is ${found}, want ${wanted}`;
       throw new ArchiveError("object_damaged", message);
     }
-    await write(scratch, meta.number, bytes);
+    await writeTableFile(scratch, meta.number, bytes);
   } else {
-    options.onBytes?.(before.length);
+    options.onBytes?.(existing.length);
   }
   const table: FetchedTable = { tree, level, meta };
   tables.push(table);
-  // The manifest may not fit the table.
+  // Opening the table checks it against the manifest's metadata.
   openTable(scratch, table).close();
 }
 
-/** Returns the CRC-32 of many bytes. Lets requests in between. */
+/** Computes a CRC-32, yielding the thread between chunks. */
 async function checksumOf(bytes: Uint8Array, clock: Clock | undefined): Promise<number> {
   let checksum = 0;
   for (let start = 0; start < bytes.length; start += checkedSizeBytes) {
@@ -252,7 +248,7 @@ async function fetchObject(
   return bytes;
 }
 
-async function write(
+async function writeTableFile(
   { disk, directory }: Scratch,
   number: number,
   bytes: Uint8Array,
@@ -270,7 +266,7 @@ async function write(
   return path;
 }
 
-/** Opens a table, and notes its key. */
+/** Opens a table, and sets its `keyId`. */
 function openTable({ disk, directory }: Scratch, table: FetchedTable): SstableReader {
   const { meta } = table;
   const path = `${directory}/${tableFileName(meta.number)}`;
@@ -279,11 +275,11 @@ function openTable({ disk, directory }: Scratch, table: FetchedTable): SstableRe
   return reader;
 }
 
-/** Returns tables as runs, the newest of each tree first. */
+/** Groups tables into sorted runs: one for each level of each tree. */
 function runsOf(tables: readonly FetchedTable[]): TableMeta[][] {
   const runs = new Map<string, TableMeta[]>();
   for (const { tree, level, meta } of tables) {
-    // Tables of level 0 overlap.
+    // The tables of level 0 overlap, so each is a run of its own.
     const name = level === 0 ? `${tree} 0 ${meta.number}` : `${tree} ${level}`;
     const run = runs.get(name);
     if (run === undefined) runs.set(name, [meta]);

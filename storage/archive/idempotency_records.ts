@@ -1,12 +1,15 @@
 /**
- * The idempotency records in segments and backups. They sort after all other entries.
+ * Reads the idempotency records in segments. A record holds the result of a client's request for ten minutes, and is
+ * archived so that a promoted standby can answer a retry without applying the request twice.
+ *
+ * The records sort after all other entries, and an ordinary `SegmentMerge` leaves them out.
  *
  * @module
  */
 import { requestKeys, requestMemoryMicros } from "../model/key_space.ts";
 import { type MergeOptions, type MergeStep, SegmentMerge } from "./segment_merge.ts";
 
-/** Merges the records of some steps that have not expired at the end of the last one. */
+/** Opens a merge of the records along a route that have not expired at its end. */
 export function mergeIdempotencyRecords(
   steps: readonly MergeStep[],
   options: Omit<MergeOptions, "keeps" | "range" | "drops">,

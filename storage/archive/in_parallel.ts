@@ -1,12 +1,12 @@
 /**
- * Several slow calls at once, but not all.
+ * Runs asynchronous calls with bounded concurrency, such as requests to an object store.
  *
  * @module
  */
 
 /**
- * Runs a call for each item, at most `countMax` at once. After a failure it begins no more, waits for those
- * that run, and rejects with the first failure.
+ * Calls `run` for each item, at most `countMax` at once. After a failure it starts no more calls, waits for those in
+ * progress, and rejects with the first error.
  */
 export async function inParallel<Item>(
   items: Iterable<Item>,

@@ -53,7 +53,6 @@ export interface TimelineInventory {
   readonly backups: readonly ListedBackup[];
   /** The end of the log in this folder, or 0. After a gap, it lies beyond the restorable spans. */
   readonly logEnd: number;
-  readonly logCount: number;
   readonly logSizeBytes: number;
 }
 
@@ -100,7 +99,6 @@ export async function readInventory(
       restorableSpans: restorableSpansOf(segmentsOfHistory(history, usable)),
       backups: backups.filter(({ segment }) => segment.folder === folder),
       logEnd: newestEndOf(ownLog),
-      logCount: ownLog.length,
       logSizeBytes: sizes.reduce((total, size) => total + size, 0),
     };
   });

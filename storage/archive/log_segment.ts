@@ -1,9 +1,8 @@
 /**
- * A piece of the log: one sstable with every write in a span of versions.
+ * Writes a log segment: one sstable with every write in a range of versions.
  *
- * A write stands in it as in the tree: key, version, and value or tombstone. One more entry, under a tag of
- * its own, says what else is to know; so no piece is empty. Its checksums begin with the name of the piece:
- * one that was swapped, or is another cluster's, fails at its first block.
+ * Writes have the same form as in a tree. One extra entry holds the segment's metadata as JSON, so even the segment of
+ * an idle cluster is a valid table. Its checksums are seeded with its name, so a renamed segment is detected as corrupt.
  *
  * @module
  */
@@ -20,22 +19,25 @@ import { seedOf, type Segment, segmentName } from "./segment.ts";
 import type { Scratch } from "./scratch.ts";
 import type { ContentEntry } from "../mvcc/range_content.ts";
 
-/** A write of a user key or of an entry of links, as it stands in the tree. */
+/** A value or a tombstone, as a tree stores it. */
 export type SegmentWrite = ContentEntry;
 
-/** The facts that a piece of the log has besides its writes. */
+/** What a restore needs besides the writes. On disk. */
 export interface SegmentMetadata {
   readonly clusterId: string;
-  /** The retention rules as of the end of the piece. */
+  /** The retention rules at the end of the segment. */
   readonly rules: readonly RetentionRule[];
-  /** Those of its span; left out if there is none. */
+  /** The catalog changes in its version range, if there are any. */
   readonly changes?: CatalogChanges;
 }
 
-/** The key of a note with changes. An older program finds no note then, and restores nothing from the piece. */
+/**
+ * The key of the metadata entry if it has catalog changes. A release without catalogs then finds no metadata and
+ * refuses the segment, instead of restoring dropped keys.
+ */
 export const catalogMetadataKey = `${archiveSpace}2`;
 
-/** Options of a piece that is written. */
+/** Options for writing a log segment. */
 export interface LogSegmentOptions {
   readonly scratch: Scratch;
   readonly metadata: SegmentMetadata;
@@ -43,31 +45,31 @@ export interface LogSegmentOptions {
   readonly compression?: Compression;
 }
 
-/** Writes that are sorted in one step, and that are added in one. */
-const sortedCount = 1_024;
-const addedCount = 128;
+/** The numbers of writes that are sorted, and that are added to the table, before the thread may be yielded. */
+const sortBatchSize = 1_024;
+const addBatchSize = 128;
 
-/** The table options of all that goes into an archive: read from start to end, and paid for by the byte. */
+/** Archived tables are only read sequentially and are billed by size, so they have large compressed blocks. */
 export const archivedTableOptions = {
   ...treeOptionsDefault.table,
   blockSizeBytes: 65_536,
-  // Nobody looks for single keys.
+  // There are no point lookups, so the Bloom filter is as small as possible.
   filterBitsPerKey: 1,
   compression: "zstd",
 } as const;
 
-/** Returns the seed of a log piece's checksums. A copy that is kept has that of the original. */
+/** Returns the checksum seed of a log segment. It is the same in a pending log and in a long-term backup. */
 export function segmentSeed(segment: Segment): number {
   return seedOf(segmentName({ ...segment, pendingLog: undefined }));
 }
 
-/** Writes a piece of the log from its writes in order. Ends with `finish` or `abandon`. */
+/** Builds a log segment from sorted writes, in a scratch file. The caller must call `finish` or `abandon`. */
 export class LogSegmentWriter {
   readonly #scratch: Scratch;
   readonly #path: string;
   readonly #writer: SstableWriter;
 
-  /** @throws {StorageError} `disk_full`, `io`: so do the calls. */
+  /** @throws {StorageError} `disk_full` or `io`, as do the methods. */
   constructor(segment: Segment, { scratch, metadata, compression = "zstd" }: LogSegmentOptions) {
     const { disk, directory } = scratch;
     this.#scratch = scratch;
@@ -84,7 +86,7 @@ export class LogSegmentWriter {
     this.#writer.add(key, segment.to, EntryKind.value, value, 0, value.length);
   }
 
-  /** Adds a write: key ascending, then version descending. */
+  /** Adds a write whose value is `source[start, end)`. Keys must ascend, and the versions of one key descend. */
   add(
     key: string,
     version: number,
@@ -96,7 +98,7 @@ export class LogSegmentWriter {
     this.#writer.add(key, version, kind, source, start, end);
   }
 
-  /** Returns the bytes of the piece. Nothing is left in the scratch folder. */
+  /** Returns the content of the segment, and removes the scratch file. */
   async finish(options: { pause?: () => Promise<void> } = {}): Promise<Uint8Array> {
     const { disk } = this.#scratch;
     await this.#writer.finish(options);
@@ -107,17 +109,17 @@ export class LogSegmentWriter {
     });
   }
 
-  /** Gives the piece up, after a failure. */
+  /** Discards the segment after a failure. */
   abandon(): void {
     this.#writer.abandon();
   }
 }
 
 /**
- * Returns the bytes of a piece of the log. Lets requests in between.
+ * Returns the content of a log segment. It works in time slices, so that requests are not delayed.
  *
- * @param writes Every write of a user key in the span of the piece, in any order. One may come twice.
- * @param options `threadShare` is the part of the time that it may take; all by default.
+ * @param writes All writes in the segment's range, in any order. Duplicates are removed.
+ * @param options `threadShare` is the fraction of the thread's time that it may use; all of it by default.
  * @throws {StorageError} `disk_full`, `io`.
  */
 export async function writeLogSegment(
@@ -137,11 +139,11 @@ export async function writeLogSegment(
   }
 }
 
-/** Adds writes in order, each once. One step takes less than a millisecond. */
+/** Sorts writes in small batches, and merges those into the table. One large sort would block the thread. */
 function* addSorted(writer: LogSegmentWriter, writes: readonly SegmentWrite[]): Generator<void> {
   const runs: SortedWrites[] = [];
-  for (let start = 0; start < writes.length; start += sortedCount) {
-    runs.push(new SortedWrites(writes.slice(start, start + sortedCount)));
+  for (let start = 0; start < writes.length; start += sortBatchSize) {
+    runs.push(new SortedWrites(writes.slice(start, start + sortBatchSize)));
     yield;
   }
   const merge = new RunMerge(runs);
@@ -152,11 +154,11 @@ function* addSorted(writer: LogSegmentWriter, writes: readonly SegmentWrite[]): 
     if (key === last?.key && version === last.version) continue;
     writer.add(key, version, kind, value, 0, value.length);
     last = write;
-    if (count % addedCount === 0) yield;
+    if (count % addBatchSize === 0) yield;
   }
 }
 
-/** Some writes in order, as a run of a merge. */
+/** A sorted batch of writes, as an input of `RunMerge`. */
 class SortedWrites implements RunCursor {
   readonly #writes: readonly SegmentWrite[];
   #at = 0;

@@ -1,13 +1,12 @@
 /**
- * The manifest of a backup: its tables, and what is to know of the cluster. It is written last, so a backup
- * with a manifest has all its tables.
+ * The manifest of a backup lists its tables and describes its cluster. It is written last, and so completes the backup.
  *
  * ```
  * {"format":1,"checksum":"<8 hex digits>","backup":{…}}
  * ```
  *
- * The checksum is the CRC-32 of the JSON text of `backup`. It begins with the manifest's name (`seedOf`). On disk
- * since format 1. A backup with changes of the catalog has format 2, which an older program refuses.
+ * The checksum covers the JSON text of `backup`, and is seeded with the object's name. A backup with catalog changes has
+ * format 2, so that a release without catalogs refuses it. All fields are on disk.
  *
  * @module
  */
@@ -25,7 +24,7 @@ export interface ArchivedTable {
   readonly crc32: number;
   /** The tree that it belongs to, counted from 0. Tables of different trees may have the same number. */
   readonly tree: number;
-  /** Its level in that tree: those of a deeper one never overlap. In level 0 a larger number is newer. */
+  /** Its level in that tree. Only the tables of level 0 overlap, and there a higher number is newer. */
   readonly level: number;
   readonly meta: TableMeta;
 }
@@ -34,24 +33,24 @@ export interface ArchivedTable {
 export interface ArchivedCluster {
   readonly clusterId: string;
   readonly shardCount: number;
-  /** Set once shards were split or merged: their hashes are not those of a new cluster with as many. */
+  /** Set once shards were split or merged. Their hash ranges then differ from those of a new cluster. */
   readonly isResharded?: true;
-  /** As in the identity of a node. */
+  /** The rule for the part of a key that determines its shard. */
   readonly partition: { readonly kind: string; readonly count?: number };
 }
 
 /** The content of a manifest. */
 export interface Backup {
   readonly kind: "full" | "incremental" | "differential";
-  /** It tells of the versions in (from, to]. */
+  /** The backup covers the versions in (from, to]. */
   readonly from: number;
   readonly to: number;
   readonly cluster: ArchivedCluster;
   /** The retention rules as of `to`. */
   readonly rules: readonly RetentionRule[];
-  /** Those of its span; left out if there is none. */
+  /** The catalog changes in that range, if there are any. */
   readonly changes?: CatalogChanges;
-  /** Those of a full backup are the trees' own, and may have more than counts. */
+  /** A base backup has exact copies of the trees' tables, which may include entries after `to`. */
   readonly tables: readonly ArchivedTable[];
   /** Wall clock, in milliseconds since the Unix epoch. */
   readonly startedAtMs: number;
@@ -60,7 +59,7 @@ export interface Backup {
 
 const manifestFormat = 2;
 
-/** Returns the bytes of a manifest. @param name Of the object. */
+/** Encodes a manifest for the object `name`. */
 export function encodeManifest(name: string, backup: Backup): Uint8Array {
   const text = JSON.stringify(backup);
   const head = `{"format":${formatOf(backup)},"checksum":"${checksumText(name, text)}"`;
@@ -86,8 +85,8 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
   const wanted = checksumText(name, JSON.stringify(backup) ?? "");
   if (format !== formatOf(Object(backup))) throw damaged(`its format is ${String(format)}`);
   if (checksum !== wanted) throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
-  // Anybody can make a checksum. One such manifest must not keep the other backups from being read.
-  if (!hasParts(backup)) throw damaged("it lacks its cluster, its rules or its tables");
+  // A valid checksum does not prove a valid shape, and one malformed manifest must not break the list of backups.
+  if (!isWellFormed(backup)) throw damaged("it lacks its cluster, its rules or its tables");
   return backup;
 }
 
@@ -101,11 +100,11 @@ function formatOf({ changes }: Pick<Backup, "changes">): number {
   return changes === undefined ? 1 : manifestFormat;
 }
 
-/** Tells whether a manifest has the parts that a list of backups reads. A table is checked when it is fetched. */
-function hasParts(backup: unknown): backup is Backup {
+/** Validates the fields that the inventory reads. A table's metadata is checked when the table is downloaded. */
+function isWellFormed(backup: unknown): backup is Backup {
   const { cluster, rules, tables, changes } = Object(backup);
   if (changes !== undefined && !isCatalogChanges(changes)) return false;
-  // A restore makes a tree for each shard, and no cluster has more.
+  // A restore creates a tree for each shard, so an impossible number must not pass.
   const { shardCount = 1 } = Object(cluster);
   if (!Number.isInteger(shardCount) || shardCount < 1 || shardCount > 1_024) return false;
   return typeof cluster?.clusterId === "string" && Array.isArray(rules) &&

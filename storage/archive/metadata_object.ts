@@ -1,26 +1,26 @@
 /**
- * Notes: the small objects of an archive. They tell of a past, a restore point, a drill or a configuration.
+ * The small JSON objects of an archive, such as timeline records, restore points and configuration snapshots.
  *
  * ```
  * {…the fields,"checksum":"<8 hex digits>"}
  * ```
  *
- * The checksum is the CRC-32 of the JSON text without it. It begins with the name of the note (`seedOf`). On disk
- * since format 1; the first notes have no checksum.
+ * The checksum covers the JSON text without that field, and is seeded with the object's name. The earliest releases
+ * wrote none, so an object without a checksum is accepted.
  *
  * @module
  */
 import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
 
-const notePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
+const namePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
 
-/** Tells whether an object is a note, by its name. */
+/** Tells whether a name is that of a metadata object. */
 export function isMetadataObject(name: string): boolean {
-  return notePattern.test(name);
+  return namePattern.test(name);
 }
 
-/** Writes a note. @throws {ArchiveError} As the store. */
+/** Writes a metadata object. @throws {ArchiveError} */
 export async function putMetadata(
   store: ObjectStore,
   name: string,
@@ -30,7 +30,7 @@ export async function putMetadata(
   await store.put(name, new TextEncoder().encode(`${JSON.stringify({ ...content, checksum })}\n`));
 }
 
-/** Reads a note; undefined if there is none. @throws {ArchiveError} `object_damaged`, and as the store. */
+/** Reads a metadata object, if it exists. @throws {ArchiveError} `object_damaged` if it is corrupt. */
 export async function getMetadata<Content>(
   store: ObjectStore,
   name: string,
@@ -39,7 +39,7 @@ export async function getMetadata<Content>(
   return bytes && decodeMetadata<Content>(name, bytes);
 }
 
-/** Returns the content of a note. @throws {ArchiveError} `object_damaged`. */
+/** Verifies the checksum, and returns the other fields unvalidated. @throws {ArchiveError} `object_damaged` */
 export function decodeMetadata<Content>(name: string, bytes: Uint8Array): Content {
   const damaged = (why: string) =>
     new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`);
@@ -58,7 +58,7 @@ export function decodeMetadata<Content>(name: string, bytes: Uint8Array): Conten
   throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
 }
 
-/** Reads a note; undefined if there is none, or it is damaged. @throws {ArchiveError} As the store. */
+/** Like {@linkcode getMetadata}, but treats a corrupt object as missing. */
 export function getIntactMetadata<Content>(
   store: ObjectStore,
   name: string,

@@ -1,14 +1,18 @@
 /**
- * Pending logs: where an archiver writes after a full restart, until it knows that no clone uses its timeline.
+ * Pending logs, and the choice of the one that a restore reads.
+ *
+ * After a restart of all its nodes, a cluster cannot know whether it is a clone of one that still writes its timeline.
+ * While it checks, it archives into a pending log, a folder that no other cluster uses:
  *
  * ```
- * <timeline>/pending/<start>-<base>-<id>/<to>-<from>.sst        log pieces
+ * <timeline>/pending/<start>-<base>-<id>/<to>-<from>.sst        log segments
  * <timeline>/pending/<start>-<base>-<id>/config/<version>.json  configuration snapshots
- * <timeline>/pending/<start>-<base>-<id>/clock/<version>.json   steps of the clocks
+ * <timeline>/pending/<start>-<base>-<id>/clock/<version>.json   clock offsets
  * ```
  *
- * A pending log has one writer. Up to its base, that writer's cluster and the timeline have the same history. A
- * reader takes the timeline up to the base and one pending log after it, so it never combines two histories.
+ * If it finds no clone, it writes the same data to the timeline. A pending log therefore matters only if the cluster was
+ * lost before that. A reader takes the timeline up to the log's base and that one log after it, so it never mixes the
+ * writes of two clones.
  *
  * @module
  */
@@ -28,6 +32,7 @@ export interface PendingLog {
   readonly name: string;
   /** The version at which its writer started. */
   readonly start: number;
+  /** The version up to which its writer had the same data as the timeline. */
   readonly base: number;
   /** The newest version in it. */
   readonly end: number;
@@ -116,11 +121,13 @@ async function selectAmong(
   const prefix = `${timeline}/log/`;
   const after = prefix + versionName(Math.min(...logs.map(({ base }) => base)));
   const shared = segmentsIn((await store.list(prefix, { after })).map(({ name }) => name));
-  // While an archiver catches up, it ends each piece of the timeline where a pending piece ends.
+  // A log continues the timeline if every later segment of the timeline came from its writer. That writer ends each of
+  // them where one of its pending segments ends, which a clone would not.
   const continues = ({ base, objects }: PendingLog): boolean => {
     const ends = new Set(objects.map(endOf));
     return shared.every(({ to }) => to <= base || ends.has(to));
   };
+  // Only the logs that extend beyond the timeline add anything.
   let ahead = logs.filter(({ base, end }) => end > base && shared.every(({ to }) => to < end));
   if (!ahead.every(continues)) {
     // A cluster that has moved to a timeline of its own no longer competes for this one.
@@ -140,7 +147,7 @@ async function selectAmong(
     : { selected: [], ambiguous: [...rivals, newest] };
 }
 
-/** Returns a view of a store in which a pending log replaces all pieces of its timeline after the base. */
+/** Returns a view of a store in which a pending log replaces all segments of its timeline after the base. */
 export function withPendingLog(
   store: ObjectStore,
   { timeline, name: logName }: Pick<PendingLog, "timeline" | "name">,
@@ -170,7 +177,7 @@ export function withPendingLog(
   };
 }
 
-/** Returns the end of a pending piece; 0 for any other object. */
+/** Returns the end of a pending segment; 0 for any other object. */
 function endOf({ name }: StoredObject): number {
   return parseVersionName(objectPattern.exec(name)?.[2] ?? "0");
 }

@@ -1,5 +1,6 @@
 /**
- * A quick test of the restore path: it lists and plans as a restore does, and reads a sample of what that would read.
+ * The quick restore test of `ankylo archive check`. It plans a restore of the latest state, and downloads a sample of the
+ * route. That finds missing permissions and keys without the cost of a full verification.
  *
  * @module
  */
@@ -10,11 +11,11 @@ import { ArchiveError } from "./object_store.ts";
 import { segmentName } from "./segment.ts";
 
 /**
- * Reads the manifests, one table of each backup and the last log piece that a restore of the newest state needs.
- * An archive that has no backup yet passes.
+ * Reads the manifest and the smallest table of each backup on the route, and the last log segment. An archive that has
+ * no backup yet passes.
  *
  * @param request.timeline The timeline, without "/"; the newest by default.
- * @throws {ArchiveError} As a restore. @throws {StorageError} As the scratch folder.
+ * @throws {ArchiveError} The error that a restore would get. @throws {StorageError} If the scratch directory fails.
  */
 export async function probeRestore(
   request: FetchOptions & { readonly timeline?: string },

@@ -1,5 +1,8 @@
 /**
- * Writes sorted entries as tables of one run: they are in key order and share no key.
+ * Writes a stream of sorted entries as a _run_: a sequence of tables whose key ranges do not overlap.
+ *
+ * `add` is synchronous because it is called for every entry. Ending a table is not, so the caller does that itself:
+ * `if (writer.isFullBefore(key)) await writer.endTable()`.
  *
  * @module
  */
@@ -10,36 +13,36 @@ import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import type { TreeOptions } from "../model/options.ts";
 import { removeTables } from "./fetched_segment.ts";
 
-/** The folder of a run. */
-export interface RunPlace {
+/** The directory for the tables. */
+export interface RunDirectory {
   readonly disk: Disk;
   readonly directory: string;
-  /** True for a folder in which nothing has to survive. */
+  /** If set, the tables are not synced. */
   readonly isTemporary?: boolean;
 }
 
-/** Writes one run. Ends with `finish` or `abandon`. */
+/** Writes one run. The caller must call `finish` or `abandon`. */
 export class RunWriter {
-  readonly #place: RunPlace;
+  readonly #location: RunDirectory;
   readonly #nextNumber: () => number;
   readonly #options: TreeOptions;
   readonly #tables: TableMeta[] = [];
   #writer: SstableWriter | undefined;
   #lastKey: string | undefined;
-  /** The table before, while it is synced. */
+  /** The previous table, while it is being synced. */
   #finishing: { readonly writer: SstableWriter; readonly done: Promise<TableMeta> } | undefined;
 
   /** @param nextNumber Returns an unused table number. */
   constructor(
-    place: RunPlace,
+    location: RunDirectory,
     { nextNumber, options }: { readonly nextNumber: () => number; readonly options: TreeOptions },
   ) {
-    this.#place = place;
+    this.#location = location;
     this.#nextNumber = nextNumber;
     this.#options = options;
   }
 
-  /** Tells whether `endTable` is to be called before an entry of a key is added. */
+  /** Tells whether the table should end before a key. All versions of one key stay in the same table. */
   isFullBefore(key: string): boolean {
     return this.#writer !== undefined && key !== this.#lastKey &&
       this.#writer.sizeBytesEstimate >= this.#options.tableSizeBytesTarget;
@@ -58,38 +61,38 @@ export class RunWriter {
     start: number,
     end: number,
   ): void {
-    this.#writer ??= this.#begin();
+    this.#writer ??= this.#openTable();
     this.#writer.add(key, version, kind, source, start, end);
     this.#lastKey = key;
   }
 
-  /** Ends the open table. Waits for the one before it only, so that merging goes on while the disk syncs. */
+  /** Ends the current table. It is synced in the background, while the next one is being written. */
   async endTable(): Promise<void> {
     const writer = this.#writer;
     if (writer === undefined) return;
-    await this.#settle();
+    await this.#awaitPrevious();
     this.#writer = undefined;
     const done = writer.finish();
-    // The next `#settle` reports it.
+    // The next `#awaitPrevious` reports a failure.
     done.catch(() => {});
     this.#finishing = { writer, done };
   }
 
-  /** Returns the tables, synced if they are to stay. Their names are not. @throws {StorageError} `disk_full`, `io`, `sync_failed`. */
+  /** Completes the run. The caller must sync the directory. @throws {StorageError} `disk_full`, `io`, `sync_failed`. */
   async finish(): Promise<readonly TableMeta[]> {
     await this.endTable();
-    await this.#settle();
+    await this.#awaitPrevious();
     return this.#tables;
   }
 
-  /** Closes what is open and removes all tables, after a failure: the disk may be full. */
+  /** Removes all tables after a failure, which may have been a full disk. */
   async abandon(): Promise<void> {
     this.#writer?.abandon();
-    await this.#settle().catch(() => {});
-    removeTables(this.#place, this.#tables);
+    await this.#awaitPrevious().catch(() => {});
+    removeTables(this.#location, this.#tables);
   }
 
-  async #settle(): Promise<void> {
+  async #awaitPrevious(): Promise<void> {
     const finishing = this.#finishing;
     if (finishing === undefined) return;
     this.#finishing = undefined;
@@ -101,9 +104,14 @@ export class RunWriter {
     }
   }
 
-  #begin(): SstableWriter {
+  #openTable(): SstableWriter {
     const tableNumber = this.#nextNumber();
-    const path = `${this.#place.directory}/${tableFileName(tableNumber)}`;
-    return new SstableWriter({ ...this.#place, path, tableNumber, options: this.#options.table });
+    const path = `${this.#location.directory}/${tableFileName(tableNumber)}`;
+    return new SstableWriter({
+      ...this.#location,
+      path,
+      tableNumber,
+      options: this.#options.table,
+    });
   }
 }

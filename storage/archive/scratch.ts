@@ -1,8 +1,9 @@
 /**
- * A folder for tables that are on their way into an archive or out of it. Nothing in it has to survive.
+ * The scratch directory: temporary table files that are about to be uploaded, or have been downloaded.
  *
- * A restore may fetch for hours. Its folder is kept: there a table of a backup has a number made of its name in
- * the archive, and stays until the folder is removed. So a restore that was broken off does not fetch it again.
+ * Table files are named by number, and the directory allocates those numbers. A restore may download for hours, so it
+ * uses a _resumable_ directory. There the number of a backup's table is derived from its name in the archive, and the
+ * file is preserved, so that the next attempt after an interruption finds it.
  *
  * @module
  */
@@ -11,25 +12,25 @@ import type { Disk } from "../env/mod.ts";
 import { attempt } from "../model/errors.ts";
 import { ownEntries, removeFolderSync } from "../model/own_files.ts";
 
-/** A folder for tables on their way. */
+/** An open scratch directory. */
 export interface Scratch {
   readonly disk: Disk;
   readonly directory: string;
   /** Tables that are written here are not synced. */
   readonly isTemporary: true;
-  /** Hands out numbers of tables that nobody else gets. Returns the first. */
+  /** Allocates consecutive table numbers, and returns the first. */
   reserve(count: number): number;
-  /** Returns the number of a table of a backup, by its name in the archive. */
+  /** Allocates the number for the backup table that has this name in the archive. */
   numberOf(name: string): number;
 }
 
-/** The first number that is made of a name. */
+/** Numbers derived from names start here, above all that `reserve` returns. */
 const namedNumberMin = 2 ** 32;
 
 /**
- * Makes the folder, or empties it.
+ * Creates a scratch directory, or empties it.
  *
- * @param options.isResumable Leaves the tables of backups that an earlier run has fetched.
+ * @param options.isResumable Preserves the backup tables that an earlier attempt has downloaded.
  * @throws {StorageError} `disk_full`, `io`.
  */
 export function openScratch(
@@ -61,7 +62,7 @@ export function openScratch(
     reserve,
     numberOf(name) {
       const number = namedNumberMin + crc32(name);
-      // Two names may have one checksum.
+      // After a hash collision, the second table gets an ordinary number, and is not preserved.
       if (!isResumable || named.has(number)) return reserve(1);
       named.add(number);
       return number;
@@ -69,7 +70,7 @@ export function openScratch(
   };
 }
 
-/** Tells whether a table stays until its folder is removed. */
+/** Tells whether a table is preserved for a later attempt, until the whole directory is removed. */
 export function staysInScratch(number: number): boolean {
   return number >= namedNumberMin;
 }

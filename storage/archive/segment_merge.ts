@@ -1,11 +1,12 @@
 /**
- * The merge of fetched pieces: the entries of user keys and of links in key order, the newest of each key first.
+ * Merges downloaded segments into one stream, sorted by key and then by descending version. Restores, standbys,
+ * incremental backups and log consolidation all read segments this way.
  *
- * An entry of a step counts only if `after < version ≤ to` of that step. So pieces may overlap, come twice, and
- * have more than their names say; the same write from two of them comes once.
+ * Each step of a route contributes only its entries with `after < version ≤ to`. Segments may therefore overlap, or
+ * extend beyond the target. A write that several of them contain is returned once.
  *
- * Each run has one table open at a time. More than 64 runs are first merged into fewer, in the scratch folder:
- * so memory and open files are bounded, however long the way is.
+ * The inputs are sorted runs of tables, each with one table open at a time. If there are more than 64, the smallest are
+ * first merged in the scratch directory, which bounds memory and open files for a route of any length.
  *
  * @module
  */
@@ -24,7 +25,7 @@ import { type FetchedSegment, removeTables } from "./fetched_segment.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
 
-/** A fetched piece, and the versions that are taken from it: those in (after, to]. */
+/** A downloaded segment, and the versions (after, to] that are read from it. */
 export interface MergeStep {
   readonly fetched: Pick<FetchedSegment, "runs">;
   readonly after: number;
@@ -41,34 +42,34 @@ export interface TreeKeyRange {
 export interface MergeOptions {
   readonly scratch: Scratch;
   readonly clock: Clock;
-  /** The part of the time that the merge may take from other work; all by default. */
+  /** The fraction of the thread's time that the merge may use; all of it by default. */
   readonly threadShare?: number;
-  /** The newest entry of each key, also if it is a tombstone; or every write. */
+  /** Whether to return only the newest entry of each key, which may be a tombstone, or every write. */
   readonly keeps: "newest" | "all";
-  /** Entries that these hide may be left out. For those that are not, `isDropped` is true. */
+  /** Dropped prefixes. Tables that they hide entirely are skipped, and other hidden entries have `isDropped` set. */
   readonly drops?: readonly Drop[];
-  /** All user keys and entries of links by default. */
+  /** The tree keys to read. By default, user keys and the records of links and leases. */
   readonly range?: TreeKeyRange;
   readonly signal?: AbortSignal;
 }
 
-/** Runs that are merged at once. */
+/** The maximum number of runs in one merge. */
 export const runCountMax = 64;
 
-/** The part of the time that jobs on an archive take from requests. */
+/** The fraction of a node's thread that background work on an archive may use. */
 export const jobThreadShare = 0.25;
 
-/** Entries between two looks at the clock. */
+/** The number of entries between two checks of whether to yield the thread. */
 export const entriesPerStep = 128;
 
-/** Sorted tables without a common key, and what counts of them. */
+/** Sorted tables that do not overlap, and the versions (after, to] that are read from them. */
 interface Run {
   readonly tables: readonly TableMeta[];
   readonly after: number;
   readonly to: number;
 }
 
-/** The entries of some pieces as one sequence. */
+/** An iterator over the entries of several segments. */
 export class SegmentMerge {
   /** Points to the current entry; undefined at the end. The caller must not move it. */
   cursor: Cursor | undefined;
@@ -103,41 +104,39 @@ export class SegmentMerge {
   }
 
   /**
-   * Begins a merge. It must be closed.
+   * Opens a merge, which the caller must close.
    *
    * @param steps In the order of the route.
-   * @throws {StorageError} `corruption`, `disk_full`, `io` of the scratch folder: so does `next`.
+   * @throws {StorageError} `corruption`, `disk_full` or `io` in the scratch directory, as does `next`.
    */
   static async open(steps: readonly MergeStep[], options: MergeOptions): Promise<SegmentMerge> {
     const { scratch, drops = [], range = carriedKeys } = options;
-    const counts = (after: number, to: number) => (meta: TableMeta) =>
+    const isRelevant = (after: number, to: number) => (meta: TableMeta) =>
       meta.newestVersion > after && meta.oldestVersion <= to &&
       meta.largestKey >= range.start && meta.smallestKey < range.end &&
       !hidesAll(drops, meta, versionMax);
     const runs: Run[] = steps.toReversed().flatMap(({ fetched, after, to }) =>
-      fetched.runs.map((tables) => ({ tables: tables.filter(counts(after, to)), after, to }))
+      fetched.runs.map((tables) => ({ tables: tables.filter(isRelevant(after, to)), after, to }))
     ).filter(({ tables }) => tables.length > 0);
-    const made: TableMeta[] = [];
-    const removeMade = () => removeTables(scratch, made);
+    const intermediate: TableMeta[] = [];
+    const removeIntermediate = () => removeTables(scratch, intermediate);
     try {
       while (runs.length > runCountMax) {
         // The smallest first, so that few bytes are written twice.
         runs.sort((left, right) => sizeBytesOf(left) - sizeBytesOf(right));
-        const few = runs.splice(0, Math.min(runCountMax, runs.length - runCountMax + 1));
-        const tables = await SegmentMerge.#join(few, options);
-        made.push(...tables);
+        const smallest = runs.splice(0, Math.min(runCountMax, runs.length - runCountMax + 1));
+        const tables = await new SegmentMerge(smallest, options, () => {}).write(
+          options,
+          treeOptionsDefault,
+        );
+        intermediate.push(...tables);
         if (tables.length > 0) runs.push({ tables, after: -1, to: versionMax });
       }
-      return new SegmentMerge(runs, options, removeMade);
+      return new SegmentMerge(runs, options, removeIntermediate);
     } catch (error) {
-      removeMade();
+      removeIntermediate();
       throw error;
     }
-  }
-
-  /** Merges some runs into one, in the scratch folder. */
-  static async #join(runs: readonly Run[], options: MergeOptions): Promise<readonly TableMeta[]> {
-    return await new SegmentMerge(runs, options, () => {}).write(options, treeOptionsDefault);
   }
 
   /** Writes all entries as one run in the scratch folder, and closes the merge. */
@@ -156,14 +155,14 @@ export class SegmentMerge {
     }
   }
 
-  /** True if a drop hides the current entry. The caller passes it: there may be millions in a row. */
+  /** True if a drop hides the current entry. `next` does not skip those, because millions in a row would block it. */
   get isDropped(): boolean {
     const { cursor } = this;
     return this.#drops.length > 0 && cursor !== undefined &&
       cursor.version <= hiddenThrough(this.#drops, cursor.key, versionMax);
   }
 
-  /** Goes to the next entry that counts. Only if `cursor` is defined. */
+  /** Advances past the current entry and its duplicates, or with `keeps: "newest"` to the next key. */
   next(): void {
     const merge = this.#merge;
     let { cursor } = merge;
@@ -179,7 +178,7 @@ export class SegmentMerge {
     this.cursor = cursor;
   }
 
-  /** Closes all files. Harmless the second time. */
+  /** Closes all files. It may be called twice. */
   close(): void {
     for (const cursor of this.#cursors) cursor.close();
     this.#onClose();
@@ -190,7 +189,7 @@ export class SegmentMerge {
   }
 }
 
-/** Copies the entries of a merge that no drop hides. Lets others work in between. */
+/** Copies the entries that no drop hides, in time slices. */
 export async function copyEntries(
   merge: SegmentMerge,
   writer: RunWriter,
@@ -210,13 +209,13 @@ function sizeBytesOf({ tables }: Run): number {
   return tables.reduce((total, { sizeBytes }) => total + sizeBytes, 0);
 }
 
-/** The entries of a run that count, on the way forward. Has one table open at a time. */
+/** A forward cursor over the entries of one run that lie in its version range and in the merge's key range. */
 class SegmentRun extends BlockCursor {
   readonly #run: Run;
   readonly #scratch: Scratch;
   readonly #range: TreeKeyRange;
-  /** The open table, and the block of the current entry. */
-  #slot = -1;
+  /** The index of the open table within the run. */
+  #tableIndex = -1;
   #reader: SstableReader | undefined;
   #blockIndex = 0;
 
@@ -227,7 +226,7 @@ class SegmentRun extends BlockCursor {
     this.#range = range;
   }
 
-  /** Goes to the first entry that counts. */
+  /** Moves to the first matching entry. */
   start(): void {
     const reader = this.#openNext();
     if (reader === undefined) return;
@@ -236,12 +235,12 @@ class SegmentRun extends BlockCursor {
     this.#blockIndex = Math.min(index.find(start, versionMax), index.blockCount - 1);
     this.setBlock(reader.loadBlock(this.#blockIndex, false));
     super.seek(start, versionMax);
-    this.#settle();
+    this.#skipUnwanted();
   }
 
   override next(): void {
     super.next();
-    this.#settle();
+    this.#skipUnwanted();
   }
 
   close(): void {
@@ -250,8 +249,8 @@ class SegmentRun extends BlockCursor {
     this.#reader = undefined;
   }
 
-  /** Goes on to an entry that counts, if the cursor is not on one. */
-  #settle(): void {
+  /** Skips to the next matching entry, unless the cursor is on one. Transaction locks are never restored. */
+  #skipUnwanted(): void {
     const { after, to } = this.#run;
     const { end } = this.#range;
     for (;;) {
@@ -281,7 +280,7 @@ class SegmentRun extends BlockCursor {
 
   #openNext(): SstableReader | undefined {
     this.close();
-    const meta = this.#run.tables[++this.#slot];
+    const meta = this.#run.tables[++this.#tableIndex];
     if (meta === undefined) return undefined;
     const { disk, directory } = this.#scratch;
     const path = `${directory}/${tableFileName(meta.number)}`;

@@ -1,19 +1,15 @@
 /**
- * Builds new trees with the state of an archive at a version.
+ * Builds the LSM trees of a restored data directory directly from an archive, without replaying writes one by one.
  *
- *  1. The pieces on the way to the version are fetched, and all checksums verified.
- *  2. The deep levels of the full backup are installed as they are, below level 1, if the new trees have the
- *     same shards. Of a table with more than what counts only that is copied: a lock whose tombstone lies
- *     beyond the version would come back.
- *  3. All else is merged: the newest write of each key becomes a run above them.
- *  4. The index of expiries is made anew for what was merged. So are the entries of declared indexes: if there are
- *     any, all is merged.
- *  5. A manifest for each tree puts its tables in force. Before that there is no tree.
+ *  1. Download the route to the target version.
+ *  2. If possible, _reuse_ the base backup's tables as the lower levels of the new trees. That is much faster than
+ *     rewriting them, but requires the same shard layout, and that no value has to be inspected or changed.
+ *  3. Merge everything else, and write the newest version of each key as one run above the reused tables.
+ *  4. Sort and add the entries that are derived from the merged values: the expiry index and secondary indexes.
+ *  5. Write each tree's manifest. Until then the tree does not exist, and an interrupted build simply starts again.
  *
- * Entries that a drop hides are left out everywhere, so the new trees have no drops.
- *
- * A build that was broken off leaves files that no manifest names. The next one begins anew, but need not fetch
- * again what is in its scratch folder, if that is kept.
+ * Dropped keys are left out, so the new trees have no drops. The storage layer knows neither shards nor the format of
+ * values, so the caller supplies those rules as a {@linkcode TreeContent}.
  *
  * @module
  */
@@ -32,14 +28,17 @@ import { expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { endOfPrefix } from "../mvcc/retention.ts";
 import { levelCount, type TreeOptions } from "../model/options.ts";
 import { folderLayouts, removeFolderSync } from "../model/own_files.ts";
-import { fetchRoute, type FetchRouteOptions, type RouteRequest } from "./archive_route.ts";
+import {
+  checkReached,
+  fetchRoute,
+  type FetchRouteOptions,
+  type RouteRequest,
+} from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { EntrySorter } from "./entry_sorter.ts";
 import type { FetchedSegment, FetchedTable } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
-import { ArchiveError } from "./object_store.ts";
-import { versionName as nameOf } from "./segment.ts";
 import {
   copyEntries,
   entriesPerStep,
@@ -50,38 +49,42 @@ import {
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
 
-/** New trees, and the state that they are to have. */
-export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOptions {
-  /** On the disk of the new trees. */
+/** The trees to build, and the version to restore. */
+export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOptions, TreeContent {
+  /** It must be on the same file system as the trees, because reused tables are hard-linked. */
   readonly scratch: Scratch;
   readonly clock: Clock;
-  /** The part of the time that the build may take from other work; all by default. */
+  /** The fraction of the thread's time that the build may use; all of it by default. */
   readonly threadShare?: number;
   /** The folders of the trees. Earlier trees in them are removed. */
   readonly directories: readonly string[];
-  /** The layout of the new cluster. If the full backup has the same, its tree n becomes directory n. */
+  /** The layout of the new cluster. */
   readonly cluster: Pick<ArchivedCluster, "shardCount" | "partition">;
   /** Takes only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
-  /** Options of the trees, with the flag of values that expire. */
+  /** The options of the new trees, including `table.expiryFlag`. */
   readonly options: TreeOptions;
-  /** Returns the place in `directories` of a user key, an entry of links, or a derived entry. */
+}
+
+/** The rules for placing and transforming entries. An _envelope_ is a stored value with its header. */
+export interface TreeContent {
+  /** Returns the index in `directories` of the tree to which a key belongs. */
   treeOf(treeKey: string): number;
-  /** Returns the key in the index of expiries for a tree key whose value expires. */
+  /** Returns the key of the expiry index entry for a value that expires at `due`. */
   indexKeyOf(due: number, treeKey: string): string;
-  /** Tells whether a value is left out. Requires a `prefix`, with which every value is merged. */
+  /** Tells whether to leave a value out. It requires a `prefix`, because otherwise tables may be reused unread. */
   isOmitted?(envelope: Uint8Array): boolean;
-  /** Changes each value that expires. */
+  /** Returns the replacement for a value that has a TTL. */
   envelopeOf?(envelope: Uint8Array, treeKey: string): Uint8Array;
-  /** Is told the changes of the catalog up to `to`. Returns undefined if values have no derived entries. */
-  derive?(changes: CatalogChanges | undefined): Deriving | undefined;
-  /** Is called with the keys of derived entries in order. Returns the key to store, or undefined to omit the entry. */
+  /** Receives the catalog changes up to `to`. Returns the function that derives index entries, if there are indexes. */
+  derive?(changes: CatalogChanges | undefined): DeriveEntries | undefined;
+  /** Receives the keys of the derived entries in order. Returns the key to store, or undefined to omit the entry. */
   storedKeyOf?(sortKey: string): string | undefined;
-  /** Returns the state for the manifests. Its last version is at or above all in the trees. */
+  /** Returns the applied state for the trees' manifests. Its last version must be at least `to`. */
   appliedOf(found: { readonly rules: readonly RetentionRule[] }): AppliedState;
 }
 
-/** An entry that is made of a value, at its version. Its key space lies between those of expiries and user keys. */
+/** A secondary index entry or a uniqueness claim. Its key sorts between the expiry index and the user keys. */
 export interface DerivedEntry {
   /** Distinct from that of every other entry. */
   readonly key: string;
@@ -89,74 +92,73 @@ export interface DerivedEntry {
 }
 
 /** Returns the derived entries of a value. The envelope is valid during the call. */
-type Deriving = (treeKey: string, envelope: Uint8Array) => readonly DerivedEntry[];
+type DeriveEntries = (treeKey: string, envelope: Uint8Array) => readonly DerivedEntry[];
 
-/** A request, with what the way to its version has shown. */
-interface Building extends BuildRequest {
+/** A request, with the catalog information from its route. */
+interface BuildContext extends BuildRequest {
   readonly drops: readonly Drop[];
-  readonly entriesOf: Deriving | undefined;
+  readonly entriesOf: DeriveEntries | undefined;
 }
 
 /** The result of a build. */
 export interface BuildOutcome {
-  /** Entries in the trees, older versions too. */
+  /** The number of entries in the trees, including older versions in reused tables. */
   readonly entryCount: number;
   /** Bytes of the tables. */
   readonly sizeBytes: number;
   /** Bytes that were fetched. */
   readonly readBytes: number;
-  /** Reasons why pieces were left out: they are damaged or missing. */
+  /** A message for each corrupt or missing segment that the route has avoided. */
   readonly leftOut: readonly string[];
 }
 
 const noBytes = new Uint8Array(0);
 
-/** Tables that are synced at once. */
+/** The number of reused tables that are installed at once. */
 const syncCountMax = 8;
 
-/** All entries of the index of expiries. */
-const indexKeys: TreeKeyRange = {
+/** The key range of the expiry index. */
+const expiryIndexKeys: TreeKeyRange = {
   start: expirySpace,
   end: String.fromCharCode(expirySpace.charCodeAt(0) + 1),
 };
 
-/** Those, and all derived entries. */
-const madeKeys: TreeKeyRange = { start: expirySpace, end: userSpace };
+/** The key range of the expiry index and all derived entries. */
+const derivedKeys: TreeKeyRange = { start: expirySpace, end: userSpace };
 
 /**
- * Builds trees. They are durable when it resolves.
+ * Builds the trees, and makes them durable.
  *
- * @throws {ArchiveError} `not_covered` if the archive leads to an earlier version only, and as the store.
+ * @throws {ArchiveError} `not_covered` if no route reaches the version.
  * @throws {StorageError} `disk_full`, `io`, `sync_failed`.
  */
 export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
   const { directories, to, appliedOf } = given;
-  const followed = await fetchRoute({ ...given, from: 0 }, given);
+  const route = await fetchRoute({ ...given, from: 0 }, given);
   const trees: NewTree[] = [];
   try {
-    const { steps, reached, metadata, changes, leftOut, readBytes } = followed;
-    if (reached < to) {
-      const found = reached === 0
-        ? "nothing before it is restorable"
-        : `the archive ends at ${nameOf(reached)}`;
-      const why = leftOut.length === 0 ? "" : `; skipped: ${leftOut.join("; ")}`;
-      throw new ArchiveError("not_covered", `Cannot restore ${nameOf(to)}: ${found}${why}`);
-    }
+    const { steps, metadata, changes, leftOut, readBytes } = route;
+    checkReached(route, to);
     const request = { ...given, drops: changes?.drops ?? [], entriesOf: given.derive?.(changes) };
-    const deep = deepTables(steps[0]?.fetched, request);
-    const lastSeed = deep.reduce((last, { meta }) => Math.max(last, meta.seed), 0);
+    const reused = reusableTables(steps[0]?.fetched, request);
+    // A table's number seeds its checksums, so new tables are numbered above the seeds of the reused ones.
+    const lastSeed = reused.reduce((last, { meta }) => Math.max(last, meta.seed), 0);
     for (const directory of directories) {
       trees.push(new NewTree(directory, { ...request, firstNumber: lastSeed + 1 }));
     }
-    await inParallel(deep, syncCountMax, (table) => trees[table.tree].install(table, steps[0].to));
-    const upper = without(steps, deep);
+    await inParallel(
+      reused,
+      syncCountMax,
+      (table) => trees[table.tree].install(table, steps[0].to),
+    );
+    const merged = withoutTables(steps, reused);
     const index = new EntrySorter(request.scratch, request.options);
     try {
-      await mergeInto(trees, { steps: upper, index, request });
-      // An entry may stand above its value.
-      await addSorted(trees, {
+      await mergeInto(trees, { steps: merged, index, request });
+      // The expiry index entry of a reused value may be in one of the base backup's other tables.
+      await addDerivedEntries(trees, {
         sorter: index,
-        others: deep.length === 0 ? [] : [upper[0]],
+        others: reused.length === 0 ? [] : [merged[0]],
         request,
       });
     } finally {
@@ -175,37 +177,39 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     for (const tree of trees) await tree.abandon();
     throw error;
   } finally {
-    await followed.remove();
+    await route.remove();
   }
 }
 
-/** Returns the tables of a full backup that can stand below all that is merged, with their new levels; or none. */
-function deepTables(
+/** Returns the tables of the base backup that can be reused, with their levels in the new trees. */
+function reusableTables(
   fetched: FetchedSegment | undefined,
-  { prefix, envelopeOf, entriesOf, cluster, treeOf }: Building,
+  { prefix, envelopeOf, entriesOf, cluster, treeOf }: BuildContext,
 ): readonly FetchedTable[] {
   const found = fetched?.backup?.cluster;
   if (fetched === undefined || found === undefined) return [];
-  const isSame = found.isResharded !== true && found.shardCount === cluster.shardCount &&
+  const isSameLayout = found.isResharded !== true && found.shardCount === cluster.shardCount &&
     (cluster.shardCount === 1 ||
       found.partition.kind === cluster.partition.kind &&
         found.partition.count === cluster.partition.count);
-  if (!isSame || prefix !== undefined || envelopeOf !== undefined) return [];
+  if (!isSameLayout || prefix !== undefined || envelopeOf !== undefined) return [];
   if (entriesOf !== undefined) return [];
-  // The merged run needs level 1. A tree that has no free level at the bottom has its level 1 merged too.
+  // Level 1 must be free for the merged run, so all tables move down one level. If a tree already uses its last level,
+  // its tables stay where they are, and its level 1 is merged instead of reused.
   const fullTrees = new Set(
     fetched.tables.filter(({ level }) => level === levelCount - 1).map(({ tree }) => tree),
   );
   const tables = fetched.tables
     .map((table) => fullTrees.has(table.tree) ? table : { ...table, level: table.level + 1 })
     .filter(({ level }) => level > 1);
+  // Spot-check that each table's keys belong to its tree in the new layout.
   const fits = ({ tree, meta: { largestKey } }: FetchedTable) =>
     largestKey[0] !== userSpace || treeOf(largestKey) === tree;
   return tables.every(fits) ? tables : [];
 }
 
-/** Returns the steps without tables of the first one. */
-function without(
+/** Removes some tables from the first step, which is the base backup. */
+function withoutTables(
   steps: readonly MergeStep[],
   tables: readonly FetchedTable[],
 ): readonly MergeStep[] {
@@ -216,13 +220,13 @@ function without(
   return [{ ...first, fetched: { runs } }, ...later];
 }
 
-/** Merges the newest write of each key into the trees, and notes its entries in indexes. */
+/** Writes the newest version of each key to its tree, and adds its derived entries to the sorter `index`. */
 async function mergeInto(
   trees: readonly NewTree[],
   { steps, index, request }: {
     readonly steps: readonly MergeStep[];
     readonly index: EntrySorter;
-    readonly request: Building;
+    readonly request: BuildContext;
   },
 ): Promise<void> {
   const { clock, prefix, signal, treeOf, indexKeyOf, envelopeOf, entriesOf } = request;
@@ -240,6 +244,7 @@ async function mergeInto(
     if (merge.isDropped) continue;
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     const tree = trees[treeOf(key)];
+    // A tombstone is needed only to hide a value in a reused table.
     if (kind === EntryKind.tombstone && !tree.isLayered) continue;
     if (request.isOmitted?.(source.subarray(valueStart, valueEnd))) continue;
     const { users } = tree;
@@ -261,17 +266,17 @@ async function mergeInto(
 
 /** A tree that is being built. */
 class NewTree {
-  /** The merged user keys, and their entries in indexes. */
+  /** The two halves of the merged run: user keys, and derived entries. */
   readonly users: RunWriter;
   readonly index: RunWriter;
-  readonly #request: Building;
+  readonly #request: BuildContext;
   readonly #directory: string;
-  /** Tables of the full backup, one level below their old one. */
-  readonly #deep: LeveledTable[] = [];
+  /** The tables taken from the base backup. */
+  readonly #reused: LeveledTable[] = [];
   #nextNumber: number;
 
-  /** Makes its folder, or empties it. @throws {StorageError} `disk_full`, `io`. */
-  constructor(directory: string, request: Building & { readonly firstNumber: number }) {
+  /** Creates the tree's directory, or empties it. @throws {StorageError} `disk_full`, `io`. */
+  constructor(directory: string, request: BuildContext & { readonly firstNumber: number }) {
     const { options, scratch: { disk }, firstNumber } = request;
     this.#request = request;
     this.#directory = directory;
@@ -284,12 +289,15 @@ class NewTree {
     this.index = this.#writer(options);
   }
 
-  /** True if there are tables below those that are merged. */
+  /** True if reused tables lie below the merged run. */
   get isLayered(): boolean {
-    return this.#deep.length > 0;
+    return this.#reused.length > 0;
   }
 
-  /** Takes over a table of a full backup, or what counts of it. */
+  /**
+   * Reuses a table of the base backup at version `to`. If it may have entries that must not be restored (later versions,
+   * dropped keys, or other key spaces such as transaction locks), only the rest is copied.
+   */
   async install({ level, meta, keyId }: FetchedTable, to: number): Promise<void> {
     const { options, drops, scratch: { disk } } = this.#request;
     const { smallestKey, largestKey, oldestVersion, newestVersion } = meta;
@@ -297,22 +305,22 @@ class NewTree {
       .some(({ version }) => version >= oldestVersion);
     const isWhole = !mayHaveDropped && newestVersion <= to && smallestKey[0] === largestKey[0] &&
       (smallestKey[0] === userSpace || smallestKey[0] === expirySpace);
-    // The new tree needs no other key than the first.
+    // A table with an older encryption key is copied too, so that the new tree needs only the current one.
     if (isWhole && keyId === (disk.keys?.firstId ?? noKeyId)) {
       const number = this.#nextNumber++;
       await this.#take(meta, number);
-      this.#deep.push({ level, meta: { ...meta, number } });
+      this.#reused.push({ level, meta: { ...meta, number } });
       return;
     }
     const writer = this.#writer(options);
     try {
-      for (const range of [indexKeys, carriedKeys]) {
+      for (const range of [expiryIndexKeys, carriedKeys]) {
         const step = { fetched: { runs: [[meta]] }, after: -1, to };
         using merge = await SegmentMerge.open([step], { ...this.#request, keeps: "all", range });
         await copyEntries(merge, writer, this.#request);
       }
       for (const copied of await writer.finish()) {
-        this.#deep.push({ level, meta: copied });
+        this.#reused.push({ level, meta: copied });
       }
     } catch (error) {
       await writer.abandon();
@@ -320,20 +328,20 @@ class NewTree {
     }
   }
 
-  /** Puts all tables in force. */
+  /** Writes the manifest, and returns all tables of the tree. */
   async finish(applied: AppliedState): Promise<readonly TableMeta[]> {
     const { scratch: { disk }, options } = this.#request;
     const merged = [...await this.index.finish(), ...await this.users.finish()];
     const sizeBytes = merged.reduce((total, meta) => total + meta.sizeBytes, 0);
     const level = this.isLayered ? 1 : levelFor(sizeBytes, options);
-    const added = [...this.#deep, ...merged.map((meta) => ({ level, meta }))];
+    const added = [...this.#reused, ...merged.map((meta) => ({ level, meta }))];
     const slash = this.#directory.lastIndexOf("/");
     if (slash > 0) await syncNames(disk, this.#directory.slice(0, slash));
     const manifest = new Manifest({ disk, directory: this.#directory, lastNumber: 0 });
     try {
       const nextTableNumber = this.#nextNumber;
       const full = { isFull: true, nextTableNumber, applied, pointers: [], removed: [], added };
-      // It syncs the names of the tables too.
+      // This also syncs the directory entries of the tables.
       await manifest.rewrite(full);
     } finally {
       manifest.close();
@@ -351,14 +359,14 @@ class NewTree {
     return new RunWriter(place, { nextNumber: () => this.#nextNumber++, options });
   }
 
-  /** Takes a table out of the scratch folder and makes it durable. */
+  /** Links or moves a table from the scratch directory into the tree, and syncs it. */
   async #take({ number }: TableMeta, newNumber: number): Promise<void> {
     const { disk, directory } = this.#request.scratch;
     const source = `${directory}/${tableFileName(number)}`;
     const path = `${this.#directory}/${tableFileName(newNumber)}`;
     const file = attempt(() => {
       try {
-        // So it is still there if the build is broken off.
+        // A link leaves the download in place for the next attempt, should this one be interrupted.
         disk.link(source, path);
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
@@ -374,8 +382,8 @@ class NewTree {
   }
 }
 
-/** Gives each tree its entries in the index of expiries and its derived entries, including those of some pieces. */
-async function addSorted(trees: readonly NewTree[], { sorter, others, request }: {
+/** Distributes the sorted derived entries to the trees, together with the expiry index entries in `others`. */
+async function addDerivedEntries(trees: readonly NewTree[], { sorter, others, request }: {
   readonly sorter: EntrySorter;
   readonly others: readonly MergeStep[];
   readonly request: BuildRequest;
@@ -386,8 +394,8 @@ async function addSorted(trees: readonly NewTree[], { sorter, others, request }:
   using merge = await SegmentMerge.open([...others, own], {
     ...request,
     keeps: "all",
-    // Other pieces have entries of declared indexes too, which do not count.
-    range: others.length > 0 ? indexKeys : madeKeys,
+    // The base backup's secondary index entries are not wanted. Tables are reused only if none are derived.
+    range: others.length > 0 ? expiryIndexKeys : derivedKeys,
   });
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
     if (count % entriesPerStep === 0) await slices.next();

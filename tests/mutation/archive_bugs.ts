@@ -13,6 +13,18 @@ const source = (name: string): Pick<PlantedBug, "file" | "tests"> => ({
 /** Every one of them. */
 export const archiveBugs: readonly PlantedBug[] = [
   {
+    ...source("history"),
+    name: "a restore includes the writes that a failover has abandoned",
+    find: "{ ...segment, cutAt: limit }",
+    replace: "segment",
+  },
+  {
+    ...source("history"),
+    name: "a history continues beyond a promotion that lies before its parent's branch",
+    find: "Math.min(part.through, parent.version)",
+    replace: "parent.version",
+  },
+  {
     ...source("expire"),
     name: "expire deletes what begins before the full backup, not what ends before it",
     find: ": to < baseVersion;",

@@ -24,9 +24,10 @@ import { type JobState, type Random, withTimeLimit } from "../../../storage/env/
 import {
   ArchiveError,
   hasTimelineRecord,
-  listSegments,
+  listHistory,
   type ObjectStore,
   putTimelineRecord,
+  readHistory,
   restorableSpansOf,
   segmentName,
   versionName,
@@ -336,7 +337,8 @@ export class LogShipping {
   }
 
   async #listCoverage(): Promise<void> {
-    const { segments } = await listSegments(this.#context.store, this.#context.folder);
+    const { store, folder } = this.#context;
+    const { segments } = await listHistory(store, await readHistory(store, folder));
     this.coverage.recordListing(restorableSpansOf(segments), this.#position);
   }
 

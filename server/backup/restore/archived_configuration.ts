@@ -32,22 +32,22 @@ import { inheritedSettings } from "../policy/inheritance.ts";
 export interface ConfigurationRequest {
   /** The archive itself, not a view with a pending log. */
   readonly store: ObjectStore;
-  /** Of a timeline or a kept moment, with a trailing "/". */
+  /** The timeline or long-term backup, with a trailing "/". */
   readonly folder: string;
   readonly pendingLog?: string;
   readonly to: number;
   readonly nowMicros: number;
   /** Set to leave all tokens out: the reason, for the report. */
   readonly withoutTokens?: string;
-  /** Set by a standby that polls: snapshots already read. Rotations in other timelines are then not looked for. */
+  /** Set by a standby that polls: snapshots already read. Rotations in other timelines are not looked for. */
   readonly cache?: Map<string, Configuration>;
 }
 
 /** The configuration to restore. */
 export interface ArchivedConfiguration extends Configuration {
-  /** The snapshot of the settings and quotas; 0 if there is no readable one. */
+  /** The version of the snapshot with the settings and quotas; 0 if none is readable. */
   readonly version: number;
-  /** The snapshot of the digests; 0 if there is no readable one. */
+  /** The version of the snapshot with the token digests; 0 if none is readable. */
   readonly tokenVersion: number;
   /** The things that are not restored, each with its reason. */
   readonly notRestored: readonly string[];
@@ -66,61 +66,34 @@ const namedCountMax = 10;
 export async function readConfiguration(
   request: ConfigurationRequest,
 ): Promise<ArchivedConfiguration> {
-  const { store, to, nowMicros, withoutTokens, cache = new Map<string, Configuration>() } = request;
+  const { store, to, cache = new Map<string, Configuration>() } = request;
   const snapshots = await snapshotsOf(request);
   const target = snapshots.findLast(({ version }) => version <= to);
   const last = snapshots.at(-1);
   for (const name of cache.keys()) {
     if (name !== target?.name && name !== last?.name) cache.delete(name);
   }
-  const then = target && await readSnapshot(store, target, cache);
+  const atTarget = target && await readSnapshot(store, target, cache);
   const newest = last && await readSnapshot(store, last, cache);
-  const current = new Map(newest?.tokens.map((token) => [token.id, token]));
-  const hasTokens = newest === undefined ? last !== undefined : current.size > 0;
-  const ended = hasTokens ? await listRevocations(store) : new Set<string>();
-  let damaged = newest === undefined ? last : undefined;
-  const looksFurther = hasTokens && request.cache === undefined && withoutTokens === undefined;
-  for (const other of looksFurther ? await lastSnapshots(store) : []) {
-    if (other.version <= (last?.version ?? 0)) continue;
-    const later = await readSnapshot(store, other, cache);
-    if (later === undefined) damaged = other;
-    for (const { id, digest } of later?.tokens ?? []) {
-      if (current.get(id)?.digest !== digest) ended.add(id);
-    }
-  }
-  const hasEnded = (id: string): boolean =>
-    ended.has(id) || (newest !== undefined && !current.has(id));
-  const isLive = ({ expiresAtMicros = Infinity }: MadeToken): boolean =>
-    expiresAtMicros > nowMicros;
-  const existed = then?.tokens.filter(isLive) ?? [];
-  const valid = existed.filter(({ id }) => !hasEnded(id));
-  const existedIds = new Set(existed.map(({ id }) => id));
-  const issuedLater = [...current.values()]
-    .filter((token) => isLive(token) && !existedIds.has(token.id));
-  const refusal = withoutTokens ??
-    (damaged && `${damaged.name} is corrupt, so they may have been revoked or rotated`);
-  const missing = target === undefined
+  const { tokens, hasEnded, omissions } = await chooseTokens(request, { atTarget, newest, last });
+  const whyMissing = target === undefined
     ? "the archive has no record of them at that time"
     : `${target.name} is corrupt`;
-  const notRestored = then === undefined
-    ? [`quotas, cluster settings and API tokens: ${missing}`]
-    : [
-      ...refusal === undefined ? [] : tokenReport(valid, refusal),
-      ...tokenReport(existed.filter(({ id }) => hasEnded(id)), "revoked or replaced since"),
-      ...tokenReport(issuedLater, "issued after that time"),
-    ];
-  const { quotas } = then ?? nothingImported;
+  const notRestored = atTarget
+    ? omissions
+    : [`quotas, cluster settings and API tokens: ${whyMissing}`];
+  const { quotas } = atTarget ?? nothingImported;
   // A feature stays in use for good, so the newest snapshot has all of them.
-  const used = (newest ?? then)?.features;
+  const used = (newest ?? atTarget)?.features;
   const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
-  const namingKey = (newest ?? then)?.namingKey;
+  const namingKey = (newest ?? atTarget)?.namingKey;
   return {
-    settings: inheritedSettings(then, newest),
+    settings: inheritedSettings(atTarget, newest),
     quotas,
     ...features.length > 0 && { features },
     ...isNamingKey(namingKey) && { namingKey },
-    tokens: refusal === undefined ? valid.flatMap(({ id }) => current.get(id) ?? []) : [],
-    version: (then && target?.version) ?? 0,
+    tokens,
+    version: (atTarget && target?.version) ?? 0,
     tokenVersion: (newest && last?.version) ?? 0,
     notRestored: [...notRestored, neverArchived],
     hasEnded,
@@ -133,6 +106,54 @@ export function tokenReport(tokens: readonly MadeToken[], reason: string): strin
   const names = tokens.slice(0, namedCountMax).map(({ name }) => name).join(", ");
   const more = tokens.length > namedCountMax ? ` and ${tokens.length - namedCountMax} more` : "";
   return [`API ${tokens.length === 1 ? "token" : "tokens"} ${names}${more}: ${reason}`];
+}
+
+/**
+ * Selects the tokens that existed at the target and are still valid, and explains each omission.
+ *
+ * @param snapshots.newest The content of the history's `last` snapshot; undefined if that is corrupt.
+ */
+async function chooseTokens(
+  { store, nowMicros, withoutTokens, cache }: ConfigurationRequest,
+  { atTarget, newest, last }: {
+    readonly atTarget?: Configuration;
+    readonly newest?: Configuration;
+    readonly last?: ListedConfiguration;
+  },
+): Promise<Pick<ArchivedConfiguration, "tokens" | "hasEnded"> & { readonly omissions: string[] }> {
+  const current = new Map(newest?.tokens.map((token) => [token.id, token]));
+  let corrupt = newest === undefined ? last : undefined;
+  const mayHaveTokens = corrupt !== undefined || current.size > 0;
+  const ended = mayHaveTokens ? await listRevocations(store) : new Set<string>();
+  // If another timeline has rotated a token since, the secret that this history knows may have leaked.
+  const checksOthers = mayHaveTokens && cache === undefined && withoutTokens === undefined;
+  for (const other of checksOthers ? await lastSnapshots(store) : []) {
+    if (other.version <= (last?.version ?? 0)) continue;
+    const later = await readSnapshot(store, other, new Map());
+    if (later === undefined) corrupt = other;
+    for (const { id, digest } of later?.tokens ?? []) {
+      if (current.get(id)?.digest !== digest) ended.add(id);
+    }
+  }
+  const hasEnded = (id: string): boolean =>
+    ended.has(id) || (newest !== undefined && !current.has(id));
+  const isUnexpired = ({ expiresAtMicros = Infinity }: MadeToken): boolean =>
+    expiresAtMicros > nowMicros;
+  const existed = atTarget?.tokens.filter(isUnexpired) ?? [];
+  const valid = existed.filter(({ id }) => !hasEnded(id));
+  const existedIds = new Set(existed.map(({ id }) => id));
+  const issuedLater = [...current.values()].filter((one) =>
+    isUnexpired(one) && !existedIds.has(one.id)
+  );
+  const refusal = withoutTokens ??
+    (corrupt && `${corrupt.name} is corrupt, so they may have been revoked or rotated`);
+  const omissions = [
+    ...refusal === undefined ? [] : tokenReport(valid, refusal),
+    ...tokenReport(existed.filter(({ id }) => hasEnded(id)), "revoked or replaced since"),
+    ...tokenReport(issuedLater, "issued after that time"),
+  ];
+  const tokens = refusal === undefined ? valid.flatMap(({ id }) => current.get(id) ?? []) : [];
+  return { tokens, hasEnded, omissions };
 }
 
 /** Lists the snapshots of the target's history, oldest first. */
@@ -152,9 +173,9 @@ async function snapshotsOf(
 /** Lists the last snapshot of every timeline and pending log. */
 async function lastSnapshots(store: ObjectStore): Promise<readonly ListedConfiguration[]> {
   const found: ListedConfiguration[] = [];
-  for (const past of await timelineNames(store)) {
-    found.push(...(await listConfigurations(store, `${past}/`)).slice(-1));
-    for (const { objects } of await listPendingLogs(store, past)) {
+  for (const timeline of await timelineNames(store)) {
+    found.push(...(await listConfigurations(store, `${timeline}/`)).slice(-1));
+    for (const { objects } of await listPendingLogs(store, timeline)) {
       found.push(...configurationsIn(objects).slice(-1));
     }
   }
@@ -167,7 +188,7 @@ async function readSnapshot(
   cache: Map<string, Configuration>,
 ): Promise<Configuration | undefined> {
   const found = cache.get(name) ?? await getIntactMetadata<Configuration>(store, name);
-  // A note without a checksum is accepted as it is, so its shape is checked here.
+  // An object without a checksum is accepted as it is, so its shape is checked here.
   const isValid = typeof found?.settings?.autoReplaceAfterMs === "number" &&
     Array.isArray(found.quotas) && Array.isArray(found.tokens) &&
     found.quotas.every((quota) => typeof quota?.prefix === "string") &&

@@ -1,18 +1,18 @@
 /**
- * The keys of an archive as they were at one moment, read without a cluster.
+ * Reads the keys of an archive as of one version, without building a data directory. A restore of a prefix into a
+ * running cluster uses this, and so does `restore --dry-run`.
  *
  * @module
  */
 import type { Clock, Disk } from "../../../storage/env/mod.ts";
 import {
-  ArchiveError,
+  checkReached,
   EntryKind,
   fetchRoute,
   type ObjectStore,
   openScratch,
   planRoute,
   SegmentMerge,
-  versionName,
 } from "../../../storage/mod.ts";
 import {
   decodeValue,
@@ -25,51 +25,50 @@ import {
   valueWriter,
 } from "../../../sharding/backup/mod.ts";
 
-/** An archive, and a place for the pieces on their way out of it. */
+/** The history to read, and a directory for the downloads. */
 export interface ArchiveReadOptions {
   readonly store: ObjectStore;
-  /** The past in the store, with a "/" at its end. */
+  /** The timeline or long-term backup, with a trailing "/". */
   readonly folder: string;
   readonly disk: Disk;
-  /** A folder for this reading alone: it is emptied first and removed at the end. */
+  /** It is emptied first and removed at the end, so it must not be shared. */
   readonly scratchDirectory: string;
   readonly clock: Clock;
   readonly signal?: AbortSignal;
   onProgress?(done: { readonly readBytes: number; readonly totalBytes: number }): void;
 }
 
-/** The size of what such a reading needs. */
+/** The number of segments and bytes that a read downloads. */
 export interface ArchiveReadPlan {
   readonly pieceCount: number;
   readonly totalBytes: number;
-  /** Of the archived cluster. */
+  /** The number of shards that the archived cluster had. */
   readonly shardCount: number;
 }
 
-/** A state in an archive. */
+/** The version and the keys to read. */
 export interface KeySelection {
   readonly to: number;
-  /** Only keys that begin so, one character a byte. */
+  /** Only keys with this prefix, given as one character per byte. */
   readonly prefix?: string;
   /** Only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
 }
 
-/** Returns what a restore of a state reads, from listing and manifests alone. @throws {ArchiveError} */
+/** Plans a read from listings and manifests alone. @throws {ArchiveError} */
 export async function planArchiveRead(
   { store, folder }: Pick<ArchiveReadOptions, "store" | "folder">,
   { to, prefix = "" }: KeySelection,
 ): Promise<ArchiveReadPlan> {
-  const asked = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
-  const { steps, totalBytes, cluster } = await planRoute(asked);
+  const request = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
+  const { steps, totalBytes, cluster } = await planRoute(request);
   return { pieceCount: steps.length, totalBytes, shardCount: cluster?.shardCount ?? 1 };
 }
 
 /**
- * Yields the keys with a prefix that had a value at a version, in their order. Only what may hold such keys is
- * read.
+ * Yields the selected keys in order, without those that were deleted, dropped or expired at the version.
  *
- * @throws {ArchiveError} `not_covered` if the archive does not reach the version; what the store throws.
+ * @throws {ArchiveError} `not_covered` if no route reaches the version.
  */
 export async function* archivedKeys(
   reading: ArchiveReadOptions,
@@ -78,14 +77,9 @@ export async function* archivedKeys(
   const { store, folder, disk, scratchDirectory: directory, clock } = reading;
   const scratch = openScratch({ disk, directory });
   try {
-    const asked = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
-    const route = await fetchRoute(asked, { ...reading, scratch });
-    if (route.reached < to) {
-      throw new ArchiveError(
-        "not_covered",
-        `Cannot read ${versionName(to)}: the archive ends at ${versionName(route.reached)}`,
-      );
-    }
+    const request = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
+    const route = await fetchRoute(request, { ...reading, scratch });
+    checkReached(route, to);
     const range = treeRange(
       isExactKey ? { start: prefix, end: `${prefix}\0` } : prefixRange(prefix),
     );

@@ -1,32 +1,31 @@
 /**
- * A new data folder out of an archive: the state at one moment, as a cluster of one node.
+ * Restores an archive into a new data directory, which then starts as a cluster of one node.
  *
- * | step                                              | what a crash after it leaves                             |
- * | ------------------------------------------------- | -------------------------------------------------------- |
- * | 1. write `RESTORE`                                | a folder that no node opens; any restore may begin anew  |
- * | 2. build the trees, then the log and the members  | the same                                                 |
- * | 3. write `NODE`                                   | a whole folder                                           |
+ * | Step                                             | After a crash                                           |
+ * | ------------------------------------------------ | ------------------------------------------------------- |
+ * | 1. Write the marker file `RESTORE`               | No node opens the directory; a restore can start again  |
+ * | 2. Build the trees, the meta state and the log   | The same, and completed downloads are reused            |
+ * | 3. Write the identity `NODE`, remove the marker  | The directory is complete                               |
  *
- * The data of each group begins at entry 1, and its log behind it. So members that join later need a raft
- * snapshot: the only way to data that no log entry has written.
- *
- * The new cluster has an identity of its own. Its versions begin above all that the old one can have given; what
- * lies between is abandoned (`abandoned_span.ts`). Remembered requests, locks and members are not restored. Indexes
- * are whole (`restored_catalog.ts`).
+ * The new cluster has a new ID. Its versions begin above all that the old cluster can have issued, and those between
+ * the target and that point are _abandoned_: a client that presents one gets an error. Indexes are rebuilt. Members,
+ * transaction locks and idempotency records are not restored.
  *
  * @module
  */
 import { type LogRecord, NodeLog } from "../../../consensus/mod.ts";
-import type { Disk, Logger, Random } from "../../../storage/env/mod.ts";
+import type { Logger, Random } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
   ArchiveError,
   type BuildOutcome,
   buildTrees,
   type Catalog,
+  checkReached,
   type Horizons,
   indexedKeyOf,
   indexSpace,
+  newestEndOf,
   type ObjectStore,
   openScratch,
   planRoute,
@@ -75,9 +74,9 @@ import type { ArchiveReadOptions } from "./archived_keys.ts";
 
 /** A restore into a folder. */
 export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirectory"> {
-  /** The version that comes back, itself included. */
+  /** The target version, inclusive. */
   readonly to: number;
-  /** Restores only keys that begin so, one character a byte. Those attached to leases are left out. */
+  /** Restores only keys with this prefix, given as one character per byte. Keys attached to leases are left out. */
   readonly prefix?: string;
   /** Restores only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
@@ -92,84 +91,91 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
   /** Any folder without a node's data (`restore_directory.ts`). */
   readonly dataDirectory: string;
   readonly nodeName: string;
-  /** A node has its data on the same disk: so there must be room for twice as much. */
+  /** Demands twice the free space, so that a drill cannot fill the disk of its node. */
   readonly sharesDiskWithNode?: boolean;
   /** Part of the thread's time that it takes; all by default. */
   readonly threadShare?: number;
 }
 
-/** The new folder. */
+/** The result of a restore. */
 export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
   readonly clusterId: string;
   readonly layout: ShardLayout;
   /** Versions of the old cluster that are refused from now on. */
   readonly abandoned: AbandonedSpan;
-  /** The rules that dropped old partitions then. They drop nothing until they are set again. */
+  /** The partition rules whose `--keep` is suspended, because it would drop the restored partitions again. */
   readonly paused: readonly Keeping[];
-  /** Derived state that does not fit the restored keys. */
+  /** A warning for each unique index that is restored as failed. */
   readonly warnings: readonly string[];
   /** Keys of the prefix that were left out because they were attached to leases. */
   readonly leasedCount: number;
 }
 
 const clusterIdSizeBytes = 16;
-/** A clock that is a little behind the old leader's must not matter. */
+/** The distance of the first new version from the local clock, which may be a little behind the old cluster's. */
 const marginMicros = 1_000_000;
-/** Versions that run ahead of the clock go on doing so: the log that was not shipped any more has later ones. */
+/** Its distance from the end of an archive that is ahead of the clock. The old cluster had later, unarchived writes. */
 const marginAheadMicros = 60_000_000;
-/** The folder's first log holds a few records; the node goes on with segments of its own size. */
+/** The first Raft log file holds only a few records. The node continues with files of its configured size. */
 const segmentSizeBytesMin = 65_536;
-/** Room for the two records of a group. Those of all groups are one append, which must fit a segment. */
+/** An upper bound for the two records of a group. Those of all groups must fit into one file. */
 const groupSizeBytesMax = 256;
 const segmentCountMax = 16;
 
 /**
- * Fills a new data folder.
+ * Restores into a data directory.
  *
- * @throws {ArchiveError} `not_covered` if the archive does not reach `to`; `invalid_archive` for a folder that
- * holds a node's data; what the store throws. @throws {StorageError} `disk_full`, `io`, `sync_failed`.
+ * @throws {ArchiveError} `not_covered` if no route reaches `to`, `invalid_archive` if the directory has a node's data.
+ * @throws {StorageError} `disk_full`, `io`, `sync_failed`.
  */
 export async function restoreFolder(request: RestoreRequest): Promise<RestoreReport> {
-  const { store, folder, to, disk, clock, random, dataDirectory, renewsTtl = false } = request;
-  const isBegun = isRestoring(disk, dataDirectory);
+  const { folder, to, disk, random, dataDirectory } = request;
+  const isResumed = isRestoring(disk, dataDirectory);
   const prefix = request.prefix ? treeKeyOf(request.prefix) : undefined;
-  const { cluster, reached, totalBytes } = await planRoute({ ...request, prefix, from: 0 });
-  if (reached < to || cluster === undefined) {
-    const message = `Cannot restore ${versionName(to)}: the archive ends at ${
-      versionName(reached)
-    }`;
-    throw new ArchiveError("not_covered", message);
-  }
+  const { cluster, totalBytes, ...route } = await planRoute({ ...request, prefix, from: 0 });
+  checkReached(route, to);
+  if (cluster === undefined) throw new ArchiveError("not_covered", `${folder} has no full backup`);
   const layout = layoutFrom(request.layout, {
     shardCount: cluster.shardCount,
     partition: cluster.partition as PartitionKeyRule,
   });
-  // A run that was broken off has taken its room already.
-  if (!isBegun) {
-    checkRoom(disk, dataDirectory, request.sharesDiskWithNode ? 2 * totalBytes : totalBytes);
-  }
+  // The downloads of an interrupted attempt already occupy part of the space.
+  if (!isResumed) checkFreeSpace(request, request.sharesDiskWithNode ? 2 * totalBytes : totalBytes);
   await using opened = new AsyncDisposableStack();
   const lock = await lockDataFolder(request);
   opened.defer(() => lock.release());
-  // Another restore may have ended here meanwhile.
+  // This throws if another restore has completed here before the lock was taken.
   isRestoring(disk, dataDirectory);
   const text = `${versionName(to)} of ${folder}\n`;
   await writeText(disk, { directory: dataDirectory, name: restoreMarkName, text });
-  const groupIds = dataGroupIds({ role: "data", ...layout });
-  // All is made anew, perhaps with fewer shards. Only fetched tables stay, in the scratch folder.
+  // An earlier attempt may have had another target or layout, so only its downloads are reused.
   removeUnfinished(disk, dataDirectory);
+  const clusterId = random.bytes(clusterIdSizeBytes).toHex();
+  const report = await restoreShards({ ...request, prefix }, { clusterId, layout });
+  await createCluster(request, report);
+  disk.remove(`${dataDirectory}/${restoreMarkName}`);
+  await disk.syncDirectory(dataDirectory);
+  return report;
+}
+
+/** Builds the tree of each shard. Here, `request.prefix` is a tree key. */
+async function restoreShards(
+  request: RestoreRequest,
+  { clusterId, layout }: Pick<RestoreReport, "clusterId" | "layout">,
+): Promise<RestoreReport> {
+  const { store, to, prefix, disk, clock, dataDirectory, renewsTtl = false } = request;
+  const groupIds = dataGroupIds({ role: "data", ...layout });
   await makeFolders(disk, dataDirectory, groupIds);
   const newest = await newestVersion(store);
-  // The versions of the new cluster may be ahead of the clock.
+  // Renewed TTLs count from the new cluster's first version, which may be ahead of the clock.
   const renewedAt = firstVersionAfter(newest, clock.wallMicros());
-  // Drawn at the end: until then the old cluster may have gone on.
+  // Computed on first use, after the long build, because the old cluster may still be issuing versions.
   let abandoned: AbandonedSpan | undefined;
-  const drawn = () =>
+  const abandonedSpan = () =>
     abandoned ??= { after: to, before: firstVersionAfter(newest, clock.wallMicros()) };
   const map = new ShardMap(layout.shardCount, layout.partition);
   const scratchDirectory = `${dataDirectory}/${restoreScratchName}`;
   const declared = new RestoredCatalog(to, renewsTtl ? renewedAt : to);
-  const clusterId = random.bytes(clusterIdSizeBytes).toHex();
   const renewed = (envelope: Uint8Array, treeKey: string) =>
     declared.mayRenew(treeKey) ? withLaterExpiry(envelope, renewedAt - to) : envelope;
   let leasedCount = 0;
@@ -179,9 +185,8 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     leasedCount++;
     return true;
   };
-  const built = await buildTrees({
+  const { readBytes: _, ...built } = await buildTrees({
     ...request,
-    prefix,
     scratch: openScratch({ disk, directory: scratchDirectory, isResumable: true }),
     directories: groupIds.map((groupId) => groupDirectory(dataDirectory, groupId)),
     treeOf: (treeKey) =>
@@ -191,45 +196,43 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     envelopeOf: renewsTtl ? renewed : undefined,
     derive: (changes) => declared.begin(changes, { clusterId, isPartial: prefix !== undefined }),
     storedKeyOf: (sortKey) => declared.storedKeyOf(sortKey),
-    appliedOf: ({ rules }) => appliedAt(drawn(), rules, declared.catalog),
+    appliedOf: ({ rules }) => appliedAt(abandonedSpan(), rules, declared.catalog),
     options: treeOptions({ table: { ...treeOptions().table, expiryFlag } }),
     cluster: layout,
   });
   removeFolderSync({ disk, directory: scratchDirectory });
+  const { paused, catalog } = declared;
+  const warnings = indexWarnings(catalog);
+  return { clusterId, layout, abandoned: abandonedSpan(), paused, warnings, leasedCount, ...built };
+}
+
+/** Writes the meta state, the Raft log and the identity of a cluster whose only member is this node. */
+async function createCluster(
+  request: RestoreRequest,
+  { clusterId, layout, abandoned }: RestoreReport,
+): Promise<void> {
+  const { folder, to, disk, clock, random, dataDirectory } = request;
+  const groupIds = dataGroupIds({ role: "data", ...layout });
+  // `sourceTimeline` parses this text.
   const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
     restoredMetaState(
       reason,
-      { windowEnd: drawn().before, atMicros: clock.wallMicros() },
+      { windowEnd: abandoned.before, atMicros: clock.wallMicros() },
       request.configuration,
     ),
   );
   const nonce = random.bytes(clusterIdSizeBytes).toHex();
   const identity = loneIdentity(request.nodeName, { clusterId, nonce, layout });
-  const lastSegment = await beginLog(request, [metaGroupId, ...groupIds], identity.nodeId);
+  const lastSegment = await createRaftLog(request, [metaGroupId, ...groupIds], identity.nodeId);
   await disk.syncDirectory(dataDirectory);
   await writeIdentity(disk, dataDirectory, { ...identity, lastSegment });
-  disk.remove(`${dataDirectory}/${restoreMarkName}`);
-  await disk.syncDirectory(dataDirectory);
-  const { entryCount, sizeBytes, leftOut } = built;
-  const { paused } = declared;
-  const warnings = indexWarnings(declared.catalog);
-  return {
-    clusterId,
-    layout,
-    abandoned: drawn(),
-    paused,
-    warnings,
-    leasedCount,
-    entryCount,
-    sizeBytes,
-    leftOut,
-  };
 }
 
-/** Checks that there is room for what will be read at least. @throws {StorageError} `disk_full` */
-function checkRoom(disk: Disk, dataDirectory: string, neededBytes: number): void {
+/** @throws {StorageError} `disk_full` */
+function checkFreeSpace({ disk, dataDirectory }: RestoreRequest, neededBytes: number): void {
+  // The directory may not exist yet.
   let directory = dataDirectory;
   while (!disk.exists(directory) && directory.lastIndexOf("/") > 0) {
     directory = directory.slice(0, directory.lastIndexOf("/"));
@@ -241,18 +244,18 @@ function checkRoom(disk: Disk, dataDirectory: string, neededBytes: number): void
   throw new StorageError("disk_full", message);
 }
 
-/** Returns the newest version in the store. The cluster may have later pasts than the one that comes back. */
+/** Returns the newest version in any timeline of an archive. @throws {ArchiveError} */
 export async function newestVersion(store: ObjectStore): Promise<number> {
   const names = (await store.list("")).map(({ name }) => name);
-  return segmentsIn(names).reduce((newest, { to }) => Math.max(newest, to), 0);
+  return newestEndOf(segmentsIn(names));
 }
 
-/** Returns the first version of the new cluster: the old one has given none at or above it. */
+/** Returns a first version for a new cluster, above all that the archived cluster can have issued. */
 export function firstVersionAfter(newest: number, nowMicros: number): number {
   return newest > nowMicros ? newest + marginAheadMicros : nowMicros + marginMicros;
 }
 
-/** Returns the state of each new tree, as of its first entry. */
+/** Returns the applied state of a new tree: as if Raft entry 1 had written its data, with no history before the target. */
 function appliedAt(
   abandoned: AbandonedSpan,
   rules: readonly RetentionRule[],
@@ -265,7 +268,7 @@ function appliedAt(
     changeVersion: version,
     requestVersion: version,
     ...catalog && { catalog },
-    // One that was removed only kept its horizon, which all have now.
+    // A retired rule only remembers its horizon, and now all keys have the same one.
     rules: rules.filter(({ isRetired }) => !isRetired)
       .map((rule) => ({
         ...rule,
@@ -276,15 +279,18 @@ function appliedAt(
   return {
     index: 1,
     term: 1,
-    // So every member counts all below as closed, also before it has heard a leader.
+    // Every member thus treats the abandoned versions as closed, even before it has heard from a leader.
     lastVersion: firstVersion,
     horizons,
     machine: encodeMachineState({ windowEnd: firstVersion, abandoned }),
   };
 }
 
-/** Begins the log of each group behind entry 1. Returns the number of the newest segment. */
-async function beginLog(
+/**
+ * Creates a Raft log in which each group is already compacted through entry 1. A member that joins later is therefore
+ * sent a snapshot, which is the only way for it to get the restored data. Returns the number of the last log file.
+ */
+async function createRaftLog(
   { disk, clock, logger, dataDirectory }: RestoreRequest,
   groupIds: readonly number[],
   nodeId: number,

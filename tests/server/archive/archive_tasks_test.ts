@@ -58,7 +58,8 @@ Deno.test("runArchiveTask() drops a past only by its own parameter", async () =>
 
 Deno.test("runArchiveTask() needs a name for what it keeps", async () => {
   await rejects(run("keep"), /Missing parameter name/);
-  await rejects(run("keep", { name: "a" }), { code: "not_covered" });
+  const { store } = new HandArchive();
+  await rejects(run("keep", { name: "a" }, { store }), { code: "not_covered" });
 });
 
 Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has a newer past", async () => {

@@ -12,7 +12,7 @@ import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import { linksOf } from "../../../sharding/shard/conflicts/settings.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { LogConsolidator, openScratch, segmentsIn } from "../../../storage/mod.ts";
-import { numbersTo, withShare } from "../../support/share.ts";
+import { isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { commit, place, unplacedCluster } from "../router/placed_cluster.ts";
@@ -105,7 +105,7 @@ Deno.test(
       await using cluster = await protect(await ArchivedCluster.open(["a"], options));
       const history = new DeclaredHistory(cluster, seed);
       for (const kind of ["full", "incremental", "differential", "drill"] as const) {
-        await history.go(12);
+        await history.go(isSweep ? 12 : 4);
         const { isPassed, reason } = await history.job(kind) as DrillReport;
         if (kind === "drill") ok(isPassed, reason);
       }

@@ -26,7 +26,8 @@ Deno.test("isArchiveName() knows every object that a cluster writes", async () =
   }
   const { store, world: { scheduler } } = cluster;
   const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
-  await createLongTermBackup({ store, clock, scratch, name: "v1.2" });
+  const { past: timeline, position: version } = cluster.state();
+  await createLongTermBackup({ store, clock, scratch, timeline, version, name: "v1.2" });
   const all = await scheduler.until(store.list(""));
   ok(all.length > 10);
   deepEqual(await withoutForeignObjects(store).list(""), all);

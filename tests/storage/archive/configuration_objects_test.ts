@@ -39,7 +39,7 @@ Deno.test("configuration snapshots are verified, kept and expired with their bac
   const kept = await createLongTermBackup({
     ...request,
     name: "old",
-    timeline: folder.slice(0, -1),
+
     version: 10,
   });
   await expireTimelines({ ...request, keepMs: 0, keepFullCount: 1 });

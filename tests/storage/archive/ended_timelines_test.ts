@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { withoutForeignObjects } from "../../../storage/archive/archive_layout.ts";
+import { covers } from "../../../storage/archive/restorable_spans.ts";
 import { readInventory } from "../../../storage/archive/inventory.ts";
 import { type ExpireRequest, expireTimelines } from "../../../storage/archive/expire.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
@@ -13,6 +14,7 @@ import { type Segment, versionName } from "../../../storage/archive/segment.ts";
 import { putStandbyPosition } from "../../../storage/archive/standby_positions.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import * as fc from "../../support/fast_check.ts";
 import { putPieces } from "./empty_segments.ts";
 
 const hour = 3_600_000_000;
@@ -91,6 +93,43 @@ Deno.test("the window and the number of full backups span a cluster's timelines"
     equal(await archive.restorableSpans(), expected);
     equal((await listTimelineRecords(archive.store)).length, expected.split(" ").length);
   }
+});
+
+Deno.test("an expiry names the times that it gives up, and an unlimited window gives up none", async () => {
+  const archive = new Archive();
+  await archive.addChain();
+  const unlimited = await archive.expire(Infinity);
+  deepEqual([unlimited.deletedCount, unlimited.lost], [0, undefined]);
+  deepEqual((await archive.expire(35)).lost, { from: 10 * hour, to: 60 * hour });
+});
+
+// Guarantee: BAK-3
+Deno.test("no history loses a time within the window, whichever successors lack backups", async () => {
+  const failover = fc.record({ lostHours: fc.nat(19), hasBackups: fc.boolean() });
+  const failovers = fc.array(failover, { minLength: 1, maxLength: 3 });
+  const property = fc.asyncProperty(failovers, fc.nat(70), async (failovers, hours) => {
+    const archive = new Archive();
+    let now = 40;
+    let timeline = await archive.add([10, now]);
+    for (const { lostHours, hasBackups } of failovers) {
+      const [version, promotedAt] = [(now - lostHours) * hour, now * hour];
+      const parent = { timeline, version, promotedAt, cause: "failover" } as const;
+      timeline = await archive.add([now - lostHours, now + 20], { parent });
+      now += 20;
+      for (const { name } of hasBackups ? [] : await archive.store.list(`${timeline}/backup/`)) {
+        await archive.store.delete(name);
+      }
+    }
+    const window = Array.from({ length: hours + 1 }, (_, age) => (now - age) * hour);
+    const restorable = async (): Promise<string[]> =>
+      (await readInventory(archive.store)).flatMap(({ folder, restorableSpans }) =>
+        window.filter((version) => covers(restorableSpans, version)).map((at) => folder + at)
+      );
+    const before = await restorable();
+    await archive.expire(hours + 0.5);
+    deepEqual(await restorable(), before);
+  });
+  await fc.assert(property, { numRuns: 60 });
 });
 
 Deno.test("restores, lost commits and abandoned branches expire, and kept backups stay", async () => {

@@ -60,7 +60,7 @@ Deno.test("readInventory() tells what each backup lacks, and what can be restore
   deepEqual(flaws.slice(0, 3), ["", "1 of its 2 tables are missing", "its manifest is corrupt"]);
   match(flaws[3], /^incomplete/);
   deepEqual(past.restorableSpans, [{ from: first, to: third }], "no way leads across the gap");
-  deepEqual([past.folder, past.logCount, past.logSizeBytes], ["p/", 2, 20]);
+  deepEqual([past.folder, past.logSizeBytes], ["p/", 20]);
 
   await store.delete(`${segmentName(torn)}manifest.json`);
   await readInventory(store, { manifests });

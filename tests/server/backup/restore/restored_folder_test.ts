@@ -33,7 +33,7 @@ import { folder, HandArchive, write } from "../hand_archive.ts";
 import { application } from "../../../support/server/application.ts";
 import { harness } from "../../../support/server/harness.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
-import { fewOf, isSweep } from "../../../support/share.ts";
+import { isSweep, withShare } from "../../../support/share.ts";
 
 const second = 1_000_000;
 const hour = 3_600 * second;
@@ -102,32 +102,35 @@ function drawWrites(random: SeededRandom, count: number): SegmentWrite[] {
 }
 
 // Guarantee: BAK-2
-Deno.test("restoreFolder() brings back 200 moments, each exactly as it was", async () => {
-  const random = new SeededRandom(13);
-  const writes = drawWrites(random, 300);
-  const versions = [...new Set(writes.map(({ version }) => version))];
-  const last = versions[versions.length - 1] + second;
-  const archive = new HandArchive({ shardCount: 2 });
-  await archive.full(writes, versions[20]);
-  await archive.full(writes, versions[150] + 5);
-  // Pieces overlap, and some end between two commits of one millisecond.
-  for (let from = versions[10], at = 10; from < last;) {
-    at += 5 + random.below(36);
-    const to = versions[at] ?? last;
-    await archive.log(writes, from, to);
-    from = random.fraction() < 0.3 ? versions[at - 3] ?? to : to;
-  }
-  const edges = [versions[20], versions[20] + 1, versions[150] + 5, versions[150] + 6, last];
-  const moments = versions.slice(21).flatMap((version) => [version - 1, version, version + 1]);
-  while (edges.length < 200) edges.push(moments[random.below(moments.length)]);
-  for (const [at, to] of fewOf(30, [...edges.entries()])) {
-    const layout = { shardCount: 1 + at % 3 };
-    const { node, report } = await restored(archive, to, { layout });
-    await using _ = node;
-    deepEqual(await content(node), truthAt(writes, to), `the state at ${to}, moment ${at}`);
-    deepEqual(report.layout.shardCount, layout.shardCount);
-  }
-});
+Deno.test(
+  "restoreFolder() brings back any version exactly as it was",
+  withShare({ few: 12, sweep: 50 }, async (share) => {
+    const random = new SeededRandom(13);
+    const writes = drawWrites(random, 300);
+    const versions = [...new Set(writes.map(({ version }) => version))];
+    const last = versions[versions.length - 1] + second;
+    const archive = new HandArchive({ shardCount: 2 });
+    await archive.full(writes, versions[20]);
+    await archive.full(writes, versions[150] + 5);
+    // Pieces overlap, and some end between two commits of one millisecond.
+    for (let from = versions[10], at = 10; from < last;) {
+      at += 5 + random.below(36);
+      const to = versions[at] ?? last;
+      await archive.log(writes, from, to);
+      from = random.fraction() < 0.3 ? versions[at - 3] ?? to : to;
+    }
+    const edges = [versions[20], versions[20] + 1, versions[150] + 5, versions[150] + 6, last];
+    const moments = versions.slice(21).flatMap((version) => [version - 1, version, version + 1]);
+    const drawn = Array.from({ length: 195 }, () => moments[random.below(moments.length)]);
+    for (const [at, to] of [...edges, ...share.of(drawn)].entries()) {
+      const layout = { shardCount: 1 + at % 3 };
+      const { node, report } = await restored(archive, to, { layout });
+      await using _ = node;
+      deepEqual(await content(node), truthAt(writes, to), `the state at ${to}, moment ${at}`);
+      deepEqual(report.layout.shardCount, layout.shardCount);
+    }
+  }),
+);
 
 Deno.test("restoreFolder() brings back what a cluster has archived, at any commit over several shards", async () => {
   await using cluster = await ArchivedCluster.open(["a", "b"], { shardCount: 3 });
