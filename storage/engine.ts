@@ -731,6 +731,19 @@ export class Engine {
     return outcome;
   }
 
+  /** Replaces the manifest, whose old edits and compaction pointers contain deleted keys. A full disk keeps the old one. */
+  async rewriteManifest(): Promise<void> {
+    this.#lifecycle.check();
+    const pointers = this.#files.pointers.map((_, level) => ({ level, key: "" }));
+    try {
+      await this.#files.install({ pointers, startsManifest: true });
+    } catch (error) {
+      const code = error instanceof StorageError ? error.code : undefined;
+      if (code === "sync_failed") this.#lifecycle.fail(error);
+      if (code !== "disk_full") throw error;
+    }
+  }
+
   /** Walks a range and reports what VACUUM would find. @throws {StorageError} As a cursor. */
   async vacuumReport(request: VacuumReportRequest = {}): Promise<VacuumReport> {
     this.#lifecycle.check();

@@ -12,7 +12,7 @@
  *
  * While the log stays too large, the request is repeated at growing intervals: an idle log has no other cause for it.
  *
- * After a change of the key, `renew` asks the groups that pin a segment of another key, whatever the size.
+ * After a change of the key or a purge, `renew` asks the groups that pin a retired segment, whatever the size.
  *
  * Invariant: when a segment goes, the entries in it are truncated or replaced, and the hard state and the
  * base of every group are durable in a newer segment.
@@ -74,11 +74,11 @@ export class LogRetention {
     });
   }
 
-  /** Asks the groups that pin a segment of another key to flush, and starts to remove what can be removed. */
+  /** Asks the groups that pin a retired segment to flush, and starts to remove what can be removed. */
   renew(): void {
     const { segments, groups } = this.#config;
     for (const group of groups.values()) {
-      if (group.segmentNeeded <= segments.lastOfOtherKey) this.#relieve(group);
+      if (group.segmentNeeded <= segments.retiredThrough) this.#relieve(group);
     }
     this.collect();
   }

@@ -259,8 +259,8 @@ export class SegmentList {
   readonly #newest: NewestSegment | undefined;
   readonly #syncPacer: SyncPacer | undefined;
   readonly #segments: Segment[];
-  /** The newest segment that is not under the first key of the disk; 0 if there is none. */
-  readonly lastOfOtherKey: number;
+  /** Segments up to this number take no more frames, and are removed early: those of another key, and purged ones. */
+  retiredThrough: number;
   readonly loader: FrameLoader = new FrameLoader((number) =>
     this.#isClosing ? undefined : this.#segments[number - this.oldest.number]?.file
   );
@@ -293,7 +293,7 @@ export class SegmentList {
     this.#syncPacer = config.clock && new SyncPacer(config.clock);
     this.#segments = segments;
     const firstId = config.disk.keys?.firstId;
-    this.lastOfOtherKey = segments.findLast(({ cipher }) => cipher?.keyId !== firstId)?.number ?? 0;
+    this.retiredThrough = segments.findLast(({ cipher }) => cipher?.keyId !== firstId)?.number ?? 0;
     this.#writer = this.#writerAt(this.current.start);
   }
 
@@ -335,7 +335,7 @@ export class SegmentList {
 
   /**
    * Returns whether the current segment has room for a frame. One of an older format has none: a version
-   * that reads only those must not find records in it that it does not know. Nor has one of another key.
+   * that reads only those must not find records in it that it does not know. Nor has a retired one.
    */
   hasRoom(sizeBytes: number): boolean {
     return this.#isOfThisFormat && this.#writer.position + sizeBytes <= this.current.end;
@@ -394,6 +394,16 @@ export class SegmentList {
     return this.#preparing;
   }
 
+  /** Retires the segments written so far. It makes the next one first, so that a full disk stops no append. Fails as `advance` does. */
+  async retire(): Promise<void> {
+    const { number } = this.current;
+    if (this.#currentAt === this.#segments.length - 1) {
+      this.#isAwaited = true;
+      await this.prepare();
+    }
+    this.retiredThrough = Math.max(this.retiredThrough, number);
+  }
+
   async #make(): Promise<void> {
     // One whose number could not be kept is there for the next attempt: it may have all the room left.
     this.#made ??= await createSegment(this.#disk, {
@@ -446,7 +456,7 @@ export class SegmentList {
 
   get #isOfThisFormat(): boolean {
     const { formatVersion, number } = this.current;
-    return formatVersion >= logFormatVersion && number > this.lastOfOtherKey;
+    return formatVersion >= logFormatVersion && number > this.retiredThrough;
   }
 
   #writerAt(position: number): FrameWriter {

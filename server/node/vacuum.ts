@@ -57,6 +57,7 @@ async function vacuumShard(
   if (replica.isLeading) await upkeep.advance();
   else await engine.flush();
   const outcome = await engine.vacuum({ ...rangeOf(prefix), ioBytesPerSecond, onProgress });
+  if (prefix === undefined) await engine.rewriteManifest();
   const after = engine.statistics();
   return {
     ...outcome,

@@ -67,6 +67,8 @@ export interface TreeChange {
   readonly added?: readonly LeveledTable[];
   /** Keys after which the next compaction of a level begins. */
   readonly pointers?: readonly { readonly level: number; readonly key: string }[];
+  /** Writes a new manifest instead of appending to the old one. */
+  readonly startsManifest?: true;
   /** Called in the turn in which the change comes into force. Must not throw. */
   onInForce?(): void;
 }
@@ -284,6 +286,7 @@ export class TreeFiles {
         removed,
         added,
       };
+      if (change.startsManifest) this.#manifest.close();
       await this.#manifest.append(edit, () => this.#full(change));
     } catch (error) {
       for (const reader of opened.values()) reader.close();

@@ -453,3 +453,25 @@ trial("the key of encryption is changed", ["openssl"], async (given) => {
   await stop(node);
   await run("ankylo check --data-dir DIR --encryption-key-file keys");
 });
+
+trial("a value is erased from the node and its archive", ["grep"], async (given) => {
+  const { run, serve } = operator(given, {});
+  const secret = crypto.randomUUID();
+  const filesIn = (folder: string) => run(`grep -rla ${secret} ${folder} || true`);
+  await serve("ankylo serve --data-dir data --archive file:archive");
+  await run(`ankylo put user/1 ${secret}`);
+  await run("ankylo backup full");
+  for (const folder of ["data", "archive"]) notEqual(await filesIn(folder), "");
+  await run("ankylo del user/1");
+  await run("ankylo retention set user/1 0s");
+  await run("ankylo vacuum --holders");
+  await eventually(async () => {
+    doesNotMatch(await run("ankylo vacuum"), /may remain/);
+    equal(await filesIn("data"), "");
+  });
+  await run("ankylo backup full");
+  await run("ankylo backup verify");
+  await run("ankylo backup expire --keep 0s --keep-full 1");
+  await run("ankylo backup");
+  equal(await filesIn("archive"), "");
+});

@@ -64,7 +64,7 @@ export const cipherBugs: readonly PlantedBug[] = [
   {
     name: "cipher: the log goes on in a segment of an old key",
     file: "consensus/log/segment.ts",
-    find: " && number > this.lastOfOtherKey",
+    find: " && number > this.retiredThrough",
     replace: "",
     tests: log,
   },

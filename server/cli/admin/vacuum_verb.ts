@@ -81,6 +81,9 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   const result = await runJob(io, client, { path: route, name: "vacuum", body });
   if (options.output === "json") return await printJson(io, result);
   await printPairs(io, resultPairs(result));
+  for (const reason of (result.logRetained ?? []) as readonly string[]) {
+    await io.write(`deleted values may remain in the Raft log: ${reason}\n`);
+  }
   if (result.encryption !== undefined) await printKeys(io, result.encryption as KeysByNode);
   if (result.droppedCount !== 0) return;
   await io.write(

@@ -154,7 +154,7 @@ function archiveObject(
   const { job, lastDrill, gaps = [] } = status ?? {};
   return {
     target,
-    url: context.config.archiveUrls[target] ?? null,
+    url: context.node.archives.targets().findLast((one) => one.target === target)?.url ?? null,
     node,
     past,
     phase: status?.phase ?? "silent",

@@ -66,7 +66,9 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         archivers.answer(exchange, given.target, async (archive) => {
           const store = storeOf(exchange.context, archive);
           const { target, past } = archive;
-          const url = exchange.context.config.archiveUrls[target];
+          const url = exchange.context.node.archives.targets().findLast((one) =>
+            one.target === target
+          )?.url;
           return exchange.answerObject(await readBackups({ target, url, past, store }));
         }),
     }),

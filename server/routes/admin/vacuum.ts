@@ -39,6 +39,7 @@ import {
 } from "../../wire/schemas.ts";
 import { ageText, timeText, versionstampText } from "../../wire/times.ts";
 import { jobResponse, type Jobs } from "./jobs.ts";
+import type { LogPurge } from "./log_purge.ts";
 import { retentionObject } from "./retention.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 
@@ -83,7 +84,7 @@ const holderSchema = objectSchema("Holder", {
 });
 
 /** Routes of VACUUM. */
-export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation) {
+export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation, purge: LogPurge) {
   return tagged("Maintenance", [
     route({
       method: "POST",
@@ -109,13 +110,13 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation) {
           return jobs.start(exchange, {
             kind: "vacuum",
             parameters: { ...shown, ioBytesPerSecond },
-            run(onProgress) {
-              const own = vacuumMachine(context, { prefix, ioBytesPerSecond, onProgress });
-              if (prefix !== undefined || node.encryption().keyId === null) return own;
-              return own.then(async (result) => ({
-                ...result,
-                encryption: await rotation.run({ ioBytesPerSecond }),
-              }));
+            async run(onProgress) {
+              const result = await vacuumMachine(context, { prefix, ioBytesPerSecond, onProgress });
+              if (prefix !== undefined) return result;
+              const isEncrypted = node.encryption().keyId !== null;
+              const keys = isEncrypted && { encryption: await rotation.run({ ioBytesPerSecond }) };
+              const logRetained = await purge.run();
+              return { ...result, ...keys, ...logRetained.length > 0 && { logRetained } };
             },
           });
         }

@@ -77,6 +77,8 @@ export const operatorFaults: Faults = {
   },
   "vacuum": async (nemesis) => {
     const { node } = anyOf(nemesis);
-    if (node !== undefined) await Promise.race([quiet(node.vacuum()), sleep(nemesis, 3_000)]);
+    if (node === undefined) return;
+    const vacuuming = node.vacuum().then(() => node.purgeLog({ deadlineMs: 0 }));
+    await Promise.race([quiet(vacuuming), sleep(nemesis, 3_000)]);
   },
 };

@@ -1,0 +1,99 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
+import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
+import { dataDirectory } from "../../sim/single_node.ts";
+import { createIndex, putJson } from "../../support/sharding/entry_building.ts";
+import { scenario, write } from "../backup/switchover/pair.ts";
+import { withNode } from "../cli/harness.ts";
+import { breakDisks, openNodes } from "./failing_jobs.ts";
+
+const secret = "Zq7wXk29vBn4Lp0sHd83";
+
+function filesWithSecret(disk: Disk, directory = dataDirectory): string[] {
+  return disk.list(directory).flatMap(({ name, isDirectory }) => {
+    const path = `${directory}/${name}`;
+    if (isDirectory) return filesWithSecret(disk, path);
+    const file = disk.open(path, "read");
+    const bytes = new Uint8Array(file.sizeBytes());
+    file.read(bytes, 0);
+    file.close();
+    return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
+  });
+}
+
+Deno.test("the commands of the runbook erase a value from a node's files", async () => {
+  await withNode(async (run, _, folder) => {
+    await run(["put", "user/1", secret]);
+    ok(filesWithSecret(new DenoDisk(), folder).length > 0);
+    for (const command of ["del user/1", "retention set user/1 0s", "vacuum"]) {
+      equal((await run(command.split(" "))).code, 0);
+    }
+    deepEqual(filesWithSecret(new DenoDisk(), folder), []);
+  });
+});
+
+Deno.test("an indexed value is erased from followers, a witness and the manifests", async () => {
+  const world = simWorld();
+  const { scheduler } = world;
+  const founders = foundersOf(["a", "b"]);
+  const given = { retentionMs: 1_000, shardCount: 2 };
+  const members = await scheduler.until(Promise.all([
+    ...founders.map(({ name }) => SimMember.open(world, name, undefined, { ...given, founders })),
+    SimMember.open(world, "w", undefined, { join: "a", role: "witness" }),
+  ]));
+  const [a, b] = members;
+  for (
+    const command of [
+      createIndex("user/", "mail", true),
+      putJson("user/1", { mail: secret }),
+      { kind: "delete", key: "user/1" } as const,
+    ]
+  ) {
+    equal((await scheduler.until(a.node.database.run(command, a.soon))).outcome, "committed");
+    await scheduler.until(a.node.flush());
+    await scheduler.run(3_000);
+  }
+  ok(members.every(({ disk }) => filesWithSecret(disk).length > 0));
+  await scheduler.run(660_000);
+  for (const { node } of [a, b, a, b]) {
+    await scheduler.until(node.vacuum());
+    const obstacles = await scheduler.until(
+      Promise.all(members.map((one) => one.node.purgeLog(one.soon))),
+    );
+    deepEqual(obstacles.filter(Boolean), []);
+  }
+  deepEqual(members.flatMap(({ disk }) => filesWithSecret(disk)), []);
+  await scheduler.until(Promise.all(members.map(({ node }) => node.close())));
+});
+
+scenario(
+  "a value is erased from a standby",
+  { west: { options: { retentionMs: 1_000 } } },
+  async ({ sites, east, west }) => {
+    const [member] = west.members.values();
+    await write(east, putJson("user/1", secret));
+    await sites.until(() => filesWithSecret(member.disk).length > 0);
+    await write(east, { kind: "delete", key: "user/1" });
+    await sites.clock.sleep(80_000);
+    await member.node.vacuum();
+    equal(await member.node.purgeLog(member.soon), undefined);
+    deepEqual(filesWithSecret(member.disk), []);
+  },
+);
+
+Deno.test("a purge that cannot create a log file says so, and loses no write", async () => {
+  await using cluster = await openNodes("a");
+  const { node, scheduler, soon } = cluster.member();
+  const repair = breakDisks(cluster, { kinds: ["create"] });
+  match(await scheduler.until(node.purgeLog(soon)) ?? "", /no new log file/);
+  await cluster.put("a", "1");
+  repair();
+  equal(await scheduler.until(node.purgeLog(soon)), undefined);
+  await cluster.put("b", "2");
+  await cluster.start([["a", cluster.kill("a")]], { isArchiving: false });
+  const restarted = cluster.member();
+  const { values } = await scheduler.until(
+    restarted.node.database.getMany(["a", "b"], restarted.soon),
+  );
+  equal(values.filter(Boolean).length, 2);
+});
