@@ -41,7 +41,7 @@ import {
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
 import { invariant, type JobState, JobTracker, Slices, type Steps } from "./env/mod.ts";
-import { isSyncFailure, type StorageError } from "./model/errors.ts";
+import { isSyncFailure, StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
 import { type Lifecycle, repeated } from "./model/lifecycle.ts";
@@ -739,7 +739,7 @@ export class Engine {
       await this.#files.install({ pointers, startsManifest: true });
     } catch (error) {
       const code = error instanceof StorageError ? error.code : undefined;
-      if (code === "sync_failed") this.#lifecycle.fail(error);
+      if (isSyncFailure(error)) this.#lifecycle.fail(error);
       if (code !== "disk_full") throw error;
     }
   }

@@ -95,7 +95,7 @@ async function hashPlaced(
   { clock, isWanted }: HashContext,
 ): Promise<StateHash> {
   const hashes: StateHash[] = [];
-  // One after the other: together they would take as many shares of a thread.
+  // Shards are hashed in turn, because concurrent hashes would each take their share of a thread.
   for (const shard of placed.shardsOf({})) {
     const attempt = () => shard.ask(hashCall, version, { deadlineMs: Infinity });
     if (!isWanted()) throw new ShardError("stopped", "Cannot hash: the job was cancelled");
@@ -148,12 +148,12 @@ export async function hashFolder(
     deadlineMs: Infinity,
     pauseMs: hashPauseMs,
     isWanted: () => !signal.aborted,
-    // Nobody writes there.
+    // Nothing vacuums these trees, so no pin is needed.
     hold: () => ({ id: "", version, isEnded: false, release: () => {} }),
   });
 }
 
-/** The trees are read once: merging them would be for nothing. */
+/** The trees are read only once, so compaction is turned off. */
 const noMerges: CompactionExecutor = {
   run: () =>
     Promise.reject(new StorageError("closed", "Cannot merge: a test restore is read-only")),

@@ -1,9 +1,9 @@
 /**
- * Reads the writes of a span of versions from all shards.
+ * Reads the writes of a span of versions from all shards, for a log segment.
  *
- * Change records name the keys of each commit, and the trees have the entries. A hold at the beginning of the
- * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut:
- * a restore would show half of it.
+ * Change records name the keys of each commit, and the values are looked up in the trees. A snapshot pin at the start of
+ * the span protects both, and the catalog changes, from VACUUM. A read that reaches its size limit ends between two
+ * commits, so that no restore shows half a transaction.
  *
  * @module
  */
@@ -36,7 +36,7 @@ import { readRecords } from "./record_reader.ts";
 
 /** A span of versions that is read. */
 export interface LogSpan {
-  /** The first version that is left out. */
+  /** The span begins after this version. */
   readonly after: number;
   /** The last version. All shards have closed it. */
   readonly through: number;
@@ -57,23 +57,23 @@ export interface LogPart {
 export interface LogReadOptions {
   readonly replica: Pick<ReplicaView, "store" | "hold" | "closedVersion" | "horizons">;
   readonly clock: Clock;
-  /** Name of the holder, for operators. */
+  /** The owner of the snapshot pin, as operators see it. */
   readonly owner: string;
-  /** The part of the usual size at which it ends; all by default. */
+  /** Scales the size limits; 1 by default. */
   readonly share?: number;
-  /** The way to all shards, once they are placed. */
+  /** Reaches the shards on other nodes, once shards are placed. */
   readonly placed?: { readonly reads: PlacedExecutor };
 }
 
 type LogContext = Omit<LogReadOptions, "placed"> & DispatchContext;
 
 const gatherMsMax = 10_000;
-/** Bytes and writes after which a part ends with the commit. */
+/** A part ends with the commit that exceeds one of these limits. */
 const sizeBytesMax = 8_388_608;
 const writeCountMax = 65_536;
 const writesPerStep = 32;
 
-/** The part of the thread that shipping may take, so that requests hardly feel it. */
+/** The share of the thread's time that log shipping may take from requests. */
 export const shippingThreadShare = 0.25;
 
 /** Returns the `share` that keeps a part within a size. */
@@ -112,9 +112,9 @@ export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
 };
 
 /**
- * Reads the writes of a span, up to about 8 MiB. Lets requests in between.
+ * Reads the writes of a span, up to about 8 MiB. A part that ends at `span.after` means: try again.
  *
- * @returns Undefined if VACUUM was there before: then something of the span may be gone.
+ * @returns Undefined if VACUUM has passed the start of the span.
  * @throws {ShardError} @throws {StorageError} as reads of the tree do.
  */
 export async function readLog(
@@ -133,20 +133,20 @@ export function isEmptyPart({ writes, records = [], changes }: LogPart): boolean
 }
 
 async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
-  const hold = holdAt(reading, span.after);
+  const hold = pinAt(reading, span.after);
   if (hold === undefined) return undefined;
   try {
-    const written = await readHeld(reading, span);
+    const written = await readCommits(reading, span);
     const part = written && await withRecords(written, span, reading);
     const nothing = { writes: [], through: span.after };
-    // From now on only the holders of the shards know their catalog.
+    // The shards were placed during the read, so this node's catalog may be outdated.
     if (isPlaced(reading.placed)) return nothing;
-    // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
+    // A Raft snapshot may have replaced a tree with one that is older, or vacuumed further.
     if (reading.replica.closedVersion < span.through) return nothing;
-    const again = holdAt(reading, span.after);
+    const again = pinAt(reading, span.after);
     again?.release();
     if (again === undefined) return undefined;
-    // All is there, but was read from two trees, or while nothing kept it.
+    // If the pin has ended, the span is still available, but this read may have missed a part of it.
     return hold.isEnded ? nothing : part && withChanges(part, span, reading);
   } catch (error) {
     // The shards were placed meanwhile.
@@ -179,8 +179,8 @@ function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext)
   return changes === undefined ? part : { ...part, changes };
 }
 
-/** Holds all that is newer than a version. Returns undefined if a horizon has passed it. */
-function holdAt({ replica, owner }: LogContext, version: number): SnapshotHold | undefined {
+/** Pins the history after a version. Returns undefined if VACUUM has passed it. */
+function pinAt({ replica, owner }: LogContext, version: number): SnapshotHold | undefined {
   try {
     return replica.hold({ kind: "backup", owner }, { version, readsChanges: true });
   } catch (error) {
@@ -189,7 +189,7 @@ function holdAt({ replica, owner }: LogContext, version: number): SnapshotHold |
   }
 }
 
-async function readHeld(
+async function readCommits(
   { replica: { store }, clock, share = 1 }: LogContext,
   { after, through }: LogSpan,
 ): Promise<LogPart | undefined> {

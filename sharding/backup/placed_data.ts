@@ -1,14 +1,14 @@
 /**
- * The data of placed shards, for the archiver: it may hold none of them, and asks a holder of each.
+ * Gives the archiver access to placed shards, of which it may have no replica. It calls one replica of each shard:
  *
- * | for           | the holder                                                                         |
- * | ------------- | ---------------------------------------------------------------------------------- |
- * | the log       | reads a part of its writes (`log_reader.ts`)                                       |
- * | a drill       | hashes its state (`cluster_hash.ts`)                                                  |
- * | a full backup | keeps a snapshot of its tree under a **lease**, and sends its tables step by step  |
+ * | For           | The replica's node                                                        |
+ * | ------------- | ------------------------------------------------------------------------- |
+ * | The log       | Reads the writes of a span (`log_reader.ts`)                              |
+ * | A drill       | Hashes its state (`cluster_hash.ts`)                                      |
+ * | A base backup | Pins a snapshot of its tree under a lease, and sends its tables in chunks |
  *
- * So only the archiver needs the store. A lease ends a minute after it was last used, with its node, and if the disk
- * of that node is full. The backup fails then, and the next one begins anew.
+ * Only the archiver therefore needs the store. A lease ends a minute after its last use, or when its node stops or its
+ * disk is full. The backup then fails, and the next one starts over.
  *
  * @module
  */
@@ -46,10 +46,10 @@ export interface PlacedDataConfig {
   readonly clock: Clock;
 }
 
-/** A snapshot that a holder keeps. */
+/** A snapshot that a replica's node has pinned. On the wire. */
 interface Lease extends Pick<EngineSnapshot, "tables"> {
   readonly number: number;
-  /** Those that its tree knows, up to the version of the backup. */
+  /** The tree's catalog changes up to the version of the backup. */
   readonly changes?: CatalogChanges;
 }
 
@@ -59,8 +59,8 @@ interface TakenLease extends Lease {
   readonly nodeId: NodeId;
 }
 
-/** Asks for bytes of a table. Without a size it only renews the lease; `isEnd` gives it up. */
-interface LeaseQuestion {
+/** Requests a chunk of the table with the index `part`. Without a size it renews the lease; `isEnd` releases it. */
+interface LeaseRequest {
   readonly number: number;
   readonly part?: number;
   readonly start?: number;
@@ -68,13 +68,13 @@ interface LeaseQuestion {
   readonly isEnd?: boolean;
 }
 
-/** Time for a holder to flush, or to come back for the next step of a table. */
+/** The time limit for a flush, or for one chunk including retries. */
 const tablesMsMax = 30_000;
 const leaseMs = 60_000;
 const renewMs = 10_000;
 const stepSizeBytes = 524_288;
 
-/** Asks the holders of all shards for an archiver, and answers for those on this node. */
+/** Both sides of the calls: it sends the archiver's, and serves those for the replicas on this node. */
 export class PlacedData {
   readonly #config: PlacedDataConfig;
   readonly #leases = new Map<
@@ -99,8 +99,8 @@ export class PlacedData {
     },
   };
 
-  /** Its shard may have left the node meanwhile. Then the lease ends with the tree. */
-  readonly #leasedKind: HolderKind<LeaseQuestion, Uint8Array | undefined> = {
+  /** Responds with undefined once the lease has ended, as when its shard has left the node. */
+  readonly #leasedKind: HolderKind<LeaseRequest, Uint8Array | undefined> = {
     name: "leased",
     answer: ({ number, part = 0, start = 0, sizeBytes = 0, isEnd }) => {
       const lease = this.#leases.get(number);
@@ -113,7 +113,7 @@ export class PlacedData {
 
   constructor(config: PlacedDataConfig) {
     this.#config = config;
-    // No number of an earlier process comes again.
+    // Starting from the clock avoids the lease numbers of earlier processes.
     this.#lastNumber = config.clock.wallMicros();
     for (const kind of [logRead.call, hashRead.call, this.#leaseKind, this.#leasedKind]) {
       config.placed.holders.serve<never, unknown>(kind);
@@ -135,7 +135,7 @@ export class PlacedData {
     return this.#config.placed.neighbours;
   }
 
-  /** Ends the leases on a shard that leaves this node; all by default, for good. */
+  /** Ends the leases on a shard that leaves this node. Without a shard, ends all and grants no more. */
   endLeases(groupId?: number): void {
     this.#isStopped ||= groupId === undefined;
     for (const [number, { shard }] of this.#leases) {
@@ -144,14 +144,14 @@ export class PlacedData {
   }
 
   /**
-   * Has a holder of each shard keep its tables, with all that a read at a version needs. The caller holds it.
+   * Leases a snapshot of each shard that can be read at a version. The caller must have pinned that version.
    *
-   * @param factsOf Returns the facts of the backup for the groups of the shards.
+   * @param describe Returns the manifest's fields, given the shards' group IDs.
    * @returns Undefined if VACUUM has passed the version. @throws {ShardError}
    */
   async pinTables(
     version: number,
-    factsOf: (
+    describe: (
       groupIds: readonly number[],
     ) => Omit<Backup, "tables"> & { readonly segment: Segment },
   ): Promise<LeasedTables | undefined> {
@@ -170,8 +170,8 @@ export class PlacedData {
     const tables = new LeasedTables({
       clock,
       leases: taken,
-      facts: factsOf(taken.map(({ shard }) => shard.groupId)),
-      ask: (lease, question) => this.#askLease(lease, question),
+      facts: describe(taken.map(({ shard }) => shard.groupId)),
+      ask: (lease, request) => this.#askLease(lease, request),
     });
     if (taken.length === leases.length) return tables;
     tables.close();
@@ -180,13 +180,13 @@ export class PlacedData {
 
   #askLease(
     { shard, nodeId, number }: TakenLease,
-    question: Omit<LeaseQuestion, "number">,
+    request: Omit<LeaseRequest, "number">,
   ): Promise<Uint8Array | undefined> {
     const { calls, clock } = this.#config;
     const deadlineMs = clock.monotonicMs() +
-      (question.sizeBytes === undefined ? 1_000 : tablesMsMax);
+      (request.sizeBytes === undefined ? 1_000 : tablesMsMax);
     return calls.retry(
-      () => shard.ask(this.#leasedKind, { ...question, number }, { deadlineMs, nodeId }),
+      () => shard.ask(this.#leasedKind, { ...request, number }, { deadlineMs, nodeId }),
       { deadlineMs, effect: "read" },
     );
   }
@@ -212,15 +212,15 @@ interface LeasedTablesConfig {
   /** One for each tree. */
   readonly leases: readonly TakenLease[];
   readonly facts: Omit<Backup, "tables"> & { readonly segment: Segment };
-  ask(lease: TakenLease, question: Omit<LeaseQuestion, "number">): Promise<Uint8Array | undefined>;
+  ask(lease: TakenLease, request: Omit<LeaseRequest, "number">): Promise<Uint8Array | undefined>;
 }
 
-/** The tables of one full backup, which their holders keep: as `PinnedTables` are on one disk. */
+/** The counterpart of `PinnedTables` for tables that other nodes have pinned. */
 export class LeasedTables {
   readonly segment: Segment;
   readonly #config: LeasedTablesConfig;
   #backup: Backup;
-  /** CRC-32 of the tables that the store has, by name. */
+  /** The CRC-32 of each uploaded table, by name. */
   readonly #checksums = new Map<string, number>();
   readonly #open: Set<TakenLease>;
   readonly #task: PeriodicTask;
@@ -240,7 +240,7 @@ export class LeasedTables {
     this.#task.start();
   }
 
-  /** The facts as in the manifest. */
+  /** The content of the manifest. */
   get backup(): Backup {
     return this.#backup;
   }
@@ -250,17 +250,17 @@ export class LeasedTables {
     return this.#backup.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
-  /** The tables that the store lacks. */
-  get left(): readonly ArchivedTable[] {
+  /** The tables that are not uploaded yet. */
+  get remaining(): readonly ArchivedTable[] {
     return this.#backup.tables.filter(({ name }) => !this.#checksums.has(name));
   }
 
-  /** Each holder looks after its own disk. */
+  /** Always 0, because each node ends its leases when its own disk is full. */
   obsoleteBytes(): number {
     return 0;
   }
 
-  /** Reads a table that the store lacks. @throws {ShardError} @throws The reason of the signal. */
+  /** Fetches a table for its upload. @throws {ShardError} @throws The reason of the signal. */
   async read(
     { tree, meta }: ArchivedTable,
     { pacer, signal }: { readonly pacer: CopyPacer; readonly signal?: AbortSignal },
@@ -284,10 +284,10 @@ export class LeasedTables {
     return { bytes, crc32: checksum };
   }
 
-  /** Notes that the store has a table. A lease ends with its last one. */
-  stored({ name, tree }: ArchivedTable, checksum: number): Promise<void> {
+  /** Records the upload of a table, and releases the lease after its last table. */
+  markUploaded({ name, tree }: ArchivedTable, checksum: number): Promise<void> {
     this.#checksums.set(name, checksum);
-    if (!this.left.some((table) => table.tree === tree)) this.#end(this.#config.leases[tree]);
+    if (!this.remaining.some((table) => table.tree === tree)) this.#end(this.#config.leases[tree]);
     return Promise.resolve();
   }
 
@@ -315,12 +315,12 @@ export class LeasedTables {
   }
 
   #end(lease: TakenLease): void {
-    // If its holder does not hear it, it ends by itself.
+    // If the call is lost, the lease expires.
     if (this.#open.delete(lease)) this.#config.ask(lease, { isEnd: true }).catch(() => {});
   }
 
   #renew(): void {
-    // If that fails for long, the next read does.
+    // If renewals keep failing, the next read reports the expired lease.
     for (const lease of this.#open) this.#config.ask(lease, {}).catch(() => {});
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Reads the idempotency records that belong into a log segment.
+ * Reads the idempotency records that belong in a log segment.
  *
- * Nothing holds them: a record that VACUUM has removed would have expired on a successor too.
+ * They are not pinned: a record that VACUUM has removed would have expired on a successor too.
  *
  * @module
  */
@@ -47,6 +47,7 @@ export async function readRecords(
       sizeBytes += sizeBytesOf(entry);
     }
     // A record contains the values that its transaction has read, so the writes do not bound its size.
+    // Records arrive in key order, so the span is halved until they fit.
     while (sizeBytes > sizeBytesMax) {
       const versions = Float64Array.from(records, ({ version }) => version).sort();
       const median = versions[(versions.length - 1) >>> 1];

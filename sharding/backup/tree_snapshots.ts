@@ -1,5 +1,5 @@
 /**
- * Snapshots of trees for a full backup: their tables, with all that a read at one version needs.
+ * Takes the snapshots of the trees for a base backup, such that their table files alone can serve a read at one version.
  *
  * @module
  */
@@ -17,7 +17,7 @@ import type { SnapshotHold } from "../shard/api/database.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 
 /**
- * Takes a snapshot of each tree with all that a read at a version needs. Undefined if VACUUM has passed the
+ * Flushes each tree and takes a snapshot of it. Returns undefined if VACUUM has passed the
  * version, or a tree was replaced.
  */
 export async function takeSnapshots(
@@ -38,15 +38,15 @@ export async function takeSnapshots(
   }
   const snapshots = engines.map((engine) => engine.snapshot());
   const { start, end } = carriedKeys;
-  const isWhole = snapshots.every(({ index, applied }, tree) =>
+  const isComplete = snapshots.every(({ index, applied }, tree) =>
     index >= closedIndexes[tree] && horizonOver(applied.horizons, start, end) <= version
   );
-  if (isWhole) return snapshots;
+  if (isComplete) return snapshots;
   for (const snapshot of snapshots) snapshot.release();
   return undefined;
 }
 
-/** Returns the changes that a full backup of snapshots needs. Each tree knows the drops of what its tables still have. */
+/** Returns the catalog up to a version. It includes the prefix drops whose keys are still in the tables. */
 export function changesOfTrees(
   snapshots: readonly EngineSnapshot[],
   to: number,
@@ -55,7 +55,7 @@ export function changesOfTrees(
   return changesWithin(all, { after: 0, to });
 }
 
-/** Holds the version of a full backup. Undefined if VACUUM has passed it. */
+/** Pins the version of a base backup. Returns undefined if VACUUM has passed it. */
 export function pinForBackup(
   replica: Pick<ReplicaView, "hold">,
   version: number,

@@ -2,7 +2,7 @@
  * The names of the archive objects that hold a cluster's configuration.
  *
  * ```
- * <timeline>/config/<version>.json   settings, quotas and token digests from that version on
+ * <timeline>/config/<version>.json   settings, quotas, token digests and backup policy from that version on
  * revoked/<token id>                 empty; shared by all timelines, and never deleted
  * ```
  *
@@ -19,7 +19,7 @@ export interface ListedConfiguration extends StoredObject {
 const snapshotPattern = /\/config\/(\d{8}T\d{6}\.\d{6})\.json$/;
 const revocationPattern = /^revoked\/([0-9a-f]{16})$/;
 
-/** Returns the name of a snapshot. @param folder Of a timeline, a kept moment or a pending log. */
+/** Returns the name of a snapshot. @param folder Of a timeline, a long-term backup or a pending log. */
 export function configurationName(folder: string, version: number): string {
   return `${folder}config/${versionName(version)}.json`;
 }

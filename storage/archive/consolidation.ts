@@ -1,14 +1,16 @@
 /**
- * Gathering: many small pieces of the log become one with every write of theirs.
+ * Merges runs of small log segments into larger ones that contain every write of theirs.
  *
- * The pieces are read back for it, which checks them. What a larger piece replaces is deleted an hour after
- * that was first seen, and only once the larger one was read back too: so readers with an older listing still
- * find all, and a piece that a store has lost is made again.
+ * A busy cluster uploads a segment per second, which would make listings and restores slow. Consolidation also reads
+ * every segment back, and so finds corruption early.
+ *
+ * The small segments are deleted an hour later, and only after their replacement was read back. Readers with an older
+ * listing therefore still find them, and a replacement that the store has lost is written again.
  *
  * Invariants:
  *
- *  1. Pieces with a gap between them never become one.
- *  2. Nothing beyond the position is touched.
+ *  1. Segments with a gap between them are never merged.
+ *  2. Segments beyond the archive position are left alone.
  *
  * @module
  */
@@ -24,34 +26,35 @@ import { entriesPerStep, jobThreadShare, type MergeStep, SegmentMerge } from "./
 import { LogSegmentWriter } from "./log_segment.ts";
 import type { Scratch } from "./scratch.ts";
 
-/** The largest piece that is made, if it has more than one. */
+/** The size limit of a merged segment. */
 const consolidatedSizeBytesMax = 32 * 1_048_576;
-/** The longest span of one: what is older than the window of backups is deleted by pieces. */
-const gatheredMicrosMax = 86_400_000_000;
-/** The time for which replaced pieces stay. */
+/** The longest span of a merged segment. Expiry can only delete entire segments. */
+const spanMicrosMax = 86_400_000_000;
+/** The time for which replaced segments stay. */
 const replacedMs = 3_600_000;
-/** Pieces that are fetched at once. */
+/** The number of concurrent downloads. */
 const fetchCountMax = 4;
 
 /** The result of one run. */
 export interface ConsolidationOutcome {
-  /** Pieces that became part of a larger one. */
+  /** The small segments that were merged. */
   readonly consolidatedCount: number;
-  /** Larger ones that were written. */
+  /** The merged segments that were written. */
   readonly writtenCount: number;
-  /** Replaced pieces that were deleted. */
+  /** Replaced segments that were deleted. */
   readonly deletedCount: number;
-  /** Pieces that were found damaged or missing, in words. */
+  /** An error message for each segment that is corrupt or missing. */
   readonly damaged: readonly string[];
 }
 
-/** Gathers the log of one past. Remembers since when each piece is replaced. */
+/** Consolidates the log of one timeline. */
 export class LogConsolidator {
   readonly #store: ObjectStore;
   readonly #folder: string;
   readonly #scratch: Scratch;
   readonly #clock: Clock;
   readonly #sizeBytesMax: number;
+  /** When each segment was first seen to be replaced, by name. */
   readonly #replacedAtMs = new Map<string, number>();
 
   constructor(
@@ -60,7 +63,7 @@ export class LogConsolidator {
       readonly folder: string;
       readonly scratch: Scratch;
       readonly clock: Clock;
-      /** Lowers the size of the largest piece, which is held in memory while it is stored. */
+      /** Lowers the size of the largest segment, which is held in memory while it is stored. */
       readonly sizeBytesMax?: number;
     },
   ) {
@@ -72,9 +75,9 @@ export class LogConsolidator {
   }
 
   /**
-   * Deletes what was replaced an hour ago, and gathers the rest.
+   * Deletes the segments that were replaced an hour ago, and merges the newer ones.
    *
-   * @param options.position All up to it is archived.
+   * @param options.position The version up to which the log is archived.
    * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
    */
   async run(
@@ -87,41 +90,41 @@ export class LogConsolidator {
     const outcome = { consolidatedCount: 0, writtenCount: 0 };
     for (;;) {
       log = log.filter((segment) => !damaged.has(segment));
-      const group = groupsIn(farthest(log), sizes, this.#sizeBytesMax).at(0);
+      const group = groupsIn(coveringSegments(log), sizes, this.#sizeBytesMax).at(0);
       if (group === undefined) break;
-      const whole = await this.#gather(group, { damaged, signal });
-      if (whole === undefined) continue;
-      log.push(whole);
+      const merged = await this.#mergeGroup(group, { damaged, signal });
+      if (merged === undefined) continue;
+      log.push(merged);
       outcome.consolidatedCount += group.length;
       outcome.writtenCount++;
     }
     return { ...outcome, deletedCount, damaged: [...damaged.values()] };
   }
 
-  /** Deletes pieces that have been replaced for an hour. Adds replacements that cannot be read to `damaged`. */
-  async #deleteReplaced(log: readonly Segment[], options: Reading): Promise<number> {
+  /** Deletes segments that have been replaced for an hour. Adds replacements that cannot be read to `damaged`. */
+  async #deleteReplaced(log: readonly Segment[], options: RunState): Promise<number> {
     const nowMs = this.#clock.monotonicMs();
-    const whole = farthest(log);
+    const covering = coveringSegments(log);
     const before = new Map(this.#replacedAtMs);
     this.#replacedAtMs.clear();
-    const ripe = new Map<Segment, Segment[]>();
-    let place = 0;
+    const deletable = new Map<Segment, Segment[]>();
+    let index = 0;
     for (const segment of log.toSorted((left, right) => left.from - right.from)) {
-      // The last one that begins there, or before, gets farthest.
-      while (place + 1 < whole.length && whole[place + 1].from <= segment.from) place++;
-      const by = whole[place];
-      if (by === segment || by.to < segment.to) continue;
+      // Of the covering segments that begin no later than this one, the last reaches farthest.
+      while (index + 1 < covering.length && covering[index + 1].from <= segment.from) index++;
+      const replacement = covering[index];
+      if (replacement === segment || replacement.to < segment.to) continue;
       const name = segmentName(segment);
       const sinceMs = before.get(name) ?? nowMs;
       this.#replacedAtMs.set(name, sinceMs);
       if (nowMs - sinceMs < replacedMs) continue;
-      const replaced = ripe.get(by);
-      if (replaced === undefined) ripe.set(by, [segment]);
+      const replaced = deletable.get(replacement);
+      if (replaced === undefined) deletable.set(replacement, [segment]);
       else replaced.push(segment);
     }
     let count = 0;
-    for (const [by, replaced] of ripe) {
-      const fetched = await this.#fetch(by, options);
+    for (const [replacement, replaced] of deletable) {
+      const fetched = await this.#fetch(replacement, options);
       if (fetched === undefined) continue;
       fetched.remove();
       for (const segment of replaced) await this.#store.delete(segmentName(segment));
@@ -130,8 +133,8 @@ export class LogConsolidator {
     return count;
   }
 
-  /** Writes one piece for some. Returns undefined if one of them cannot be read. */
-  async #gather(group: readonly Segment[], options: Reading): Promise<Segment | undefined> {
+  /** Merges a group and uploads the result. Returns undefined if one of its segments is corrupt. */
+  async #mergeGroup(group: readonly Segment[], options: RunState): Promise<Segment | undefined> {
     const fetched: FetchedSegment[] = [];
     try {
       await inParallel(group, fetchCountMax, async (segment) => {
@@ -141,8 +144,8 @@ export class LogConsolidator {
       if (fetched.length < group.length) return undefined;
       fetched.sort((left, right) => left.segment.to - right.segment.to);
       const last = fetched[fetched.length - 1];
-      const whole = { ...group[0], to: last.segment.to };
-      let reached = whole.from;
+      const merged = { ...group[0], to: last.segment.to };
+      let reached = merged.from;
       const steps = fetched.map((one) => {
         const after = reached;
         reached = one.segment.to;
@@ -150,10 +153,10 @@ export class LogConsolidator {
       });
       const scratch = this.#scratch;
       const metadata = { ...last.metadata, changes: changesOfSteps(steps) };
-      const writer = new LogSegmentWriter(whole, { scratch, metadata });
+      const writer = new LogSegmentWriter(merged, { scratch, metadata });
       const bytes = await this.#merge(steps, writer, options.signal);
-      await this.#store.put(segmentName(whole), bytes);
-      return whole;
+      await this.#store.put(segmentName(merged), bytes);
+      return merged;
     } finally {
       await removeSegments(fetched, this.#clock);
     }
@@ -183,10 +186,10 @@ export class LogConsolidator {
     }
   }
 
-  /** Fetches a piece. One that is damaged is noted, and undefined. */
+  /** Downloads a segment. If it is corrupt or missing, adds it to `damaged` and returns undefined. */
   async #fetch(
     segment: Segment,
-    { damaged, signal }: Reading,
+    { damaged, signal }: RunState,
   ): Promise<FetchedSegment | undefined> {
     try {
       return await fetchSegment(segment, {
@@ -203,13 +206,13 @@ export class LogConsolidator {
   }
 }
 
-interface Reading {
+interface RunState {
   readonly damaged: Map<Segment, string>;
   readonly signal?: AbortSignal;
 }
 
-/** Returns the pieces that no other one replaces, in order: both ends rise. */
-function farthest(log: readonly Segment[]): Segment[] {
+/** Returns the segments whose span lies within no other's, oldest first. */
+function coveringSegments(log: readonly Segment[]): Segment[] {
   const sorted = log.toSorted((left, right) => left.from - right.from || right.to - left.to);
   let reached = -1;
   return sorted.filter(({ to }) => {
@@ -219,7 +222,7 @@ function farthest(log: readonly Segment[]): Segment[] {
   });
 }
 
-/** Returns neighbours that can become one piece. */
+/** Splits a log into runs of contiguous segments within the limits. Omits runs of one. */
 function groupsIn(
   segments: readonly Segment[],
   sizes: ReadonlyMap<string, number>,
@@ -229,14 +232,14 @@ function groupsIn(
   let sizeBytes = 0;
   for (const segment of segments) {
     const group = groups.at(-1);
-    // One that was just written is not in the listing, and is large enough.
+    // A segment without a listed size was merged in this run, and counts as full.
     const ownBytes = sizes.get(segmentName(segment)) ?? consolidatedSizeBytesMax;
-    const isNext = group !== undefined && segment.from <= group[group.length - 1].to &&
-      segment.to - group[0].from <= gatheredMicrosMax &&
+    const fitsGroup = group !== undefined && segment.from <= group[group.length - 1].to &&
+      segment.to - group[0].from <= spanMicrosMax &&
       sizeBytes + ownBytes <= sizeBytesMax;
-    if (isNext) group.push(segment);
+    if (fitsGroup) group.push(segment);
     else groups.push([segment]);
-    sizeBytes = isNext ? sizeBytes + ownBytes : ownBytes;
+    sizeBytes = fitsGroup ? sizeBytes + ownBytes : ownBytes;
   }
   return groups.filter(({ length }) => length > 1);
 }

@@ -1,5 +1,5 @@
 /**
- * The pace of work on large objects beside requests.
+ * Throttles the copying of large files, so that a backup leaves the disk and the thread to client requests.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import { type Clock, Slices } from "../env/mod.ts";
 
 const copySlices = { threadShare: 0.1, mayUseIdleTime: true };
 
-/** Holds a copy to its limit of bytes a second, and to a tenth of the thread while others want it. */
+/** Limits a copy to a rate, and to a tenth of the thread's time while the thread is busy. */
 export class CopyPacer {
   readonly #slices: Slices;
   readonly #limit: IoPacer;

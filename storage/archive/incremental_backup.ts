@@ -1,11 +1,9 @@
 /**
- * Incremental and differential backups, made of what the archive has: the newest write of each key since
- * another backup, deletes too, and the changes of the catalog. The cluster is not asked.
+ * Builds an incremental or differential backup from the archive alone, without reading the cluster.
  *
- * | kind | since |
- * | --- | --- |
- * | incremental | the newest backup that can be restored by backups alone |
- * | differential | the last full backup |
+ * It merges the segments since an earlier backup, and keeps the newest write or delete of each key, the catalog changes
+ * and the idempotency records. A differential backup begins at the last base backup. An incremental one begins at the end
+ * of the chain of backups that builds on it.
  *
  * @module
  */
@@ -25,29 +23,29 @@ import { findRoute, isBaseBackup, type Segment, segmentName, versionName } from 
 import { jobThreadShare, SegmentMerge } from "./segment_merge.ts";
 import { archivedTableOptions, readScratchFile } from "./log_segment.ts";
 
-/** A backup that is wanted. */
+/** The parameters of {@linkcode takeIncrementalBackup}. */
 export interface IncrementalBackupRequest extends FetchRouteOptions {
   readonly kind: "incremental" | "differential";
-  /** A name that no other job has: small letters and digits. */
+  /** A unique ID of lowercase letters and digits, for the backup's name. */
   readonly job: string;
   readonly store: ObjectStore;
-  /** The folder of the past, with a "/" at its end. */
+  /** The timeline's folder, with a trailing "/". */
   readonly folder: string;
   readonly clock: Clock;
-  /** All up to it is archived. */
+  /** The version up to which the log is archived. */
   readonly position: number;
 }
 
-/** A backup that was made, or the reason why a full one is to be made in its place, in words. */
+/** The new backup, or the reason why the caller must take a base backup instead. */
 export type IncrementalBackupOutcome =
   | { readonly segment: Segment; readonly sizeBytes: number; readonly fallbackReason?: undefined }
   | { readonly fallbackReason: string };
 
-/** Tables that are put at once. */
+/** The number of concurrent uploads. */
 const putCountMax = 4;
 
 /**
- * Makes a backup up to the newest piece at or below the position.
+ * Takes a backup that ends with the newest segment at or below the position.
  *
  * @returns Undefined if nothing is newer than the last backup.
  * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
@@ -76,24 +74,24 @@ export async function takeIncrementalBackup(
   if (totalBytes > sizeOf(full)) {
     return { fallbackReason: "the log since then is larger than the last full backup" };
   }
-  // What is fetched and what is made of it are on the disk at once, and the trees need room as well.
+  // The input and the output are on the disk together, and as much again must remain for the node.
   const freeBytes = scratch.disk.freeSpaceBytes(scratch.directory) ?? Infinity;
   if (3 * totalBytes > freeBytes) {
     return { fallbackReason: "there is not enough disk space to merge the log since then" };
   }
   const { cluster } = await fetchManifest(segmentName(full), store);
-  const followed = await fetchRoute({ store, folder, from, to }, request);
+  const route = await fetchRoute({ store, folder, from, to }, request);
   let written: readonly TableMeta[] = [];
   try {
-    const { reached, leftOut, metadata, changes } = followed;
+    const { reached, leftOut, metadata, changes } = route;
     if (reached < to) {
-      // Without damage, a piece was gone when its turn came.
+      // If nothing was corrupt, a segment was deleted after the listing.
       const gap = `the log has a gap after ${versionName(reached)}`;
       return {
         fallbackReason: leftOut.length === 0 ? gap : `the log is corrupt: ${leftOut.join("; ")}`,
       };
     }
-    written = await newestWrites(followed, request);
+    written = await newestWrites(route, request);
     const segment = { folder, from, to, job };
     const tables: ArchivedTable[] = [];
     await inParallel(written, putCountMax, async (meta) => {
@@ -106,11 +104,12 @@ export async function takeIncrementalBackup(
     const rules = metadata?.rules ?? [];
     const tookMs = Math.round(clock.monotonicMs() - startMs);
     const backup = { kind, from, to, cluster, rules, changes, tables, startedAtMs, tookMs };
+    // The manifest comes last, because it makes the backup visible.
     const name = `${segmentName(segment)}manifest.json`;
     await store.put(name, encodeManifest(name, backup));
     return { segment, sizeBytes: written.reduce((total, meta) => total + meta.sizeBytes, 0) };
   } finally {
-    await followed.remove();
+    await route.remove();
     removeTables(scratch, written);
   }
 }

@@ -1,19 +1,21 @@
 /**
- * The tables of a full backup on their way to the store, kept in the data folder by second names. So merges may
- * drop them from their trees meanwhile, and a node that starts again goes on where it was.
+ * Pins the table files of a base backup with hard links until they are uploaded. Compaction can replace the tables
+ * meanwhile, and a restarted node resumes the backup.
+ *
+ * The pin directory mirrors the backup's folder in the archive:
  *
  * ```
- * <directory>/<past>/backup/<to>-0-<job>/0-000017.sst            a table: its tree and number
- * <directory>/<past>/backup/<to>-0-<job>/0-000017.sst.3f2a91c4   empty: the store has it, with this CRC-32
- * <directory>/<past>/backup/<to>-0-<job>/manifest.json           the manifest to come; its checksums are 0
+ * 0-000017.sst            a hard link to table 17 of tree 0, until it is uploaded
+ * 0-000017.sst.3f2a91c4   an empty marker: the table is uploaded, and has this CRC-32
+ * manifest.json           the draft of the manifest, with checksums of 0 until all tables are uploaded
  * ```
  *
- * On a file system without second names the snapshots themselves are held, and a restart begins anew.
+ * On a file system without hard links, the trees' snapshots stay open instead, and a restart begins a new backup.
  *
  * Invariants:
  *
- *  1. The tables of a tree are those of one snapshot: of two, one may lack the tombstone of what the other has.
- *  2. A table stays on the disk until the store has it.
+ *  1. The tables of a tree come from one snapshot. A mix of two could have a value without its tombstone.
+ *  2. A table stays on the disk until it is uploaded.
  *
  * @module
  */
@@ -41,7 +43,7 @@ import { ArchiveError } from "./object_store.ts";
 import { parseSegmentName, type Segment, segmentName } from "./segment.ts";
 import { folderLayouts, ownFiles, removeFolder, removeGradually } from "../model/own_files.ts";
 
-/** The place of kept tables: a folder of their own on the disk of the trees. */
+/** The directory for the hard links. It must be on the same file system as the trees. */
 export interface PinDirectory {
   readonly disk: Disk;
   readonly clock: Clock;
@@ -57,84 +59,86 @@ export interface TableContent {
 const manifestName = "manifest.json";
 const stepSizeBytes = 262_144;
 
-/** The tables of one full backup. */
+/** The pinned tables of one base backup. */
 export class PinnedTables {
   readonly segment: Segment;
-  readonly #place: PinDirectory;
+  readonly #location: PinDirectory;
   #backup: Backup;
-  /** Paths of the tables that the store lacks, by name. */
+  /** The paths of the tables that are not uploaded yet, by name. */
   readonly #paths: Map<string, string>;
-  /** CRC-32 of those that it has, by name. */
+  /** The CRC-32 of each uploaded table, by name. */
   readonly #checksums: Map<string, number>;
-  /** Held where there are no second names. */
-  #held: readonly EngineSnapshot[] = [];
+  /** Empty unless the file system lacks hard links. */
+  #openSnapshots: readonly EngineSnapshot[] = [];
 
   private constructor(
-    place: PinDirectory,
+    location: PinDirectory,
     { segment, backup }: { readonly segment: Segment; readonly backup: Backup },
     checksums: Map<string, number>,
   ) {
-    this.#place = place;
+    this.#location = location;
     this.segment = segment;
     this.#backup = backup;
     this.#checksums = checksums;
-    const left = backup.tables.filter(({ name }) => !checksums.has(name));
-    this.#paths = new Map(left.map(({ name }) => [name, this.#folder + name]));
+    const remaining = backup.tables.filter(({ name }) => !checksums.has(name));
+    this.#paths = new Map(remaining.map(({ name }) => [name, this.#folder + name]));
   }
 
   /**
-   * Keeps the tables of snapshots, one a tree, and releases these. What was kept before is removed.
+   * Pins the tables of one snapshot per tree, and takes ownership of the snapshots. Removes any earlier pins.
    *
-   * @throws {StorageError} `disk_full`, `io`. @throws {ArchiveError} `store_unavailable`: the same, for the note.
+   * @throws {StorageError} `disk_full`, `io`. @throws {ArchiveError} `store_unavailable` if the draft cannot be saved.
    */
-  static async keep(
-    place: PinDirectory,
+  static async pin(
+    location: PinDirectory,
     { segment, ...facts }: Omit<Backup, "tables"> & { readonly segment: Segment },
     snapshots: readonly EngineSnapshot[],
   ): Promise<PinnedTables> {
     const backup: Backup = { ...facts, tables: tablesOf(snapshots) };
-    const kept = new PinnedTables(place, { segment, backup }, new Map());
+    const pinned = new PinnedTables(location, { segment, backup }, new Map());
     try {
-      await removeKept(place);
-      if (await kept.#link(snapshots)) {
-        await kept.#note();
+      await removePins(location);
+      if (await pinned.#link(snapshots)) {
+        await pinned.#saveDraft();
       } else {
-        kept.#held = snapshots;
+        pinned.#openSnapshots = snapshots;
       }
     } finally {
-      if (kept.#held.length === 0) { for (const snapshot of snapshots) snapshot.release(); }
+      if (pinned.#openSnapshots.length === 0) {
+        for (const snapshot of snapshots) snapshot.release();
+      }
     }
-    return kept;
+    return pinned;
   }
 
-  /** Returns what was kept before a restart; undefined if it is not whole, and then removes it. */
-  static async find(place: PinDirectory): Promise<PinnedTables | undefined> {
-    const store = new FolderStore(place.disk, place.directory);
-    const names = attempt(() => ownFiles({ ...place, layout: folderLayouts.keptTables })).map((
+  /** Returns the backup that a restart has interrupted. If its files are incomplete, removes them and returns undefined. */
+  static async find(location: PinDirectory): Promise<PinnedTables | undefined> {
+    const store = new FolderStore(location.disk, location.directory);
+    const names = attempt(() => ownFiles({ ...location, layout: folderLayouts.keptTables })).map((
       path,
-    ) => path.slice(place.directory.length + 1));
-    // It may have been broken off before its note.
-    const metadata = names.find((name) => name.endsWith(`/${manifestName}`));
-    const segment = parseSegmentName(metadata ?? "")?.segment;
-    const backup = metadata === undefined
+    ) => path.slice(location.directory.length + 1));
+    // A crash may have come before the draft was written.
+    const draftName = names.find((name) => name.endsWith(`/${manifestName}`));
+    const segment = parseSegmentName(draftName ?? "")?.segment;
+    const backup = draftName === undefined
       ? undefined
-      : decodeNote(place.disk, metadata, await store.get(metadata));
+      : decodeDraft(location.disk, draftName, await store.get(draftName));
     const parts = names.map((name) => parseSegmentName(name)?.part ?? "");
     const checksums = new Map(
       parts.map((part) => /^(.+\.sst)\.([0-9a-f]{8})$/.exec(part))
         .filter((match) => match !== null)
         .map(([, name, checksum]) => [name, parseInt(checksum, 16)]),
     );
-    const there = new Set([...parts, ...checksums.keys()]);
-    if (segment !== undefined && backup?.tables.every(({ name }) => there.has(name))) {
-      const kept = new PinnedTables(place, { segment, backup }, checksums);
-      if (kept.left.every((table) => kept.#hasFullSize(table))) return kept;
+    const present = new Set([...parts, ...checksums.keys()]);
+    if (segment !== undefined && backup?.tables.every(({ name }) => present.has(name))) {
+      const pinned = new PinnedTables(location, { segment, backup }, checksums);
+      if (pinned.remaining.every((table) => pinned.#hasFullSize(table))) return pinned;
     }
-    await removeKept(place);
+    await removePins(location);
     return undefined;
   }
 
-  /** The facts as in the manifest. */
+  /** The content of the manifest. */
   get backup(): Backup {
     return this.#backup;
   }
@@ -144,24 +148,24 @@ export class PinnedTables {
     return this.#backup.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
-  /** The tables that the store lacks. */
-  get left(): readonly ArchivedTable[] {
+  /** The tables that are not uploaded yet. */
+  get remaining(): readonly ArchivedTable[] {
     return this.#backup.tables.filter(({ name }) => this.#paths.has(name));
   }
 
-  /** Returns the bytes that would be free without this: of tables that their trees have dropped. */
+  /** Returns the size of the pinned tables that their trees no longer use. */
   obsoleteBytes(trees: readonly Pick<Engine, "snapshot">[]): number {
     const live = trees.map((tree) => {
       const snapshot = tree.snapshot();
       snapshot.release();
       return new Set(snapshot.tables.map(({ meta }) => meta.number));
     });
-    return this.left.filter(({ tree, meta }) => live.at(tree)?.has(meta.number) !== true)
+    return this.remaining.filter(({ tree, meta }) => live.at(tree)?.has(meta.number) !== true)
       .reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
   /**
-   * Reads a table that the store lacks, and checks all of it.
+   * Reads a table for its upload, and verifies the checksums of its blocks.
    *
    * @throws {StorageError} `corruption`, `io`. @throws The reason of the signal.
    */
@@ -171,7 +175,7 @@ export class PinnedTables {
   ): Promise<TableContent> {
     const path = this.#paths.get(name) ?? "";
     const cache = new BlockCache(0);
-    using reader = await SstableReader.openAsync({ disk: this.#place.disk, path, meta, cache });
+    using reader = await SstableReader.openAsync({ disk: this.#location.disk, path, meta, cache });
     const bytes = new Uint8Array(meta.sizeBytes);
     let checksum = 0;
     for (let start = 0; start < bytes.length; start += stepSizeBytes) {
@@ -187,13 +191,13 @@ export class PinnedTables {
     return { bytes, crc32: checksum };
   }
 
-  /** Notes that the store has a table, and lets its file go. @throws {StorageError} `disk_full`, `io`. */
-  async stored({ name }: ArchivedTable, checksum: number): Promise<void> {
-    const { disk } = this.#place;
-    if (this.#held.length === 0) {
+  /** Records the upload of a table durably, and then unpins it. @throws {StorageError} `disk_full`, `io`. */
+  async markUploaded({ name }: ArchivedTable, checksum: number): Promise<void> {
+    const { disk } = this.#location;
+    if (this.#openSnapshots.length === 0) {
       const path = this.#folder + name;
-      const metadata = `${path}.${checksum.toString(16).padStart(8, "0")}`;
-      attempt(() => disk.open(metadata, "create").close());
+      const marker = `${path}.${checksum.toString(16).padStart(8, "0")}`;
+      attempt(() => disk.open(marker, "create").close());
       await syncNames(disk, this.#folder.slice(0, -1));
       await removeGradually(disk, path);
     }
@@ -202,8 +206,8 @@ export class PinnedTables {
   }
 
   /**
-   * Returns the bytes of the manifest, once the store has all tables: also after a restart the same, because no
-   * name gets two contents.
+   * Completes the manifest once all tables are uploaded. It is saved first, so that a retry after a restart
+   * uploads the same bytes.
    */
   async manifest(nowMs: number): Promise<Uint8Array> {
     invariant(this.#paths.size === 0, "A manifest comes after its tables");
@@ -214,27 +218,27 @@ export class PinnedTables {
         tables: tables.map((table) => ({ ...table, crc32: this.#checksums.get(table.name) ?? 0 })),
         tookMs: Math.max(1, Math.round(nowMs - startedAtMs)),
       };
-      if (this.#held.length === 0) await this.#note();
+      if (this.#openSnapshots.length === 0) await this.#saveDraft();
     }
     return encodeManifest(segmentName(this.segment) + manifestName, this.#backup);
   }
 
-  /** Ends the work on it. What has second names stays for the next start. */
+  /** Releases the snapshots. Hard links stay for the next start. */
   close(): void {
-    for (const snapshot of this.#held) snapshot.release();
+    for (const snapshot of this.#openSnapshots) snapshot.release();
   }
 
-  /** Lets all go. */
+  /** Unpins all tables. */
   async remove(): Promise<void> {
     this.close();
     this.#paths.clear();
-    await removeKept(this.#place);
+    await removePins(this.#location);
   }
 
   /** A crash during a gradual removal may bring a table back truncated. */
   #hasFullSize({ name, meta }: ArchivedTable): boolean {
     return attempt(() => {
-      const file = this.#place.disk.open(this.#folder + name, "read");
+      const file = this.#location.disk.open(this.#folder + name, "read");
       try {
         return file.sizeBytes() === meta.sizeBytes;
       } finally {
@@ -243,45 +247,45 @@ export class PinnedTables {
     });
   }
 
-  /** Writes what a restart must know. */
-  async #note(): Promise<void> {
-    const { disk, directory } = this.#place;
+  /** Saves the draft of the manifest. */
+  async #saveDraft(): Promise<void> {
+    const { disk, directory } = this.#location;
     const store = new FolderStore(disk, directory);
     const name = segmentName(this.segment) + manifestName;
     const bytes = encodeManifest(name, this.#backup);
-    // It has the first and the last key of each table.
+    // A manifest contains user keys, so it is encrypted like the tables.
     await store.put(name, disk.keys === undefined ? bytes : encryptWhole(disk.keys, name, bytes));
   }
 
-  /** With a "/" at its end. */
+  /** The directory of the hard links, with a trailing "/". */
   get #folder(): string {
-    return `${this.#place.directory}/${segmentName(this.segment)}`;
+    return `${this.#location.directory}/${segmentName(this.segment)}`;
   }
 
-  /** Gives the tables their second names. Returns false if there are none on this file system. */
+  /** Creates the hard links. If the file system has none, points to the original files and returns false. */
   async #link(snapshots: readonly EngineSnapshot[]): Promise<boolean> {
-    const { disk, clock } = this.#place;
+    const { disk, clock } = this.#location;
     attempt(() => disk.createDirectory(this.#folder.slice(0, -1)));
     const sources = snapshots.flatMap((snapshot) =>
       snapshot.tables.map((_, part) => snapshot.pathOf(part))
     );
     const names = [...this.#paths.keys()];
     try {
-      for (const [place, source] of sources.entries()) {
-        disk.link(source, this.#folder + names[place]);
+      for (const [index, source] of sources.entries()) {
+        disk.link(source, this.#folder + names[index]);
         await clock.yield();
       }
       return true;
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       if (error.code === "disk_full") throw new StorageError("disk_full", error.message);
-      for (const [place, source] of sources.entries()) this.#paths.set(names[place], source);
+      for (const [index, source] of sources.entries()) this.#paths.set(names[index], source);
       return false;
     }
   }
 }
 
-/** Returns the tables of some trees as a backup names them, without their checksums. */
+/** Returns the manifest entries for the tables of some trees, still without checksums. */
 export function tablesOf(trees: readonly Pick<EngineSnapshot, "tables">[]): ArchivedTable[] {
   return trees.flatMap(({ tables }, tree) =>
     tables.map(({ level, meta }): ArchivedTable => {
@@ -290,8 +294,8 @@ export function tablesOf(trees: readonly Pick<EngineSnapshot, "tables">[]): Arch
   );
 }
 
-/** Reads what a restart must know; undefined if it is not there, damaged, or from before a change of keys. */
-function decodeNote({ keys }: Disk, name: string, bytes?: Uint8Array): Backup | undefined {
+/** Returns undefined if the draft is missing, corrupt, or from before a key rotation. */
+function decodeDraft({ keys }: Disk, name: string, bytes?: Uint8Array): Backup | undefined {
   try {
     if (bytes === undefined || keys === undefined) return bytes && decodeManifest(name, bytes);
     const { keyId, content } = decryptWhole(keys, bytes, { name, path: name });
@@ -303,6 +307,6 @@ function decodeNote({ keys }: Disk, name: string, bytes?: Uint8Array): Backup | 
   }
 }
 
-function removeKept(place: PinDirectory): Promise<void> {
-  return removeFolder({ ...place, layout: folderLayouts.keptTables });
+function removePins(location: PinDirectory): Promise<void> {
+  return removeFolder({ ...location, layout: folderLayouts.keptTables });
 }

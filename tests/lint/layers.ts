@@ -60,6 +60,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/backup"],
 
   ["server/backup"],
+  ["server/backup/policy"],
   ["server/backup/restore"],
   ["server/backup/archiving"],
   ["server/backup/readiness.ts"],

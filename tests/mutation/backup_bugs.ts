@@ -227,17 +227,15 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a full backup goes on after a restart though a table is lost",
     file: "storage/archive/pinned_tables.ts",
-    find: "backup?.tables.every(({ name }) => there.has(name))",
+    find: "backup?.tables.every(({ name }) => present.has(name))",
     replace: "backup !== undefined",
     tests: ["tests/storage/archive/pinned_tables_test.ts"],
   },
   {
     name: "a full backup that was broken off before its note lets no other one begin",
     file: "storage/archive/pinned_tables.ts",
-    find: `metadata === undefined
-      ? undefined
-      : decodeNote(place.disk, metadata, await store.get(metadata))`,
-    replace: 'decodeNote(place.disk, metadata ?? "", await store.get(metadata ?? ""))',
+    find: "draftName === undefined",
+    replace: "false",
     tests: ["tests/storage/archive/pinned_tables_test.ts"],
   },
   {
@@ -383,6 +381,20 @@ export const backupBugs: readonly PlantedBug[] = [
     find: "this.#mayHaveSegments = !config.isNew;",
     replace: "this.#mayHaveSegments = false;",
     tests: ["tests/server/backup/archiving/archiver_test.ts"],
+  },
+  {
+    name: "a successor applies the default window",
+    file: "server/backup/archiving/archive_policy.ts",
+    find: "isUpgraded ? initialPolicy",
+    replace: "true ? initialPolicy",
+    tests: ["tests/server/backup/policy/inheritance_test.ts"],
+  },
+  {
+    name: "backups expire while the window is unknown",
+    file: "server/backup/archiving/archive_jobs.ts",
+    find: "isDryRun: schedule.keepMs === null",
+    replace: "isDryRun: false",
+    tests: ["tests/server/backup/archiving/archive_jobs_test.ts"],
   },
   {
     name: "a drill only counts keys",

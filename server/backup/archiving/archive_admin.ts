@@ -6,7 +6,7 @@
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
 import type { AdminOutcome, ArchiveState } from "../../../sharding/backup/mod.ts";
-import type { PolicyView } from "../policy/archive_policy.ts";
+import type { PolicyView } from "./archive_policy.ts";
 import type { PolicyChange } from "../policy/backup_policy.ts";
 import type { ArchiveTarget } from "./archive_context.ts";
 import type { JobKind } from "./schedule.ts";

@@ -19,7 +19,7 @@ import {
 } from "../../../storage/mod.ts";
 import { archivedDeclarations, pause } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
-import type { ArchivePolicy } from "../policy/archive_policy.ts";
+import type { ArchivePolicy } from "./archive_policy.ts";
 import { defaultPolicy } from "../policy/backup_policy.ts";
 import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 import type { JobStatistics } from "./archive_admin.ts";

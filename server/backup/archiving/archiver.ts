@@ -25,7 +25,7 @@ import {
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore } from "../abortable_store.ts";
-import { ArchivePolicy } from "../policy/archive_policy.ts";
+import { ArchivePolicy } from "./archive_policy.ts";
 import { ArchiveClaim, changeArchive, proposalMsMax } from "./archive_claim.ts";
 import type { ArchiveContext, ArchivingNode, TimelineContext } from "./archive_context.ts";
 import { ArchiveJobs } from "./archive_jobs.ts";

@@ -22,10 +22,10 @@ import {
   sourceTimeline,
 } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
-import type { PolicyView } from "../policy/archive_policy.ts";
+import type { PolicyView } from "./archive_policy.ts";
 import { backlogBytesDefault, type PolicyChange } from "../policy/backup_policy.ts";
 import { storedHandover } from "../policy/inheritance.ts";
-import { promotionWarnings } from "../policy/promotion_warnings.ts";
+import { promotionWarnings } from "./promotion_warnings.ts";
 import type {
   ArchiveAdmin,
   ArchiveJobKind,

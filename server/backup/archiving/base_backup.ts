@@ -146,7 +146,7 @@ async function pinTablesAt(context: ArchiveContext, to: number): Promise<Tables 
   const snapshots = await takeSnapshots({ replica, shards }, to);
   if (snapshots === undefined) return undefined;
   const backup = { ...describe(idsOf(shards)), changes: changesOfTrees(snapshots, to) };
-  const tables = await PinnedTables.keep(pinDirectoryOf(context), backup, snapshots);
+  const tables = await PinnedTables.pin(pinDirectoryOf(context), backup, snapshots);
   await syncParentDirectories(context);
   return tables;
 }
@@ -211,17 +211,18 @@ class BackupUpload {
     const tables = this.#tables;
     const { onProgress } = this.#options;
     const totalBytes = tables.sizeBytes;
-    let doneBytes = totalBytes - tables.left.reduce((sum, { meta }) => sum + meta.sizeBytes, 0);
+    let doneBytes = totalBytes -
+      tables.remaining.reduce((sum, { meta }) => sum + meta.sizeBytes, 0);
     onProgress({ doneBytes, totalBytes });
     const upload = async (table: ArchivedTable, { bytes, crc32 }: TableContent): Promise<void> => {
       await this.#put(table.name, bytes);
-      await tables.stored(table, crc32);
+      await tables.markUploaded(table, crc32);
       doneBytes += bytes.length;
       onProgress({ doneBytes, totalBytes });
     };
     let uploading = Promise.resolve();
     try {
-      for (const table of tables.left) {
+      for (const table of tables.remaining) {
         this.#context.signal.throwIfAborted();
         const content = await this.#read(table);
         await uploading;

@@ -6,16 +6,22 @@
  *
  * @module
  */
+import type { Clock } from "../../../storage/env/mod.ts";
 import type { Span } from "../../../storage/mod.ts";
+import type { EventText } from "../../../sharding/backup/mod.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
-import type { TimelineContext } from "./archive_context.ts";
+
+interface Reporter {
+  readonly clock: Clock;
+  reportEvent(event: EventText): void;
+}
 
 /** The time for which a listing may omit a new object. */
 export const staleListingMsMax = 60_000;
 
 /** The coverage of one timeline, as its archiver knows it. */
 export class Coverage {
-  readonly #context: Pick<TimelineContext, "clock" | "reportEvent">;
+  readonly #context: Reporter;
   #unbrokenFrom: number;
   #isKnown = false;
   #isProtected = false;
@@ -24,7 +30,7 @@ export class Coverage {
   #shortfall: { readonly version: number; readonly sinceMs: number } | undefined;
 
   /** @param position The version from which this archiver uploads. */
-  constructor(context: Pick<TimelineContext, "clock" | "reportEvent">, position: number) {
+  constructor(context: Reporter, position: number) {
     this.#context = context;
     this.#unbrokenFrom = position;
   }

@@ -42,7 +42,7 @@ import {
 import { wrapStore } from "../abortable_store.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
 import { OffsetLog } from "../archived_offsets.ts";
-import type { ArchivePolicy } from "../policy/archive_policy.ts";
+import type { ArchivePolicy } from "./archive_policy.ts";
 import type { ArchiveGap, ArchivePhase, ShippingStatistics } from "./archive_admin.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";
 import {

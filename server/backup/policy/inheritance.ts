@@ -14,7 +14,6 @@ import {
   listConfigurations,
   listTimelineRecords,
   type ObjectStore,
-  type TimelineRecord,
 } from "../../../storage/mod.ts";
 import {
   type ArchiveState,
@@ -94,8 +93,7 @@ export async function readInheritedPolicy(
 async function listPredecessors(store: ObjectStore, state: MetaState): Promise<string[]> {
   const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
   const names = new Set([sourceTimeline(state), ...handedOver]);
-  const records: readonly (Partial<TimelineRecord> & Pick<TimelineRecord, "name">)[] =
-    await listTimelineRecords(store, { isLenient: true });
+  const records = await listTimelineRecords(store, { isLenient: true });
   return records
     .filter(({ name, clusterId }) => names.has(name) || clusterId === state.clusterId)
     .map(({ name }) => name);

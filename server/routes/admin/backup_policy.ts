@@ -36,7 +36,7 @@ const path = "/v1/admin/backup-policy";
 
 const schedule = textField(
   'never, or a cron expression that occurs, such as "0 3 * * 0"',
-  (given) => given.length <= 256 && isUsableSchedule(given, 0) ? given : undefined,
+  (given) => given.length <= 256 && isUsableSchedule(given, Date.now()) ? given : undefined,
 );
 
 const changeQuery = {

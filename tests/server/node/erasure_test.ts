@@ -15,7 +15,7 @@ function filesWithSecret(disk: Disk, directory = dataDirectory): string[] {
     if (isDirectory) return filesWithSecret(disk, path);
     const file = disk.open(path, "read");
     const bytes = new Uint8Array(file.sizeBytes());
-    file.read(bytes, 0);
+    file.readSync(bytes, 0);
     file.close();
     return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
   });
@@ -26,7 +26,7 @@ Deno.test("the commands of the runbook erase a value from a node's files", async
     await run(["put", "user/1", secret]);
     ok(filesWithSecret(new DenoDisk(), folder).length > 0);
     for (const command of ["del user/1", "retention set user/1 0s", "vacuum"]) {
-      equal((await run(command.split(" "))).code, 0);
+      equal((await run(command.split(" "))).exitCode, 0);
     }
     deepEqual(filesWithSecret(new DenoDisk(), folder), []);
   });
@@ -68,12 +68,20 @@ Deno.test("an indexed value is erased from followers, a witness and the manifest
 
 scenario(
   "a value is erased from a standby",
-  { west: { options: { retentionMs: 1_000 } } },
+  {},
   async ({ sites, east, west }) => {
     const [member] = west.members.values();
     await write(east, putJson("user/1", secret));
     await sites.until(() => filesWithSecret(member.disk).length > 0);
     await write(east, { kind: "delete", key: "user/1" });
+    equal(
+      await write(east, {
+        kind: "retention",
+        prefix: "user/1",
+        rule: { kind: "duration", retentionMicros: 0 },
+      }),
+      "committed",
+    );
     await sites.clock.sleep(80_000);
     await member.node.vacuum();
     equal(await member.node.purgeLog(member.soon), undefined);

@@ -49,7 +49,7 @@ async function churn(engine: Engine) {
 /** Reads all tables that the store lacks. */
 async function contentOf(kept: PinnedTables): Promise<string[]> {
   const found: string[] = [];
-  for (const table of kept.left) {
+  for (const table of kept.remaining) {
     const { bytes, crc32: checksum } = await kept.read(table, { pacer: new CopyPacer(clock) });
     equal(checksum, crc32(bytes));
     found.push(`${table.name} ${bytes.toHex()}`);
@@ -59,7 +59,7 @@ async function contentOf(kept: PinnedTables): Promise<string[]> {
 
 Deno.test("PinnedTables keeps the tables of a snapshot through merges and a restart", async () => {
   const { disk, engine, place } = await opened();
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const before = await contentOf(kept);
   ok(before.length > 1);
   equal(kept.obsoleteBytes([engine]), 0);
@@ -74,15 +74,15 @@ Deno.test("PinnedTables keeps the tables of a snapshot through merges and a rest
   equal(disk.openFileCount, 0);
 });
 
-Deno.test("PinnedTables.stored() lets a table go, and a restart knows its checksum", async () => {
+Deno.test("PinnedTables.markUploaded() lets a table go, and a restart knows its checksum", async () => {
   const { engine, place } = await opened();
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
-  const [first, ...others] = kept.left;
-  await kept.stored(first, 0x12ab);
-  deepEqual(kept.left, others);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
+  const [first, ...others] = kept.remaining;
+  await kept.markUploaded(first, 0x12ab);
+  deepEqual(kept.remaining, others);
   const found = await PinnedTables.find(place);
-  deepEqual(found?.left, others);
-  for (const table of others) await found?.stored(table, 0x34cd);
+  deepEqual(found?.remaining, others);
+  for (const table of others) await found?.markUploaded(table, 0x34cd);
   const manifest = await found?.manifest(8);
   deepEqual(manifest && decodeManifest(`${segmentName(kept.segment)}manifest.json`, manifest), {
     ...kept.backup,
@@ -96,7 +96,7 @@ Deno.test("PinnedTables.stored() lets a table go, and a restart knows its checks
 
 Deno.test("PinnedTables.find() begins anew where a table is neither here nor in the store", async () => {
   const { disk, engine, place } = await opened();
-  const { left: [, second] } = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const { remaining: [, second] } = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   disk.remove(
     `${place.directory}/shop-3f2a91c4/backup/20231114T221320.000000-0-7c1d/${second.name}`,
   );
@@ -107,7 +107,7 @@ Deno.test("PinnedTables.find() begins anew where a table is neither here nor in 
 
 Deno.test("PinnedTables.find() begins anew where the note is damaged", async () => {
   const { disk, engine, place } = await opened();
-  await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const folder = `${place.directory}/shop-3f2a91c4/backup/20231114T221320.000000-0-7c1d`;
   const file = disk.open(`${folder}/manifest.json`, "modify");
   file.writeSync(Uint8Array.of(0), 40);
@@ -117,9 +117,9 @@ Deno.test("PinnedTables.find() begins anew where the note is damaged", async () 
   await engine.close();
 });
 
-Deno.test("PinnedTables.keep() leaves nothing where it was broken off before its note", async () => {
+Deno.test("PinnedTables.pin() leaves nothing where it was broken off before its note", async () => {
   const { disk, engine, place } = await opened();
-  await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const folder = `${place.directory}/shop-3f2a91c4/backup/20231114T221320.000000-0-7c1d`;
   disk.remove(`${folder}/manifest.json`);
   equal(await PinnedTables.find(place), undefined);
@@ -134,13 +134,13 @@ Deno.test("PinnedTables holds the snapshots where files have one name only", asy
     }
   }
   const { disk, engine, place } = await opened(new PlainDisk());
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const before = await contentOf(kept);
   await churn(engine);
   deepEqual(await contentOf(kept), before);
-  const [first] = kept.left;
-  await kept.stored(first, 1);
-  equal(kept.left.length, before.length - 1);
+  const [first] = kept.remaining;
+  await kept.markUploaded(first, 1);
+  equal(kept.remaining.length, before.length - 1);
   await kept.remove();
   await engine.close();
   equal(disk.openFileCount, 0);
@@ -148,7 +148,7 @@ Deno.test("PinnedTables holds the snapshots where files have one name only", asy
 
 Deno.test("PinnedTables.read() refuses a damaged table", async () => {
   const { disk, engine, place } = await opened();
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const [{ path }] = [...disk.list("node/tree")].filter(({ name }) => name.endsWith(".sst"))
     .map(({ name }) => ({ path: `node/tree/${name}` }));
   const file = disk.open(path, "modify");
@@ -162,7 +162,7 @@ Deno.test("PinnedTables encrypts its note, and begins anew after a change of key
   const { disk, engine, place } = await opened(
     Object.assign(new MemoryDisk(), { keys: ringOf("old") }),
   );
-  await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  await PinnedTables.pin(place, facts, [engine.snapshot()]);
   const { "manifest.json": metadata } = filesIn(
     disk,
     `${place.directory}/${segmentName(segment)}`.slice(0, -1),
@@ -177,26 +177,26 @@ Deno.test("PinnedTables encrypts its note, and begins anew after a change of key
 
 Deno.test("PinnedTables.find() begins anew where a table is truncated, unless the store has it", async () => {
   const { disk, engine, place } = await opened();
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   await engine.close();
-  const [first, second] = kept.left;
+  const [first, second] = kept.remaining;
   const pathOf = (name: string): string => `${place.directory}/${segmentName(segment)}${name}`;
-  await kept.stored(first, 1);
+  await kept.markUploaded(first, 1);
   disk.open(pathOf(first.name), "create").close();
-  deepEqual((await PinnedTables.find(place))?.left, kept.left);
+  deepEqual((await PinnedTables.find(place))?.remaining, kept.remaining);
   disk.open(pathOf(second.name), "create").close();
   equal(await PinnedTables.find(place), undefined);
   deepEqual([disk.exists(place.directory), disk.openFileCount], [false, 0]);
 });
 
-Deno.test("PinnedTables.stored() removes the table off the thread", async () => {
+Deno.test("PinnedTables.markUploaded() removes the table off the thread", async () => {
   const { disk, engine, place } = await opened();
-  const kept = await PinnedTables.keep(place, facts, [engine.snapshot()]);
+  const kept = await PinnedTables.pin(place, facts, [engine.snapshot()]);
   await engine.close();
   const removed: string[] = [];
   const removeAsync = (path: string): Promise<void> => Promise.resolve(void removed.push(path));
   Object.assign(disk, { removeAsync });
-  const [first] = kept.left;
-  await kept.stored(first, 1);
+  const [first] = kept.remaining;
+  await kept.markUploaded(first, 1);
   deepEqual(removed, [`${place.directory}/${segmentName(segment)}${first.name}`]);
 });

@@ -348,3 +348,27 @@ Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", as
   equal((await jobs.run("drill") as DrillReport).reason, undefined);
   deepEqual(fatal, []);
 });
+
+Deno.test("ArchiveJobs expires nothing while the window is unknown or unconfirmed", async () => {
+  await using driven = await DrivenArchive.open();
+  const policy = policyOf({ ...byHand, keepMs: null });
+  const jobs = new ArchiveJobs(driven.work, policy);
+  for (const days of [1, 40, 1.5, 0]) {
+    driven.write("a");
+    await jobs.run("full");
+    await jobs.run("verify");
+    driven.clock.pass(days * 24 * hourMs);
+  }
+  const expire = async () => {
+    await jobs.run("expire");
+    const { failure } = new Map(jobs.statistics.jobStates).get("policy") ?? {};
+    return [(await backupsIn(driven)).length, failure !== undefined];
+  };
+  deepEqual(await expire(), [4, true]);
+  const confirm = () => Promise.reject(new ShardError("not_archiver", "Replaced"));
+  await rejects(new ArchiveJobs(driven.work, { schedule: byHand, confirm }).run("expire"));
+  policy.schedule = { ...byHand, keepMs: 365 * 24 * hourMs };
+  deepEqual(await expire(), [4, false]);
+  policy.schedule = byHand;
+  deepEqual(await expire(), [2, false]);
+});

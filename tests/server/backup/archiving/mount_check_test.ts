@@ -90,3 +90,13 @@ Deno.test("withMountCheck() waits with the reason if a node with keys has an arc
   await rejects(store.put("a/log/b.sst", Uint8Array.of(7)), refusal);
   equal((await plain.list("")).length, 1);
 });
+
+Deno.test("withMountCheck() notices a directory that is emptied although no call fails", async () => {
+  const directory = new TestStore();
+  await directory.put("a/object", Uint8Array.of(7));
+  const store = withMountCheck(directory, { target: "file:///archive", knownPast: () => "a" });
+  await store.list("");
+  await directory.delete("a/object");
+  await rejects(store.put("past/a.json", Uint8Array.of(7)), /is its disk mounted/);
+  deepEqual(await directory.list(""), []);
+});

@@ -58,7 +58,7 @@ Deno.test("a vacuum and a report are two jobs with progress", async () => {
   const reported = await (await h.send("GET", `/v1/admin/jobs/${idOf(2)}`)).json();
   deepEqual([reported.state, reported.result.bloat], ["done", 1.5]);
   work.resolve({ droppedCount: 3 });
-  await work.promise;
+  await new Promise((resolve) => setTimeout(resolve));
   const done = await (await h.send("GET", `/v1/admin/jobs/${idOf(1)}`)).json();
   deepEqual([done.state, done.result, done.progress], [
     "done",

@@ -14,9 +14,9 @@ import type {
   StoredPolicy,
 } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
-import type { ArchiveClaim } from "../archiving/archive_claim.ts";
-import type { ArchiveTarget, ArchivingNode } from "../archiving/archive_context.ts";
-import type { BackupSchedule, NextTime } from "../archiving/schedule.ts";
+import type { ArchiveClaim } from "./archive_claim.ts";
+import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
+import type { BackupSchedule, NextTime } from "./schedule.ts";
 import {
   type PolicyChange,
   policyFieldNames,
@@ -26,13 +26,13 @@ import {
   resolvePolicy,
   sourceOf,
   withChange,
-} from "./backup_policy.ts";
+} from "../policy/backup_policy.ts";
 import {
   initialPolicy,
   missingArchives,
   readInheritedPolicy,
   storedHandover,
-} from "./inheritance.ts";
+} from "../policy/inheritance.ts";
 
 /** A policy as operators see it. */
 export interface PolicyView {

@@ -7,9 +7,9 @@
  */
 import type { BackupPolicy } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
-import type { ArchiveTarget, ArchivingNode } from "../archiving/archive_context.ts";
-import { policyValueText, resolvePolicy } from "./backup_policy.ts";
-import { missingArchives, readInheritedPolicy, storedHandover } from "./inheritance.ts";
+import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
+import { policyValueText, resolvePolicy } from "../policy/backup_policy.ts";
+import { missingArchives, readInheritedPolicy, storedHandover } from "../policy/inheritance.ts";
 
 /** Returns the warnings for a node that would archive to `archives`. @throws {ArchiveError} */
 export async function promotionWarnings(
