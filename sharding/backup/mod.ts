@@ -66,12 +66,10 @@ export {
   type FollowRequest,
   type NewTimeline,
   type Promotion,
-  type PromotionDecision,
   type PromotionRefusal,
   type PromotionRequest,
   type ReplayTarget,
   replayTermsOf,
-  type StandbyChange,
   type StandbyState,
 } from "../cluster/state/standby_state.ts";
 export {

@@ -17,15 +17,16 @@ import {
   type SegmentListing,
   versionMax,
 } from "../../../storage/mod.ts";
+import { lastSwitchoverId } from "../../../sharding/backup/mod.ts";
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { isOperationalError } from "../scratch_job.ts";
-import { ArchiveMove } from "./archive_move.ts";
+import { followMovedArchive } from "./archive_move.ts";
 import { ConfigurationImport } from "./configuration_import.ts";
 import type { ReplayContext } from "./replay_context.ts";
 import { StallDetector } from "./replay_stalls.ts";
 import { stepStart } from "./replay_steps.ts";
 import type { ShardImports } from "./shard_imports.ts";
-import { TimelineBranches } from "./timeline_branches.ts";
+import { type NamedArchive, TimelineBranches } from "./timeline_branches.ts";
 import { listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
 
 /** The sleep of the loop at each pace. While idle, most rounds only check for a promotion, which needs no listing. */
@@ -44,7 +45,8 @@ export class ArchivePoller {
   readonly #imports: Pick<ShardImports, "position">;
   readonly #store: ObjectStore;
   readonly #configuration: ConfigurationImport;
-  readonly #move: ArchiveMove;
+  /** The archive of this node's `--follow`, if that differs from the stored URL. */
+  readonly #alternative: NamedArchive | undefined;
   readonly #stalls: StallDetector;
   readonly #stopping = new AbortController();
   #running: Promise<void> | undefined;
@@ -53,6 +55,7 @@ export class ArchivePoller {
   #lastSurvey = { atMs: -Infinity, end: 0 };
   #isConfigurationDue = false;
   #seenPromotionCount = 0;
+  #hasWarnedOfFlag = false;
 
   constructor(attempt: ReplayContext, imports: Pick<ShardImports, "position">) {
     // `stop` interrupts calls to the archive, but waits for a commit.
@@ -61,16 +64,15 @@ export class ArchivePoller {
     const archive = abortableStore(attempt.archive, signal);
     const context = { ...attempt, archive, store: abortableStore(attempt.store, signal) };
     const url = node.config.follow?.url ?? source.from;
-    const alternative = url === source.from
+    this.#alternative = url === source.from
       ? undefined
       : { url, store: withCallTimeout(node.storeOf(url, signal), clock) };
     this.#context = context;
     this.#imports = imports;
     this.#store = withCallTimeout(context.store, clock);
     this.#configuration = new ConfigurationImport(context);
-    this.#move = new ArchiveMove(context, alternative);
     this.#stalls = new StallDetector(this.#store, clock);
-    this.branches = new TimelineBranches(context, alternative);
+    this.branches = new TimelineBranches(context, this.#alternative);
   }
 
   start(): void {
@@ -126,7 +128,7 @@ export class ArchivePoller {
       this.listing = listing;
     } catch (error) {
       this.listing = undefined;
-      await this.#move.follow(Math.max(position, this.#lastSurvey.end));
+      await this.#tryMove(Math.max(position, this.#lastSurvey.end));
       throw error;
     }
     const { segments } = this.listing;
@@ -165,10 +167,21 @@ export class ArchivePoller {
     const mayHaveNews = pace.current !== "idle" || end > this.#lastSurvey.end ||
       segments.length === 0 || this.listing === undefined;
     if (atMs - this.#lastSurvey.atMs < (mayHaveNews ? surveyMsMin : surveyMsMax)) return;
-    await this.#move.follow(end);
+    await this.#tryMove(end);
     await this.branches.refresh(end);
     this.#lastSurvey = { atMs, end };
     this.#isConfigurationDue = true;
+  }
+
+  async #tryMove(end: number): Promise<void> {
+    const { node: { config: { logger, machine } }, source, pace } = this.#context;
+    if (this.#alternative === undefined) return;
+    const reason = await followMovedArchive(this.#context, this.#alternative, end);
+    if (reason === undefined) return pace.follower.wake();
+    // The original flags are expected to stay through any number of switchovers.
+    if (this.#hasWarnedOfFlag || lastSwitchoverId(machine.state) > 0) return;
+    this.#hasWarnedOfFlag = true;
+    logger.log("warn", "setting_ignored", { setting: "follow", stored: source.from, reason });
   }
 
   async #importConfiguration(): Promise<undefined> {

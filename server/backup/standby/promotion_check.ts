@@ -48,8 +48,8 @@ export interface CheckRequest {
 export interface Assessment {
   /** The version at which the promotion would take place. */
   readonly reaches: number;
-  /** The version that the replay reaches before the promotion selects a pending log. */
-  readonly reachesInTimeline: number;
+  /** The pending log that the standby has yet to select to get there. */
+  readonly pendingLog: PendingLog | undefined;
   /** The newest version in the archive; undefined if that cannot be read. */
   readonly archiveEnd: number | undefined;
   /** Omissions that only a forced promotion accepts. */
@@ -124,8 +124,7 @@ class PromotionCheck {
   readonly #losses: PromotionRefusal[] = [];
   readonly #skipped: string[] = [];
   #reaches: number;
-  /** The version after which the promotion would switch to a pending log. */
-  #pendingBase = Infinity;
+  #nextLog: PendingLog | undefined;
   #archiveEnd: number | undefined;
   #isVerified = true;
 
@@ -156,7 +155,7 @@ class PromotionCheck {
     }
     return {
       reaches: this.#reaches,
-      reachesInTimeline: Math.min(this.#reaches, this.#pendingBase),
+      pendingLog: this.#nextLog && this.#reaches > this.#nextLog.base ? this.#nextLog : undefined,
       archiveEnd: this.#archiveEnd,
       losses: this.#losses,
       skipped: this.#skipped,
@@ -196,11 +195,11 @@ class PromotionCheck {
     const { standby: { past, pendingLog, until }, replayed, readsPendingLog } = this.#request;
     if (until !== undefined) return { name: pendingLog, unusable: [] };
     const { selected, ambiguous } = await selectPendingLogs(this.#store, { timeline: past });
-    const next = pendingLog === undefined && readsPendingLog
+    // Beyond a log's base, the standby may have replayed the writes of a clone.
+    this.#nextLog = pendingLog === undefined && readsPendingLog
       ? selected.find(({ base }) => replayed.target <= base)
       : undefined;
-    this.#pendingBase = next?.base ?? Infinity;
-    const name = next?.name ?? pendingLog;
+    const name = this.#nextLog?.name ?? pendingLog;
     return { name, unusable: [...selected, ...ambiguous].filter((log) => log.name !== name) };
   }
 

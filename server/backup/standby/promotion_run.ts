@@ -8,13 +8,7 @@
  * @module
  */
 import { errorText } from "../../../storage/env/mod.ts";
-import {
-  ArchiveError,
-  planRoute,
-  selectPendingLogs,
-  versionMax,
-  withPendingLog,
-} from "../../../storage/mod.ts";
+import { ArchiveError, versionMax } from "../../../storage/mod.ts";
 import {
   defaultTarget,
   pause,
@@ -87,7 +81,7 @@ export class PromotionRun {
     return "continue";
   }
 
-  /** Replays a step or selects a pending log. Returns false if there is neither. */
+  /** Replays a step. Returns false if there is none. */
   async #replay(standby: StandbyState, replayed: ReplayPosition): Promise<boolean> {
     const { store, clock, source: { past } } = this.#context;
     const { position } = replayed;
@@ -101,26 +95,7 @@ export class PromotionRun {
     }
     const goal = target === "latest" ? this.#expectedVersion(standby) : limit;
     const isDue = position < goal || !isConsistent(replayed);
-    if (isDue && await this.#steps.advance(standby, { replayed, limit })) return true;
-    return isConsistent(replayed) && await this.#selectPendingLog({ from: position, to: limit });
-  }
-
-  /** Selects the pending log that continues the data, if there is one. The worker's next attempt reads it. */
-  async #selectPendingLog({ from, to }: { from: number; to: number }): Promise<boolean> {
-    const { node, archive, clock, signal, source: { past, pendingLog, until } } = this.#context;
-    if (to <= from || pendingLog !== undefined || until !== undefined) return false;
-    // A member that is down does not prevent this, because writes would be lost. An older one must then be upgraded.
-    if (!node.features.isAvailable("configurationImport")) return false;
-    const store = withCallTimeout(archive, clock);
-    const { selected } = await selectPendingLogs(store, { timeline: past });
-    // Beyond the log's base, the standby may have replayed the writes of a clone.
-    const log = selected.find(({ base }) => from <= base && base < to);
-    if (log === undefined) return false;
-    const request = { store: withPendingLog(store, log), folder: `${past}/`, from, to };
-    const isBehindGap = (await planRoute(request)).reached <= log.base;
-    if (isBehindGap) return false;
-    await node.commit({ kind: "import", pendingLog: log.name }, signal);
-    return true;
+    return isDue && await this.#steps.advance(standby, { replayed, limit });
   }
 
   /** Checks the archive again, and confirms or refuses the promotion. @param failure Why the replay gave up. */
@@ -136,9 +111,15 @@ export class PromotionRun {
       throw new ArchiveError("not_covered", failure ?? "The archive has no data to promote with");
     }
     const target = targetOf(standby);
+    // A member that is down does not rule out a pending log, because writes would be lost. An older one must then be upgraded.
     const readsPendingLog = node.features.isAvailable("configurationImport");
     const request = { store, scratch, clock, standby, replayed, target, readsPendingLog };
-    const { reaches, skipped, losses: found } = await assessPromotion(request);
+    const { reaches, pendingLog, skipped, losses: found } = await assessPromotion(request);
+    if (pendingLog !== undefined && failure === undefined && isConsistent(replayed)) {
+      // The worker's next attempt reads it.
+      await node.commit({ kind: "import", pendingLog: pendingLog.name }, signal);
+      return "continue";
+    }
     const hasGrown = target === "latest" && failure === undefined && reaches > position;
     if (hasGrown && ++this.#checkCount < checkCountMax) {
       this.#archiveEnd = Math.max(this.#archiveEnd ?? 0, reaches);

@@ -14,7 +14,7 @@ import { newTimelineName } from "../archiving/log_shipping.ts";
 import { ConfigurationImport, notImported } from "./configuration_import.ts";
 import { lostWrites, stillWritingWarning } from "./promotion_check.ts";
 import type { ReplayContext } from "./replay_context.ts";
-import { enableTimelines, whyNoTimelines } from "./role_changes.ts";
+import { whyNoTimelines } from "./role_changes.ts";
 import type { Released } from "./shard_release.ts";
 import { laterEnd } from "./timeline_end.ts";
 
@@ -88,9 +88,8 @@ async function prepareTimeline(
   const { config } = node;
   const deadlineMs = clock.monotonicMs() + prepareMsMax;
   const targets = await config.archives.prepareForPromotion(source.from, { deadlineMs });
-  const older = whyNoTimelines(node) ??
-    await enableTimelines(config, (command) => node.commit(command, signal));
-  if (older !== undefined) return undefined;
+  if (whyNoTimelines(node) !== undefined) return undefined;
+  await node.tryEnable("timelines", signal);
   const archives = targets.map((target) => (
     { target, past: newTimelineName(parent.promotedAt, config.random) }
   ));

@@ -16,26 +16,7 @@ import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts"
 import { noRootToken } from "./configuration_import.ts";
 import { catchUp } from "./shard_imports.ts";
 import type { Deadline, StandbyNode } from "./standby_node.ts";
-import { findSource } from "./standby_source.ts";
-
-/** A standby to create, or with `until` a restore. */
-export interface ReplayRequest {
-  /** The URL of the archive. */
-  readonly from: string;
-  /** The timeline; by default the one that has the recovery target. */
-  readonly past?: string;
-  readonly delayMs?: number;
-  /** The recovery target; `versionMax` for the latest. */
-  readonly until?: number;
-  /** Set if `until` is a wall-clock time instead of a version. See `versionOfWallTime` for the next field. */
-  readonly isWallTime?: boolean;
-  readonly mayBeCommitTime?: boolean;
-  /** Gives each key the TTL that it had left at the target. */
-  readonly renewsTtl?: boolean;
-  /** The name of a pending log, or `none`; by default the one that continues the timeline. */
-  readonly pendingLog?: string;
-  readonly withTokens?: boolean;
-}
+import { findSource, type ReplayRequest } from "./standby_source.ts";
 
 /** Stores the request, or refuses it. @throws {ShardError} */
 export async function startReplay(

@@ -43,10 +43,10 @@ export async function followTimeline(
   next: NextTimeline,
   position: number,
 ): Promise<void> {
-  const commit = (command: MetaCommand): Promise<void> => node.commit(command, signal);
-  const older = whyNoTimelines(node) ?? await enableTimelines(node.config, commit);
+  const older = whyNoTimelines(node);
   if (older !== undefined) throw new ShardError("upgrading", older);
-  await commit({ kind: "follow_timeline", parent: source.past, position, next });
+  await node.tryEnable("timelines", signal);
+  await node.commit({ kind: "follow_timeline", parent: source.past, position, next }, signal);
 }
 
 /** Replaces the write fences of a former primary with replay positions, unless that is done. @throws {ShardError} */

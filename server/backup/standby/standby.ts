@@ -19,7 +19,7 @@ import {
 import { notImported } from "./configuration_import.ts";
 import { Registration } from "./registration.ts";
 import { hurryMs } from "./replay_pace.ts";
-import { type ReplayRequest, startReplay } from "./replay_start.ts";
+import { startReplay } from "./replay_start.ts";
 import type { ReplayProgress, WorkerReport } from "./replay_status.ts";
 import { ReplayWorker } from "./replay_worker.ts";
 import { catchUp } from "./shard_imports.ts";
@@ -32,6 +32,7 @@ import {
   requestPromotion,
 } from "./standby_commands.ts";
 import { type Deadline, type StandbyConfig, StandbyNode } from "./standby_node.ts";
+import type { ReplayRequest } from "./standby_source.ts";
 import { storeStartupDelay } from "./startup_delay.ts";
 
 export type { FollowedArchive, OpenArchive } from "./standby_node.ts";

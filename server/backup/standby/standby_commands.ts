@@ -119,7 +119,15 @@ export async function requestPromotion(
   const { target, reaches, warnings } = plan;
   const isPlain = !rehearsal && typeof to !== "object" && state && target === defaultTarget(state);
   if (isPlain && olderMemberRefusal(node) !== undefined) {
-    return { ...await promoteWithOlderMember(node, plan, { isForced, deadlineMs, waiter }), plan };
+    // Older members know only a promotion that the worker cannot refuse, so the replay must succeed first.
+    const goal = plan.pendingLog?.base ?? reaches;
+    const halfTime = { deadlineMs: (node.config.clock.monotonicMs() + deadlineMs) / 2 };
+    if (!isForced && await waiter.reach(goal, halfTime) < goal) {
+      const reason = `The standby has not yet replayed up to ${exactTime(goal)}`;
+      return refused("changing", `${reason}: try again, or use --force`);
+    }
+    const command = { kind: "standby", change: { step: "promote" } } as const;
+    return { ...await node.propose(command, { deadlineMs }), plan };
   }
   let stored: PromotionRequest = { number, target, reaches, isForced, warnings };
   if (rehearsal) {
@@ -128,20 +136,6 @@ export async function requestPromotion(
   }
   const outcome = await changeStandby(node, { step: "promote", request: stored }, { deadlineMs });
   return { ...outcome, number, plan };
-}
-
-/** Older members know only a promotion that the worker cannot refuse, so the replay must succeed first. */
-async function promoteWithOlderMember(
-  node: StandbyNode,
-  { reachesInTimeline: goal }: PromotionPlan,
-  { isForced, deadlineMs, waiter }: Deadline & { isForced: boolean; waiter: ReplayWaiter },
-): Promise<AdminOutcome> {
-  const halfTime = { deadlineMs: (node.config.clock.monotonicMs() + deadlineMs) / 2 };
-  if (!isForced && await waiter.reach(goal, halfTime) < goal) {
-    const reason = `The standby has not yet replayed up to ${exactTime(goal)}`;
-    return refused("changing", `${reason}: try again, or use --force`);
-  }
-  return await node.propose({ kind: "standby", change: { step: "promote" } }, { deadlineMs });
 }
 
 /** Returns the outcome of a request for a promotion that has begun, or is over. */

@@ -18,23 +18,31 @@ import {
 import type { FollowRequest } from "../../../sharding/backup/mod.ts";
 import { versionOfWallTime } from "../archived_offsets.ts";
 import { RecoveryTargets } from "../restore/recovery_target.ts";
+import type { OpenedArchive } from "./standby_node.ts";
 
-/** The store of an archive. `past` is set if its URL names a timeline. */
-export interface OpenedArchive {
-  readonly store: ObjectStore;
+/** A standby to create, or with `until` a restore. */
+export interface ReplayRequest {
+  /** The URL of the archive. */
+  readonly from: string;
+  /** The timeline; by default the one that has the recovery target. */
   readonly past?: string;
+  readonly delayMs?: number;
+  /** The recovery target; `versionMax` for the latest. */
+  readonly until?: number;
+  /** Set if `until` is a wall-clock time instead of a version. See `versionOfWallTime` for the next field. */
+  readonly isWallTime?: boolean;
+  readonly mayBeCommitTime?: boolean;
+  /** Gives each key the TTL that it had left at the target. */
+  readonly renewsTtl?: boolean;
+  /** The name of a pending log, or `none`; by default the one that continues the timeline. */
+  readonly pendingLog?: string;
+  readonly withTokens?: boolean;
 }
 
 /** A timeline and, for a restore, the target version and the pending log that contains it. */
 type Source = Pick<FollowRequest, "past" | "until" | "pendingLog">;
 
-/** The operator's request. `until` is undefined for a standby, and `versionMax` for `latest`. */
-interface SourceRequest extends Partial<Source> {
-  /** `until` is a time of day, which must be translated if the cluster's clock was changed. */
-  readonly isWallTime?: boolean;
-  readonly mayBeCommitTime?: boolean;
-  readonly freeBytes: number;
-}
+type SourceRequest = Omit<ReplayRequest, "from"> & { readonly freeBytes: number };
 
 /** Returns the source, or a refusal if the disk is too small. @throws {ArchiveError} Also `not_covered`. */
 export async function findSource(
