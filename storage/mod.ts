@@ -35,6 +35,7 @@ export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedSegment, fetchManifest, fetchSegment } from "./archive/fetched_segment.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
 export {
+  BackupTables,
   type PinDirectory,
   PinnedTables,
   type TableContent,

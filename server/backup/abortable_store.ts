@@ -10,18 +10,16 @@ import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore } from "../../storage/mod.ts";
 import { unlessAborted } from "../../sharding/backup/mod.ts";
 
-const callMsMax = 10_000;
-
 /** Returns a store whose calls reject once `signal` is aborted. */
 export function abortableStore(store: ObjectStore, signal: AbortSignal): ObjectStore {
   return wrapStore(store, (call) => unlessAborted(signal, call));
 }
 
-/** Returns a store whose calls fail with `store_unavailable` after ten seconds. That is too short for large objects. */
-export function withCallTimeout(store: ObjectStore, clock: Clock): ObjectStore {
-  const message = `The archive has not responded for ${callMsMax / 1_000} s`;
+/** Returns a store whose calls fail with `store_unavailable` after a time. The default is too short for large objects. */
+export function withCallTimeout(store: ObjectStore, clock: Clock, limitMs = 10_000): ObjectStore {
+  const message = `The archive has not responded for ${limitMs / 1_000} s`;
   const failure = (): ArchiveError => new ArchiveError("store_unavailable", message);
-  return wrapStore(store, (call) => withTimeLimit(call(), { clock, limitMs: callMsMax, failure }));
+  return wrapStore(store, (call) => withTimeLimit(call(), { clock, limitMs, failure }));
 }
 
 /** Returns a store that is opened by its first call. A failure to open it fails that call, and the next one retries. */

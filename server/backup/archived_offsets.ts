@@ -48,11 +48,6 @@ export interface TranslatedTime {
 export class OffsetLog {
   #writtenVersion = 0;
 
-  /** Tells whether a sample is not written yet. */
-  isDue(samples: readonly OffsetSample[]): boolean {
-    return (samples.at(-1)?.version ?? 0) > this.#writtenVersion;
-  }
-
   /** @throws {ArchiveError} */
   async write(
     store: ObjectStore,

@@ -56,7 +56,7 @@ export function readArchiveSettings(config: ServerConfig): ArchiveSettings {
     everyMs: config.number("archiveEvery"),
     backlogBytesMax: config.number("archiveBacklog"),
     bytesPerSecond: config.number("backupIoMax"),
-    schedule: flags,
+    flags,
     nextTime,
   };
 }
@@ -91,13 +91,13 @@ export function archiveWarnings(
   nowMs: number,
 ): string[] {
   const usedUrls = new Map(archives.map(({ target, url }) => [target, url]));
-  return archives.flatMap(({ target, url, schedule, urlParameters }) => {
+  return archives.flatMap(({ target, url, flags, urlParameters }) => {
     const used = usedUrls.get(target);
     if (used !== url) {
       return `nothing is archived to ${url}: ${used} has the same bucket and prefix, and only the last one is used; ` +
         "give the unused archive another prefix";
     }
-    return impossibleJobs({ ...schedule, ...urlParameters }, nowMs)
+    return impossibleJobs({ ...flags, ...urlParameters }, nowMs)
       .map((name) => `the ${name} schedule of ${target} ${neverOccurs}`);
   });
 }
@@ -108,7 +108,7 @@ export function archiveWarnings(
  * @throws {ConfigError} `invalid_config`.
  */
 export function checkSchedules(config: ServerConfig, nowMs: number): void {
-  for (const job of impossibleJobs(readArchiveSettings(config).schedule, nowMs)) {
+  for (const job of impossibleJobs(readArchiveSettings(config).flags, nowMs)) {
     throw refuse(config, scheduleSettings[job], `the schedule ${neverOccurs}`);
   }
   for (const { urlParameters = {} } of readArchives(config)) {

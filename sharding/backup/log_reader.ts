@@ -17,9 +17,7 @@ import {
   type SegmentWrite,
 } from "../../storage/mod.ts";
 import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
-import { ShardError } from "../shard/model/errors.ts";
 import { type Change, changesOf } from "../shard/model/change_record.ts";
-import type { SnapshotHold } from "../shard/api/database.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { treeKeyOf } from "../shard/model/key_codec.ts";
 import { reachHere } from "../shard/reads/calls.ts";
@@ -33,6 +31,7 @@ import {
 } from "../shard/reads/dispatcher.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 import { readRecords } from "./record_reader.ts";
+import { pinForBackup } from "./tree_snapshots.ts";
 
 /** A span of versions that is read. */
 export interface LogSpan {
@@ -133,7 +132,8 @@ export function isEmptyPart({ writes, records = [], changes }: LogPart): boolean
 }
 
 async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
-  const hold = pinAt(reading, span.after);
+  const pin = { owner: reading.owner, readsChanges: true };
+  const hold = pinForBackup(reading.replica, span.after, pin);
   if (hold === undefined) return undefined;
   try {
     const written = await readCommits(reading, span);
@@ -143,7 +143,7 @@ async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | 
     if (isPlaced(reading.placed)) return nothing;
     // A Raft snapshot may have replaced a tree with one that is older, or vacuumed further.
     if (reading.replica.closedVersion < span.through) return nothing;
-    const again = pinAt(reading, span.after);
+    const again = pinForBackup(reading.replica, span.after, pin);
     again?.release();
     if (again === undefined) return undefined;
     // If the pin has ended, the span is still available, but this read may have missed a part of it.
@@ -177,16 +177,6 @@ async function withRecords(
 function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext): LogPart {
   const changes = changesWithin(replica.horizons.catalog, { after, to: part.through });
   return changes === undefined ? part : { ...part, changes };
-}
-
-/** Pins the history after a version. Returns undefined if VACUUM has passed it. */
-function pinAt({ replica, owner }: LogContext, version: number): SnapshotHold | undefined {
-  try {
-    return replica.hold({ kind: "backup", owner }, { version, readsChanges: true });
-  } catch (error) {
-    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
-    throw error;
-  }
 }
 
 async function readCommits(

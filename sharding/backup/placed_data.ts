@@ -18,13 +18,12 @@ import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import {
   type ArchivedTable,
   type Backup,
+  BackupTables,
   type CatalogChanges,
   type CopyPacer,
-  encodeManifest,
   type EngineSnapshot,
   mergeCatalogChanges,
   type Segment,
-  segmentName,
   type TableContent,
   tablesOf,
 } from "../../storage/mod.ts";
@@ -216,21 +215,16 @@ interface LeasedTablesConfig {
 }
 
 /** The counterpart of `PinnedTables` for tables that other nodes have pinned. */
-export class LeasedTables {
-  readonly segment: Segment;
+export class LeasedTables extends BackupTables {
   readonly #config: LeasedTablesConfig;
-  #backup: Backup;
-  /** The CRC-32 of each uploaded table, by name. */
-  readonly #checksums = new Map<string, number>();
   readonly #open: Set<TakenLease>;
   readonly #task: PeriodicTask;
 
   constructor(config: LeasedTablesConfig) {
     const { segment, ...facts } = config.facts;
-    this.segment = segment;
-    this.#config = config;
     const changes = mergeCatalogChanges(config.leases.map((lease) => lease.changes));
-    this.#backup = { ...facts, changes, tables: tablesOf(config.leases) };
+    super(segment, { ...facts, changes, tables: tablesOf(config.leases) });
+    this.#config = config;
     this.#open = new Set(config.leases);
     this.#task = new PeriodicTask({
       clock: config.clock,
@@ -238,21 +232,6 @@ export class LeasedTables {
       run: () => this.#renew(),
     });
     this.#task.start();
-  }
-
-  /** The content of the manifest. */
-  get backup(): Backup {
-    return this.#backup;
-  }
-
-  /** The size of all tables. */
-  get sizeBytes(): number {
-    return this.#backup.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
-  }
-
-  /** The tables that are not uploaded yet. */
-  get remaining(): readonly ArchivedTable[] {
-    return this.#backup.tables.filter(({ name }) => !this.#checksums.has(name));
   }
 
   /** Always 0, because each node ends its leases when its own disk is full. */
@@ -286,22 +265,9 @@ export class LeasedTables {
 
   /** Records the upload of a table, and releases the lease after its last table. */
   markUploaded({ name, tree }: ArchivedTable, checksum: number): Promise<void> {
-    this.#checksums.set(name, checksum);
+    this.checksums.set(name, checksum);
     if (!this.remaining.some((table) => table.tree === tree)) this.#end(this.#config.leases[tree]);
     return Promise.resolve();
-  }
-
-  /** Returns the bytes of the manifest, once the store has all tables. */
-  manifest(nowMs: number): Promise<Uint8Array> {
-    const { tables, startedAtMs } = this.#backup;
-    this.#backup = {
-      ...this.#backup,
-      tables: tables.map((table) => ({ ...table, crc32: this.#checksums.get(table.name) ?? 0 })),
-      tookMs: Math.max(1, Math.round(nowMs - startedAtMs)),
-    };
-    return Promise.resolve(
-      encodeManifest(`${segmentName(this.segment)}manifest.json`, this.#backup),
-    );
   }
 
   /** Ends all leases. */

@@ -55,13 +55,14 @@ export function changesOfTrees(
   return changesWithin(all, { after: 0, to });
 }
 
-/** Pins the version of a base backup. Returns undefined if VACUUM has passed it. */
+/** Pins a version, by default for a base backup. Returns undefined if VACUUM has passed it. */
 export function pinForBackup(
   replica: Pick<ReplicaView, "hold">,
   version: number,
+  { owner = "full backup", readsChanges = false } = {},
 ): SnapshotHold | undefined {
   try {
-    return replica.hold({ kind: "backup", owner: "full backup" }, { version });
+    return replica.hold({ kind: "backup", owner }, { version, readsChanges });
   } catch (error) {
     if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
     throw error;

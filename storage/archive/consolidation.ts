@@ -47,31 +47,26 @@ export interface ConsolidationOutcome {
   readonly damaged: readonly string[];
 }
 
+/** Dependencies of a {@linkcode LogConsolidator}. */
+interface ConsolidatorConfig {
+  readonly store: ObjectStore;
+  readonly folder: string;
+  readonly scratch: Scratch;
+  readonly clock: Clock;
+  /** Lowers the size limit of a merged segment, which is held in memory during its upload. */
+  readonly sizeBytesMax?: number;
+}
+
 /** Consolidates the log of one timeline. */
 export class LogConsolidator {
-  readonly #store: ObjectStore;
-  readonly #folder: string;
-  readonly #scratch: Scratch;
-  readonly #clock: Clock;
+  readonly #config: ConsolidatorConfig;
   readonly #sizeBytesMax: number;
   /** When each segment was first seen to be replaced, by name. */
   readonly #replacedAtMs = new Map<string, number>();
 
-  constructor(
-    { store, folder, scratch, clock, sizeBytesMax = Infinity }: {
-      readonly store: ObjectStore;
-      readonly folder: string;
-      readonly scratch: Scratch;
-      readonly clock: Clock;
-      /** Lowers the size of the largest segment, which is held in memory while it is stored. */
-      readonly sizeBytesMax?: number;
-    },
-  ) {
-    this.#store = store;
-    this.#folder = folder;
-    this.#scratch = scratch;
-    this.#clock = clock;
-    this.#sizeBytesMax = Math.min(consolidatedSizeBytesMax, sizeBytesMax);
+  constructor(config: ConsolidatorConfig) {
+    this.#config = config;
+    this.#sizeBytesMax = Math.min(consolidatedSizeBytesMax, config.sizeBytesMax ?? Infinity);
   }
 
   /**
@@ -83,7 +78,7 @@ export class LogConsolidator {
   async run(
     { position, signal }: { readonly position: number; readonly signal?: AbortSignal },
   ): Promise<ConsolidationOutcome> {
-    const { segments, sizes } = await listSegments(this.#store, this.#folder);
+    const { segments, sizes } = await listSegments(this.#config.store, this.#config.folder);
     const damaged = new Map<Segment, string>();
     let log = segments.filter(({ job, to }) => job === undefined && to <= position);
     const deletedCount = await this.#deleteReplaced(log, { damaged, signal });
@@ -103,7 +98,7 @@ export class LogConsolidator {
 
   /** Deletes segments that have been replaced for an hour. Adds replacements that cannot be read to `damaged`. */
   async #deleteReplaced(log: readonly Segment[], options: RunState): Promise<number> {
-    const nowMs = this.#clock.monotonicMs();
+    const nowMs = this.#config.clock.monotonicMs();
     const covering = coveringSegments(log);
     const before = new Map(this.#replacedAtMs);
     this.#replacedAtMs.clear();
@@ -127,7 +122,7 @@ export class LogConsolidator {
       const fetched = await this.#fetch(replacement, options);
       if (fetched === undefined) continue;
       fetched.remove();
-      for (const segment of replaced) await this.#store.delete(segmentName(segment));
+      for (const segment of replaced) await this.#config.store.delete(segmentName(segment));
       count += replaced.length;
     }
     return count;
@@ -151,14 +146,14 @@ export class LogConsolidator {
         reached = one.segment.to;
         return { fetched: one, after, to: reached };
       });
-      const scratch = this.#scratch;
+      const scratch = this.#config.scratch;
       const metadata = { ...last.metadata, changes: changesOfSteps(steps) };
       const writer = new LogSegmentWriter(merged, { scratch, metadata });
       const bytes = await this.#merge(steps, writer, options.signal);
-      await this.#store.put(segmentName(merged), bytes);
+      await this.#config.store.put(segmentName(merged), bytes);
       return merged;
     } finally {
-      await removeSegments(fetched, this.#clock);
+      await removeSegments(fetched, this.#config.clock);
     }
   }
 
@@ -167,9 +162,9 @@ export class LogConsolidator {
     writer: LogSegmentWriter,
     signal: AbortSignal | undefined,
   ): Promise<Uint8Array> {
-    const clock = this.#clock;
+    const clock = this.#config.clock;
     try {
-      const options = { scratch: this.#scratch, clock, signal, threadShare: jobThreadShare };
+      const options = { scratch: this.#config.scratch, clock, signal, threadShare: jobThreadShare };
       const slices = new Slices(clock, options);
       for (const open of [SegmentMerge.open, mergeIdempotencyRecords]) {
         using merge = await open(steps, { ...options, keeps: "all" });
@@ -192,12 +187,7 @@ export class LogConsolidator {
     { damaged, signal }: RunState,
   ): Promise<FetchedSegment | undefined> {
     try {
-      return await fetchSegment(segment, {
-        store: this.#store,
-        scratch: this.#scratch,
-        clock: this.#clock,
-        signal,
-      });
+      return await fetchSegment(segment, { ...this.#config, signal });
     } catch (error) {
       if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
       damaged.set(segment, error.message);

@@ -59,29 +59,52 @@ export interface TableContent {
 const manifestName = "manifest.json";
 const stepSizeBytes = 262_144;
 
-/** The pinned tables of one base backup. */
-export class PinnedTables {
+/** The progress of a base backup's upload. Subclasses keep the tables readable, on this node or on others. */
+export abstract class BackupTables {
   readonly segment: Segment;
-  readonly #location: PinDirectory;
-  #backup: Backup;
-  /** The paths of the tables that are not uploaded yet, by name. */
-  readonly #paths: Map<string, string>;
+  /** The content of the manifest. Its `tookMs` is 0 until it is complete. */
+  backup: Backup;
   /** The CRC-32 of each uploaded table, by name. */
-  readonly #checksums: Map<string, number>;
-  /** Empty unless the file system lacks hard links. */
+  protected checksums: Map<string, number> = new Map();
+
+  constructor(segment: Segment, backup: Backup) {
+    this.segment = segment;
+    this.backup = backup;
+  }
+
+  /** The size of all tables. */
+  get sizeBytes(): number {
+    return this.backup.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
+  }
+
+  /** The tables that are not uploaded yet. */
+  get remaining(): readonly ArchivedTable[] {
+    return this.backup.tables.filter(({ name }) => !this.checksums.has(name));
+  }
+
+  /** Completes and encodes the manifest, once all tables are uploaded. Another call returns the same bytes. */
+  manifest(nowMs: number): Promise<Uint8Array> {
+    invariant(this.remaining.length === 0, "A manifest comes after its tables");
+    const { tables, tookMs, startedAtMs } = this.backup;
+    this.backup = {
+      ...this.backup,
+      tables: tables.map((table) => ({ ...table, crc32: this.checksums.get(table.name) ?? 0 })),
+      tookMs: tookMs || Math.max(1, Math.round(nowMs - startedAtMs)),
+    };
+    return Promise.resolve(encodeManifest(segmentName(this.segment) + manifestName, this.backup));
+  }
+}
+
+/** The tables of one base backup, pinned on this node's disk. */
+export class PinnedTables extends BackupTables {
+  readonly #location: PinDirectory;
+  /** These two are empty unless the file system lacks hard links. */
+  #originalPaths = new Map<string, string>();
   #openSnapshots: readonly EngineSnapshot[] = [];
 
-  private constructor(
-    location: PinDirectory,
-    { segment, backup }: { readonly segment: Segment; readonly backup: Backup },
-    checksums: Map<string, number>,
-  ) {
+  private constructor(location: PinDirectory, segment: Segment, backup: Backup) {
+    super(segment, backup);
     this.#location = location;
-    this.segment = segment;
-    this.#backup = backup;
-    this.#checksums = checksums;
-    const remaining = backup.tables.filter(({ name }) => !checksums.has(name));
-    this.#paths = new Map(remaining.map(({ name }) => [name, this.#folder + name]));
   }
 
   /**
@@ -95,7 +118,7 @@ export class PinnedTables {
     snapshots: readonly EngineSnapshot[],
   ): Promise<PinnedTables> {
     const backup: Backup = { ...facts, tables: tablesOf(snapshots) };
-    const pinned = new PinnedTables(location, { segment, backup }, new Map());
+    const pinned = new PinnedTables(location, segment, backup);
     try {
       await removePins(location);
       if (await pinned.#link(snapshots)) {
@@ -131,26 +154,12 @@ export class PinnedTables {
     );
     const present = new Set([...parts, ...checksums.keys()]);
     if (segment !== undefined && backup?.tables.every(({ name }) => present.has(name))) {
-      const pinned = new PinnedTables(location, { segment, backup }, checksums);
+      const pinned = new PinnedTables(location, segment, backup);
+      pinned.checksums = checksums;
       if (pinned.remaining.every((table) => pinned.#hasFullSize(table))) return pinned;
     }
     await removePins(location);
     return undefined;
-  }
-
-  /** The content of the manifest. */
-  get backup(): Backup {
-    return this.#backup;
-  }
-
-  /** The size of all tables. */
-  get sizeBytes(): number {
-    return this.#backup.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
-  }
-
-  /** The tables that are not uploaded yet. */
-  get remaining(): readonly ArchivedTable[] {
-    return this.#backup.tables.filter(({ name }) => this.#paths.has(name));
   }
 
   /** Returns the size of the pinned tables that their trees no longer use. */
@@ -173,7 +182,7 @@ export class PinnedTables {
     { name, meta }: ArchivedTable,
     { pacer, signal }: { readonly pacer: CopyPacer; readonly signal?: AbortSignal },
   ): Promise<TableContent> {
-    const path = this.#paths.get(name) ?? "";
+    const path = this.#originalPaths.get(name) ?? this.#folder + name;
     const cache = new BlockCache(0);
     using reader = await SstableReader.openAsync({ disk: this.#location.disk, path, meta, cache });
     const bytes = new Uint8Array(meta.sizeBytes);
@@ -201,26 +210,14 @@ export class PinnedTables {
       await syncNames(disk, this.#folder.slice(0, -1));
       await removeGradually(disk, path);
     }
-    this.#checksums.set(name, checksum);
-    this.#paths.delete(name);
+    this.checksums.set(name, checksum);
   }
 
-  /**
-   * Completes the manifest once all tables are uploaded. It is saved first, so that a retry after a restart
-   * uploads the same bytes.
-   */
-  async manifest(nowMs: number): Promise<Uint8Array> {
-    invariant(this.#paths.size === 0, "A manifest comes after its tables");
-    const { tables, tookMs, startedAtMs } = this.#backup;
-    if (tookMs === 0) {
-      this.#backup = {
-        ...this.#backup,
-        tables: tables.map((table) => ({ ...table, crc32: this.#checksums.get(table.name) ?? 0 })),
-        tookMs: Math.max(1, Math.round(nowMs - startedAtMs)),
-      };
-      if (this.#openSnapshots.length === 0) await this.#saveDraft();
-    }
-    return encodeManifest(segmentName(this.segment) + manifestName, this.#backup);
+  /** Saves the manifest first, so that a retry after a restart uploads the same bytes. */
+  override async manifest(nowMs: number): Promise<Uint8Array> {
+    const bytes = await super.manifest(nowMs);
+    if (this.#openSnapshots.length === 0) await this.#saveDraft();
+    return bytes;
   }
 
   /** Releases the snapshots. Hard links stay for the next start. */
@@ -231,7 +228,6 @@ export class PinnedTables {
   /** Unpins all tables. */
   async remove(): Promise<void> {
     this.close();
-    this.#paths.clear();
     await removePins(this.#location);
   }
 
@@ -252,7 +248,7 @@ export class PinnedTables {
     const { disk, directory } = this.#location;
     const store = new FolderStore(disk, directory);
     const name = segmentName(this.segment) + manifestName;
-    const bytes = encodeManifest(name, this.#backup);
+    const bytes = encodeManifest(name, this.backup);
     // A manifest contains user keys, so it is encrypted like the tables.
     await store.put(name, disk.keys === undefined ? bytes : encryptWhole(disk.keys, name, bytes));
   }
@@ -269,7 +265,7 @@ export class PinnedTables {
     const sources = snapshots.flatMap((snapshot) =>
       snapshot.tables.map((_, part) => snapshot.pathOf(part))
     );
-    const names = [...this.#paths.keys()];
+    const names = this.backup.tables.map(({ name }) => name);
     try {
       for (const [index, source] of sources.entries()) {
         disk.link(source, this.#folder + names[index]);
@@ -279,7 +275,7 @@ export class PinnedTables {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       if (error.code === "disk_full") throw new StorageError("disk_full", error.message);
-      for (const [index, source] of sources.entries()) this.#paths.set(names[index], source);
+      this.#originalPaths = new Map(names.map((name, index) => [name, sources[index]]));
       return false;
     }
   }

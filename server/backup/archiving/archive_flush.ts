@@ -18,7 +18,8 @@ import {
   untilStopped,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchiveStatus } from "./archive_admin.ts";
-import type { Archiver, ArchivingNode } from "./archiver.ts";
+import type { ArchivingNode } from "./archive_context.ts";
+import type { Archiver } from "./archiver.ts";
 
 /** A request to flush an archive. On the wire. */
 export interface FlushRequest {

@@ -105,7 +105,7 @@ export class ArchivePolicy {
 
     const { values, sources } = this.view();
     for (const field of policyFields) {
-      const flag = this.#archive.schedule[field] ?? values[field];
+      const flag = this.#archive.flags[field] ?? values[field];
       if (sources[field] !== "command" || flag === values[field]) continue;
       logger.log("warn", "setting_ignored", {
         setting: `backup-${policyFieldNames[field]}`,

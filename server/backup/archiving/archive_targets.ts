@@ -29,7 +29,7 @@ export type ArchiveLocation = Required<Pick<ArchiveTarget, "target" | "url">>;
 const defaultSettings: ArchiveSettings = {
   everyMs: 1_000,
   backlogBytesMax: backlogBytesDefault,
-  schedule: {},
+  flags: {},
 };
 
 /** A live view: it changes with the cluster's settings. */

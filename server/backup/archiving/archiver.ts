@@ -40,8 +40,6 @@ import { ConfigurationLog } from "./configuration_log.ts";
 import { LogShipping, type ShippingConfig } from "./log_shipping.ts";
 import { withMountCheck } from "./mount_check.ts";
 
-export type { ArchivingNode };
-
 /** Dependencies of an {@linkcode Archiver}. */
 export type ArchiverConfig = ElectionConfig & Pick<ShippingConfig, "written" | "startupVersionMax">;
 
@@ -184,12 +182,9 @@ export class Archiver {
   /** Archives until a new timeline begins, and returns the state of that one. */
   async #archiveTimeline(state: ArchiveState, isNew: boolean): Promise<ArchiveState> {
     const { node, archive } = this.#config;
+    const { disk, clock } = node;
     // An interrupted drill may have left large files.
-    await removeFolder({
-      disk: node.disk,
-      clock: node.clock,
-      directory: `${this.#directory}/scratch`,
-    });
+    await removeFolder({ disk, clock, directory: `${this.#directory}/scratch` });
     this.#stopping.signal.throwIfAborted();
     this.#mayHaveLeftovers = true;
     const claim = new ArchiveClaim(node, state);
@@ -237,13 +232,13 @@ export class Archiver {
       folder: `${state.past}/`,
       directory: this.#directory,
       scratch: openScratch({ disk, directory: `${this.#directory}/scratch` }),
-      clock,
       random: node.random,
       logger: node.logger,
       replica: node.replica,
       shards: node.shards,
       placed: node.placed,
       offsets: node.offsets,
+      clock,
       cluster: { clusterId, partition },
       signal,
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),

@@ -20,12 +20,11 @@
  *
  * @module
  */
-import { type JobState, type Random, withTimeLimit } from "../../../storage/env/mod.ts";
+import type { JobState, Random } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   hasTimelineRecord,
   listHistory,
-  type ObjectStore,
   putTimelineRecord,
   readHistory,
   restorableSpansOf,
@@ -39,7 +38,7 @@ import {
   pause,
   ShardError,
 } from "../../../sharding/backup/mod.ts";
-import { wrapStore } from "../abortable_store.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
 import { OffsetLog } from "../archived_offsets.ts";
 import type { ArchivePolicy } from "./archive_policy.ts";
@@ -142,7 +141,8 @@ export class LogShipping {
 
   constructor(config: ShippingConfig) {
     const { position, isCompared } = config.claim.state;
-    const context = { ...config.context, store: timeLimitedStore(config.context) };
+    const { store, clock } = config.context;
+    const context = { ...config.context, store: withCallTimeout(store, clock, storeCallMsMax) };
     this.#config = config;
     this.#context = context;
     this.coverage = new Coverage(context, position);
@@ -535,16 +535,6 @@ export class LogShipping {
 /** Returns a unique timeline name that sorts by the second in which it was created. */
 export function newTimelineName(now: number, random: Random): string {
   return `${versionName(now).slice(0, 15)}-${random.bytes(4).toHex()}`;
-}
-
-/** Returns a store whose hanging calls fail, so that they can be retried. */
-function timeLimitedStore({ store, clock }: TimelineContext): ObjectStore {
-  const message = `The store has not responded for ${storeCallMsMax / 1_000} s`;
-  const failure = (): ArchiveError => new ArchiveError("store_unavailable", message);
-  return wrapStore(
-    store,
-    (call) => withTimeLimit(call(), { clock, limitMs: storeCallMsMax, failure }),
-  );
 }
 
 /** Resolves with undefined if a shard or the meta group could not serve the work. */

@@ -7,12 +7,11 @@
  *
  * @module
  */
+import { errorText } from "../../../storage/env/mod.ts";
 import {
-  ArchiveError,
   changesWithin,
   listPendingLogs,
   type ObjectStore,
-  StorageError,
   versionName,
 } from "../../../storage/mod.ts";
 import {
@@ -22,6 +21,7 @@ import {
   ShardError,
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
+import { isOperationalError } from "../scratch_job.ts";
 import type { TimelineContext } from "./archive_context.ts";
 import { OffsetLog } from "../archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
@@ -136,11 +136,9 @@ export class PendingShipping {
         failureCount = 0;
       } catch (error) {
         if (error === signal.reason || error === context.signal.reason) return;
-        const isExpected = error instanceof ArchiveError || error instanceof ShardError ||
-          error instanceof StorageError;
-        if (!isExpected) throw error;
+        if (!isOperationalError(error)) throw error;
         if (failureCount++ === 0) {
-          logger.log("warn", "archive_waits", { target, reason: error.message });
+          logger.log("warn", "archive_waits", { target, reason: errorText(error) });
         }
         nextMs = clock.monotonicMs() + retryMs * Math.min(failureCount, 10);
       }

@@ -17,7 +17,8 @@ import {
   untilStopped,
 } from "../../../sharding/backup/mod.ts";
 import type { FlushProgress, FlushRequest } from "./archive_flush.ts";
-import type { ArchiverReadiness, ArchivingNode } from "./archiver.ts";
+import type { ArchivingNode } from "./archive_context.ts";
+import type { ArchiverReadiness } from "./archiver.ts";
 import type { PauseRequest, WritePause } from "./write_pause.ts";
 
 /** What a stopping node tells the others. On the wire. */

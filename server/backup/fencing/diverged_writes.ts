@@ -36,7 +36,7 @@ import {
   userKeyOf,
   valueWriter,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchivingNode } from "../archiving/archiver.ts";
+import type { ArchivingNode } from "../archiving/archive_context.ts";
 import { runScratchJob } from "../scratch_job.ts";
 
 /** A write that the successor lacks. The key of a drop is its prefix. */

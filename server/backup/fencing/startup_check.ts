@@ -7,7 +7,7 @@
 import { peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
-import type { ArchivingNode } from "../archiving/archiver.ts";
+import type { ArchivingNode } from "../archiving/archive_context.ts";
 import type { FencingRecordConfig } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
 import { checkMsMax } from "./promotion_watch.ts";

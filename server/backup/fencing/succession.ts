@@ -19,7 +19,7 @@ import {
 import { type Failover, memberOfId } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import type { ArchivingNode } from "../archiving/archiver.ts";
+import type { ArchivingNode } from "../archiving/archive_context.ts";
 import type { FencingRecord } from "./fencing_record.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
 import {

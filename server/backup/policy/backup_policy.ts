@@ -16,7 +16,7 @@ import type { BackupPolicy, PolicyField, StoredPolicy } from "../../../sharding/
 
 /** The policy settings of one node for one archive. Defaults are left out. */
 export interface NodePolicy {
-  readonly schedule: Partial<BackupPolicy>;
+  readonly flags: Partial<BackupPolicy>;
   readonly urlParameters?: Partial<BackupPolicy>;
 }
 
@@ -59,7 +59,7 @@ export const policyFields = Object.keys(policyFieldNames) as readonly PolicyFiel
 export function resolvePolicy(stored: StoredPolicy, node: NodePolicy): StoredPolicy {
   const { inEffect, setByCommand } = stored;
   return {
-    inEffect: { ...inEffect, ...node.schedule, ...setByCommand, ...node.urlParameters },
+    inEffect: { ...inEffect, ...node.flags, ...setByCommand, ...node.urlParameters },
     setByCommand,
   };
 }
@@ -76,7 +76,7 @@ export function withChange(stored: StoredPolicy, { set, reset }: PolicyChange): 
 export function sourceOf(field: PolicyField, policy: StoredPolicy & NodePolicy): PolicySource {
   if (policy.urlParameters?.[field] !== undefined) return "url";
   if (field in policy.setByCommand) return "command";
-  if (field in policy.schedule) return "flag";
+  if (field in policy.flags) return "flag";
   return policy.inEffect[field] === defaultPolicy[field] ? "default" : "stored";
 }
 

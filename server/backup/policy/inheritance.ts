@@ -89,11 +89,15 @@ export async function readInheritedPolicy(
   return handover?.policy ?? fallback;
 }
 
-/** Lists the timelines that this cluster or its predecessor has written in an archive, newest first. */
+/** Lists the timelines that this cluster or its predecessors have written in an archive, newest first. */
 async function listPredecessors(store: ObjectStore, state: MetaState): Promise<string[]> {
   const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
   const names = new Set([sourceTimeline(state), ...handedOver]);
   const records = await listTimelineRecords(store, { isLenient: true });
+  // A cluster that was restored to a time before a promotion also expires the timelines after it.
+  for (const { name, parent } of records.toReversed()) {
+    if (parent !== undefined && names.has(parent.timeline)) names.add(name);
+  }
   return records
     .filter(({ name, clusterId }) => names.has(name) || clusterId === state.clusterId)
     .map(({ name }) => name);

@@ -153,7 +153,7 @@ export class ArchivedCluster {
       store: this.#seenStore,
       everyMs: 1_000,
       backlogBytesMax,
-      schedule: { keepMs: 1e9, keepFullCount: 1 },
+      flags: { keepMs: 1e9, keepFullCount: 1 },
     };
     const given = {
       ...options,

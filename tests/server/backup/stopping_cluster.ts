@@ -240,9 +240,9 @@ export class StoppingCluster {
 
   async #open(name: string): Promise<void> {
     const { names, joiners, shardCount, replicaCount, archiving, older } = this.#layout;
-    const schedule = { keepMs: 1e9, keepFullCount: 1 };
+    const flags = { keepMs: 1e9, keepFullCount: 1 };
     const archives = [...this.stores].map(([target, store]) => (
-      { target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }
+      { target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }
     ));
     const joiner = joiners?.[name];
     const member = await SimMember.open(this.world, name, this.#images.get(name), {

@@ -9,9 +9,9 @@ const wednesdayMs = new Date(2026, 11, 23, 12).getTime();
 const dayMs = 86_400_000;
 
 Deno.test("readArchives() leaves out defaults, but not a flag that has the default's value", () => {
-  const [{ url, everyMs, backlogBytesMax, schedule }] = read({ archive: "file:///backup" });
-  deepEqual([url, everyMs, backlogBytesMax, schedule], ["file:///backup", 1_000, 8 * 2 ** 30, {}]);
-  deepEqual(read({ archive: "file:a", backupKeep: "30d" })[0].schedule, { keepMs: 30 * dayMs });
+  const [{ url, everyMs, backlogBytesMax, flags }] = read({ archive: "file:///backup" });
+  deepEqual([url, everyMs, backlogBytesMax, flags], ["file:///backup", 1_000, 8 * 2 ** 30, {}]);
+  deepEqual(read({ archive: "file:a", backupKeep: "30d" })[0].flags, { keepMs: 30 * dayMs });
   deepEqual(read({}), []);
 });
 
@@ -24,7 +24,7 @@ Deno.test("the default policy takes a full backup on Sundays, and an incremental
 Deno.test("readArchives() takes the policy of one archive from its URL, and leaves the rest there", () => {
   const other = "s3://shop/b?region=eu-1&keep=365d&keep_full=12&full=0+4+1+*+*&incremental=never";
   const [first, second] = read({ archive: ["file:///backup", other], backupKeep: "7d" });
-  deepEqual([first.schedule, first.urlParameters], [{ keepMs: 7 * dayMs }, {}]);
+  deepEqual([first.flags, first.urlParameters], [{ keepMs: 7 * dayMs }, {}]);
   equal(second.url, "s3://shop/b?region=eu-1");
   deepEqual(second.urlParameters, {
     keepMs: 365 * dayMs,

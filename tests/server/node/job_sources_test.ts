@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { JobMonitor } from "../../../server/node/job_monitor.ts";
 import { type Command, type JobName, recoverQuorum } from "../../../server/node/mod.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";

@@ -101,7 +101,7 @@ export class SimArchive {
       everyMs: [100, 1_000, 1_000, 3_000][this.#random.below(4)],
       // A gap begins where the store is away for a moment.
       backlogBytesMax: this.#random.below(6) === 0 ? 20_000 : 2 ** 30,
-      schedule: { keepMs: 3_600_000 },
+      flags: { keepMs: 3_600_000 },
       nextTime: (_cron, afterMs) => every(60_000)(afterMs),
     };
   }

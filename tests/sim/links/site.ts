@@ -220,7 +220,7 @@ function newArchive(): ArchiveTarget {
     store: new FolderStore(new MemoryDisk(), "/archive"),
     everyMs: 1_000,
     backlogBytesMax: 2 ** 30,
-    schedule: { keepMs: hourMs },
+    flags: { keepMs: hourMs },
     nextTime: (_cron, afterMs) => hourly(afterMs),
   };
 }

@@ -23,6 +23,7 @@ import { Faults } from "./faults.ts";
 import { Operator } from "./operator.ts";
 import { drawPlan, strikeNames } from "./plan.ts";
 import { Restores } from "./restores.ts";
+import { onArchiver, policyOf, setPolicy } from "./policy.ts";
 import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import type { Stage } from "./stage.ts";
@@ -31,6 +32,9 @@ import { SwitchoverClients } from "./switchover_clients.ts";
 /** Rare paths that delay no call by much, so that runs without faults can take them too. */
 const harmlessPaths =
   /^(round_|home_nearby|read_slow|block_forgotten|memtable_|merge_|walk_|apply_)/;
+
+/** Set by command on the first primary. Every later one must have it, whatever its flags. */
+const keepMs = 365 * 86_400_000;
 
 const tickKey = "tick";
 
@@ -77,6 +81,7 @@ async function setUp(primary: Site): Promise<string> {
   }
   const lease = await putLeased(primary, { number: 0, ttlMs: 3e6 });
   await primary.backedUp();
+  await setPolicy(primary, { keepMs });
   return lease;
 }
 
@@ -182,6 +187,8 @@ async function checkPrimary({ sites, primary }: Stage, lease: string): Promise<v
   }
   equal(outcomes.indexOf(false), 1, "The unique index holds");
   equal(outcomes.lastIndexOf(false), 1, "All shards accept writes");
+  const [{ target }] = await onArchiver(primary, (archives) => Promise.resolve(archives.targets()));
+  equal((await policyOf(primary, target)).values.keepMs, keepMs, "The policy is inherited");
   await checkIndexes(primary);
 }
 

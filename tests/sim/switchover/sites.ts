@@ -56,7 +56,7 @@ export interface SiteOptions {
   readonly delayMs?: number;
   readonly isArchiving?: boolean;
   /** Its `--backup-*` flags. */
-  readonly backupFlags?: ArchiveTarget["schedule"];
+  readonly backupFlags?: ArchiveTarget["flags"];
   readonly secondArchive?: ArchiveTarget;
   /** Lets a standby import API tokens. */
   readonly hasRootToken?: boolean;
@@ -179,7 +179,7 @@ export class Site {
       archiveEveryMs = 1_000,
       delayMs,
       isArchiving = true,
-      backupFlags: schedule = { keepMs: 1e9 },
+      backupFlags: flags = { keepMs: 1e9 },
       secondArchive,
       hasRootToken,
       archive: target = archiveUrl,
@@ -191,7 +191,7 @@ export class Site {
       store: this.#storeOf(target, name),
       everyMs: archiveEveryMs,
       backlogBytesMax: 2 ** 30,
-      schedule,
+      flags,
     };
     // Nodes draw their random numbers from the count, so it is shared between the clusters.
     const own = { ...world, hub: this.hub, startCount: world.startCount++ };

@@ -1,5 +1,10 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { inheritedSettings, initialPolicy } from "../../../../server/backup/policy/inheritance.ts";
+import {
+  inheritedSettings,
+  initialPolicy,
+  readInheritedPolicy,
+} from "../../../../server/backup/policy/inheritance.ts";
+import { restoredMetaState } from "../../../../sharding/cluster/state/meta_state.ts";
 import { listConfigurations, putMetadata, readInventory } from "../../../../storage/mod.ts";
 import { onArchiver, policyOf, setPolicy } from "../../../sim/switchover/policy.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
@@ -41,9 +46,12 @@ scenario("the policy survives a switchover, and a change survives the way back",
   equal(await warningsOf(west), "");
   await pair.switchOver();
   const { values, sources } = await policyOf(west);
+  const source = west.archiveStatus?.state.began.parent?.timeline;
   deepEqual([values.keepMs, values.drill, sources.keepMs], [yearMs, "0 5 * * 1", "stored"]);
   await setPolicy(west, { keepMs: 2 * yearMs });
   await sites.clock.sleep(3_000);
+  const restored = restoredMetaState(`as of timeline ${source}/`, { windowEnd: 0, atMicros: 0 });
+  equal((await readInheritedPolicy(sites.store, restored)).inEffect.keepMs, 2 * yearMs);
   await pair.switchOver(west.peer, east.peer);
   equal((await policyOf(east)).values.keepMs, 2 * yearMs);
 });
@@ -95,7 +103,7 @@ const yearly = {
   store: new TestStore(),
   everyMs: 1_000,
   backlogBytesMax: 2 ** 30,
-  schedule: {},
+  flags: {},
 };
 
 scenario("a second archive keeps its own policy under another path", {

@@ -540,8 +540,8 @@ for (const shardCount of [1, 3]) {
     // Versions begin a second above now: the time would be ahead.
     await scheduler.run(1_000);
     const store = new TestStore(archive.store);
-    const schedule = { keepMs: 1e9, keepFullCount: 1 };
-    const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+    const flags = { keepMs: 1e9, keepFullCount: 1 };
+    const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }];
     const open = (name: string, image?: DiskImage, join?: string) =>
       scheduler.until(SimMember.open(world, name, image, { archives, join }));
     const first = await open("a", disk.image);

@@ -644,8 +644,8 @@ Deno.test("ArchiveFollower brings links, also behind a gap, and each promotion b
   const history = await LinkedHistory.begin(cluster, 1);
   await history.go(15);
   const store = new TestStore();
-  const schedule = { keepMs: 1e9, keepFullCount: 1 };
-  const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+  const flags = { keepMs: 1e9, keepFullCount: 1 };
+  const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }];
   const [first] = await openBeside(cluster, { shardCount: 3, archives });
   await cluster.run(4_000);
   const image = first.kill();

@@ -88,10 +88,10 @@ Deno.test("Standby has nothing archived while it follows, and a past of its own 
   const pairs = await PairArchive.begun();
   const { scheduler, ...world } = simWorld();
   const store = new TestStore();
-  const schedule = { keepMs: 1e9, keepFullCount: 1 };
+  const flags = { keepMs: 1e9, keepFullCount: 1 };
   const member = await scheduler.until(SimMember.open({ scheduler, ...world }, "a", undefined, {
     shardCount: 3,
-    archives: [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }],
+    archives: [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }],
     standby: { ...pairs.opening, follow: { url, delayMs: 0 } },
   }));
   const { node: { archives }, clock } = member;

@@ -321,8 +321,8 @@ Deno.test(
   long,
   async () => {
     const store = new TestStore();
-    const schedule = { keepMs: 1e9, keepFullCount: 1 };
-    const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+    const flags = { keepMs: 1e9, keepFullCount: 1 };
+    const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, flags }];
     await using cluster = await threadedCluster({ a: 2, b: 2 }, { shardCount: 2, archives });
     match((await cluster.shipping()).name, /^[ab]$/);
     const written = [await cluster.put("one", "1")];
