@@ -7,7 +7,7 @@
 export { ConsensusError, type ConsensusErrorCode } from "./errors.ts";
 export { GroupHost, type GroupHostStatistics } from "./group/host.ts";
 export { matchLog } from "./group/opening.ts";
-export { type RaftGroupOptions, raftGroupOptionsDefault } from "./group/options.ts";
+export type { RaftGroupOptions } from "./group/options.ts";
 export { RaftGroup, type RaftGroupStatistics } from "./group/raft_group.ts";
 export type { RoleChange } from "./group/role.ts";
 export type { SnapshotOptions } from "./group/snapshot_wire.ts";
@@ -21,11 +21,7 @@ export type {
 } from "./group/state_machine.ts";
 export { WitnessMachine } from "./group/witness_machine.ts";
 export { NodeLog, type NodeLogStatistics } from "./log/node_log.ts";
-export {
-  type NodeLogOptions,
-  nodeLogOptionsDefault,
-  segmentSizeBytesCeiling,
-} from "./log/options.ts";
+export type { NodeLogOptions } from "./log/options.ts";
 export type { LogRecord } from "./log/record.ts";
 export { checkLogKeys, segmentsIn } from "./log/recovery.ts";
 export type { NewestSegment } from "./log/segment.ts";
@@ -38,7 +34,7 @@ export {
   protocolVersionMin,
   versionSupports,
 } from "./peers/protocol.ts";
-export { PeerCallError } from "./peers/calls.ts";
+export { isCallFailure, PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";
 export {

@@ -197,6 +197,11 @@ export class PeerCallError extends Error {
   }
 }
 
+/** Tells whether an error is one of those with which a call to a peer can fail. */
+export function isCallFailure(error: unknown): error is ConsensusError | PeerCallError {
+  return error instanceof ConsensusError || error instanceof PeerCallError;
+}
+
 /** Code of a handler that has failed in a way it should not. */
 const callFailed = "internal_error";
 const textSizeBytesMax = 16_384;

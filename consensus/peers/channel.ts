@@ -271,13 +271,13 @@ export class PeerChannel {
 
   /** Raises `ownProtocol`. Open connections keep their version until `renegotiate`. */
   raiseProtocol(version: number): void {
-    this.#transport.raiseProtocol(version);
+    if (version > this.ownProtocol) this.#transport.raiseProtocol(version);
   }
 
   /** Raises the version of the current connection to a node, which has made a new offer on it. */
   renegotiate(nodeId: NodeId, offer: number): void {
     const version = Math.min(offer, this.ownProtocol);
-    if (version > this.protocolOf(nodeId)) this.#transport.renegotiated.set(nodeId, version);
+    if (version >= this.protocolOf(nodeId)) this.#transport.renegotiated.set(nodeId, version);
   }
 
   /** Returns why a node is not connected, if the transport knows. */

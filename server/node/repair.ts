@@ -24,7 +24,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError, type RaftGroup } from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId, type RaftGroup } from "../../consensus/mod.ts";
 import {
   type Clock,
   errorText,
@@ -355,7 +355,7 @@ export class Repair {
       const call = { kind: healthKind, group, question: null };
       return await calls.atNode(nodeId, call, { deadlineMs });
     } catch (error) {
-      if (!(error instanceof ConsensusError || error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       return undefined;
     }
   }

@@ -7,14 +7,8 @@
  *
  * @module
  */
-import {
-  ConsensusError,
-  type NodeId,
-  PeerCallError,
-  protocolVersionMax,
-} from "../../consensus/mod.ts";
-import { commonProtocol } from "../../sharding/cluster/features.ts";
-import { archiveOf } from "../../sharding/cluster/state/archive_state.ts";
+import { isCallFailure, type NodeId, protocolVersionMax } from "../../consensus/mod.ts";
+import { archiveOf, commonProtocol } from "../../sharding/backup/mod.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import { withTimeLimit } from "../../storage/env/mod.ts";
@@ -101,7 +95,7 @@ export class Upgrade {
       ...members.flatMap((member) => memberBlocker(member, target) ?? []),
       ...listings.flatMap((listing) => standbyBlockers(listing, target)),
     ];
-    let oldest = protocol;
+    let oldest = Math.max(protocol, machine.state.offeredProtocol ?? 0);
     while (oldest < target && !control.admitsProtocol(oldest)) oldest++;
     return {
       state: isFinalized ? "finalized" : blockers.length > 0 ? "blocked" : "ready",
@@ -188,7 +182,7 @@ export class Upgrade {
       const options = { deadlineMs: clock.monotonicMs() + limitMs };
       return await calls.atNode(nodeId, { kind, group, question }, options);
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       return undefined;
     }
   }

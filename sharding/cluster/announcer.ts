@@ -83,7 +83,8 @@ export class Announcer {
     const { identity: { nodeId }, clock, logger, logEnds: { atStart: logEnd } } = parts;
     const deadlineMs = clock.monotonicMs() + postMsMax;
     try {
-      const outcome = await post({ kind: "announce", nodeId, who, logEnd }, deadlineMs);
+      const protocol = parts.channel.ownProtocol;
+      const outcome = await post({ kind: "announce", nodeId, who, logEnd, protocol }, deadlineMs);
       this.#refusal = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return true;
       const { reason } = outcome;

@@ -21,7 +21,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { DiskError, type JobState, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
@@ -421,7 +421,7 @@ async function isThere(
     const body = await channel.ask(peerAddress, "who", packBody({}), { deadlineMs });
     return unpackBody<WhoAnswer>(body).nodeId === nodeId;
   } catch (error) {
-    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    if (!isCallFailure(error)) throw error;
     // It is connected, and no other node answers at its address.
     return true;
   }

@@ -7,12 +7,7 @@
  *
  * @module
  */
-import {
-  ConsensusError,
-  type NodeId,
-  PeerCallError,
-  type PeerChannel,
-} from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId, type PeerChannel } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
@@ -45,7 +40,7 @@ export function followFinalizedProtocol(
       const offer = await channel.call(nodeId, offerCall, packBody(null), { deadlineMs });
       if (connections.get(nodeId) === connection) channel.renegotiate(nodeId, unpackBody(offer));
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
     }
   };
   const run = async (): Promise<RunResult> => {
@@ -54,13 +49,15 @@ export function followFinalizedProtocol(
   };
   const task = new PeriodicTask({ clock, periodMs, run });
   const review = (): void => {
-    if (finalized() > channel.ownProtocol) channel.raiseProtocol(finalized());
+    channel.raiseProtocol(finalized());
     if (olderPeers().length > 0) task.start();
   };
   channel.handle(offerCall, () => Promise.resolve(packBody(channel.ownProtocol)));
   channel.onPeer({
     up: (nodeId) => {
       connections.set(nodeId, Symbol());
+      // A handshake that began before finalizing, such as that of the bulk connection, may end later.
+      if (finalized() > 0) channel.renegotiate(nodeId, channel.protocolOf(nodeId));
       review();
     },
     down: (nodeId) => connections.delete(nodeId),

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { ConsensusError, isCallFailure, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { memberOfId, type MetaState } from "../cluster/state/meta_state.ts";
 import type { AdminOutcome } from "../cluster/state/member.ts";
@@ -149,6 +149,6 @@ function isSending(parts: ClusterParts, but: AdminGroup): boolean {
 
 /** Returns the failure of a call. @throws Any other error. */
 function failureOf(error: unknown): ConsensusError | PeerCallError {
-  if (error instanceof ConsensusError || error instanceof PeerCallError) return error;
+  if (isCallFailure(error)) return error;
   throw error;
 }

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError, slowSyncMs } from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId, slowSyncMs } from "../../consensus/mod.ts";
 import { PeriodicTask } from "../../storage/env/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { whyUnavailable } from "../cluster/feature_gate.ts";
@@ -191,7 +191,7 @@ export class LayoutPlanner {
     try {
       return await calls.atNode(nodeId, { kind: usageKind, group, question: null }, { deadlineMs });
     } catch (error) {
-      if (error instanceof ConsensusError || error instanceof PeerCallError) return null;
+      if (isCallFailure(error)) return null;
       throw error;
     }
   }

@@ -20,7 +20,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/state/member.ts";
@@ -200,7 +200,7 @@ async function survey(
         ? await reportOf(parts, step)
         : await calls.atNode(nodeId, call, { deadlineMs });
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       if (error.code === "not_implemented") return `${name} runs an older version: upgrade it`;
       if (error.code === "refused") return `${name} is not ready: ${error.message}`;
       return `${name} is unreachable: start it, or include it in \`give-up\``;

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { isCallFailure, type NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { isThread, machineCount } from "../cluster/state/machines.ts";
 import type { CopyView, Member, ShardState, ShardView } from "../cluster/state/member.ts";
@@ -73,7 +73,7 @@ export async function shardsView(
       const call = { kind: copiesKind, group, question: null };
       return await calls.atNode(nodeId, call, { deadlineMs: soonMs });
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       return [];
     }
   };

@@ -64,6 +64,7 @@ import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 import { swarmBugs } from "./swarm_bugs.ts";
+import { upgradeBugs } from "./upgrade_bugs.ts";
 import { switchoverBugs } from "./switchover_bugs.ts";
 
 const crashPoints = ["tests/sim/crash_points_test.ts"];
@@ -667,6 +668,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...archiveBugs,
   ...standbyBugs,
   ...switchoverBugs,
+  ...upgradeBugs,
   ...failoverBugs,
   ...http2Bugs,
   ...linkAdminBugs,

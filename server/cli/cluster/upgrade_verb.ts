@@ -4,10 +4,11 @@
  * @module
  */
 import type { Command } from "commander";
+import { protocolVersionMax } from "../../node/defaults.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { printJson, printTable, visible } from "../support/output.ts";
-import type { Upgrade } from "../support/responses.ts";
+import type { ClusterStatus, Upgrade } from "../support/responses.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -15,37 +16,49 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 
+type UpgradeOptions = ServerVerbOptions & { readonly ignoreStandbys?: true };
+
 export function defineUpgrade(command: Command, io: CliIo): void {
   withExamples(command.helpCommand(false), ["upgrade", "upgrade finalize"]);
   const status = command
     .command("status", { isDefault: true })
     .description("show each member's version, whether a downgrade is possible, and the next step");
   withServer(status, ["upgrade status"]);
-  status.action(async (options: ServerVerbOptions) => {
-    const upgrade = await clientOf(io, options).json<Upgrade>("/v1/admin/upgrade")
-      .catch(explainOlderNode);
-    await (options.output === "json" ? printJson : printUpgrade)(io, upgrade);
-  });
+  status.action((options: UpgradeOptions) => run(io, options, "status"));
 
   const finalize = command
     .command("finalize")
     .description("enable the new release's peer protocol without a restart. This cannot be undone")
     .option("--ignore-standbys", "skip the check of standbys; an older one may stop following");
   withServer(finalize, ["upgrade finalize"]);
-  finalize.action(async (options: ServerVerbOptions & { readonly ignoreStandbys?: true }) => {
-    const request = { method: "POST", json: { ignoreStandbys: options.ignoreStandbys } } as const;
-    const upgrade = await clientOf(io, options).json<Upgrade>("/v1/admin/upgrade/finalize", request)
-      .catch(explainOlderNode);
-    await (options.output === "json" ? printJson : printUpgrade)(io, upgrade);
-  });
+  finalize.action((options: UpgradeOptions) => run(io, options, "finalize"));
 }
 
-function explainOlderNode(cause: unknown): never {
-  if (!(cause instanceof CliError) || cause.code !== "not_found") throw cause;
-  const message =
-    "This node runs a release before 0.5.0. Restart each node on the new release, with " +
-    "--peer-protocol set to the protocol that ankylo members shows. Until then, give --url an upgraded node";
-  throw new CliError("older_version", message, { cause });
+async function run(io: CliIo, options: UpgradeOptions, verb: "status" | "finalize"): Promise<void> {
+  const client = clientOf(io, options);
+  const json = { ignoreStandbys: options.ignoreStandbys };
+  const response = verb === "status"
+    ? client.json<Upgrade>("/v1/admin/upgrade")
+    : client.json<Upgrade>("/v1/admin/upgrade/finalize", { method: "POST", json });
+  const upgrade = await response.catch(async (cause) => {
+    if (!(cause instanceof CliError) || cause.code !== "not_found") throw cause;
+    const older = statusOfOlderNode(await client.json<ClusterStatus>("/v1/cluster"));
+    if (verb === "status") return older;
+    throw new CliError("older_version", `Cannot finalize yet: ${older.nextStep}`, { cause });
+  });
+  await (options.output === "json" ? printJson : printUpgrade)(io, upgrade);
+}
+
+/** Releases before 0.5.0 only list their members, and those before 0.2.0 do so without versions. */
+function statusOfOlderNode(cluster: ClusterStatus): Upgrade {
+  const members = cluster.members.map(({ name, version = null, protocol = null }) => (
+    { name, version, protocol, protocolMax: null }
+  ));
+  const protocol = Math.min(...members.flatMap((member) => member.protocol ?? []));
+  const pin = Number.isFinite(protocol) ? protocol : "set to its current protocol";
+  const nextStep = `restart each older node on the new release, with --peer-protocol ${pin}`;
+  const protocols = { protocol, targetProtocol: protocolVersionMax, downgradeProtocol: null };
+  return { state: "blocked", ...protocols, members, standbys: [], blockers: [nextStep], nextStep };
 }
 
 async function printUpgrade(io: CliIo, upgrade: Upgrade): Promise<void> {
@@ -56,7 +69,7 @@ async function printUpgrade(io: CliIo, upgrade: Upgrade): Promise<void> {
   await printTable(io, ["name", "version", "protocol", "supports"], rows);
   const downgrade = downgradeProtocol !== null
     ? `possible, to the release with peer protocol ${downgradeProtocol}`
-    : state === "blocked"
+    : state !== "finalized"
     ? "not known to be possible"
     : "not possible";
   const lines = [

@@ -12,12 +12,7 @@ import {
   type MembershipGrant,
 } from "../../../sharding/cluster/bootstrap/introduction.ts";
 import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/state/machines.ts";
-import {
-  isPlaceOf,
-  memberOfId,
-  memberOfName,
-  type MetaCommand,
-} from "../../../sharding/cluster/state/meta_state.ts";
+import { isPlaceOf, memberOfId, memberOfName } from "../../../sharding/cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardInNeedOf } from "../../../sharding/cluster/parts.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
 import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
@@ -51,13 +46,11 @@ async function forwardJoin(
   const { calls, metaGroup: group, clock, machine, whyStaysAlone } = parts;
   const isAlone = machineCount(machine.state.members.filter(({ isExpected }) => !isExpected)) <= 1;
   if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
-  const tooOld = joinRefusal(parts, {
-    name: who.name,
-    protocolVersion: asked.protocolVersion ?? 0,
-  });
+  const { protocolVersion = 0, hasThreads } = asked;
+  const question = { ...who, protocolVersion, hasThreads };
+  const tooOld = joinRefusal(parts, question);
   if (tooOld !== undefined) throw new PeerCallError("refused", tooOld);
   const deadlineMs = clock.monotonicMs() + joinMsMax;
-  const question = { ...who, ...asked.hasThreads && { hasThreads: true as const } };
   const call = { kind: isThread(who) ? threadKind : joinKind, group, question };
   // The same nonce gets the same place.
   return packBody(await calls.atLeader(call, { deadlineMs, effect: "idempotent" }));
@@ -102,8 +95,10 @@ async function addMember(
   const role = isPromoted ? known.role : who.role;
   const kind = isThread(who) ? "thread" : "join";
   const lostIds = oldIds.length > 1 ? oldIds.filter((id) => id !== replacedId) : undefined;
-  const command: MetaCommand = { kind, who: { ...who, role }, goneIds, replacedId, lostIds };
-  const outcome = await proposeMeta(parts, command, { deadlineMs });
+  const arrival = { who: { ...who, role }, goneIds, protocol: asked.protocolVersion };
+  const outcome = await proposeMeta(parts, { kind, ...arrival, replacedId, lostIds }, {
+    deadlineMs,
+  });
   if (!outcome.isDone) throw new PeerCallError("refused", outcome.reason);
   const member = memberOfId(machine.state, outcome.nodeId ?? 0);
   if (member === undefined) throw new PeerCallError("refused", `${who.name} was removed`);
@@ -116,6 +111,7 @@ async function addMember(
     role: member.role,
     founders: isFounder ? identity.founders : machine.state.members,
     isFounder,
+    finalizedProtocol: machine.state.finalizedProtocol,
     ...layoutFrom(identity),
   };
 }

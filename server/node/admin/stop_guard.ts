@@ -10,10 +10,9 @@
  * @module
  */
 import {
-  ConsensusError,
+  isCallFailure,
   type Membership,
   type NodeId,
-  PeerCallError,
   peerSupports,
 } from "../../../consensus/mod.ts";
 import { type ClusterParts, knownGroupsOf } from "../../../sharding/cluster/parts.ts";
@@ -131,7 +130,7 @@ export class StopGuard {
       const call = { kind: stateKind, group, question: null, isUrgent: true };
       return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax });
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       return silent;
     }
   }

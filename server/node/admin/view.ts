@@ -5,12 +5,7 @@
  *
  * @module
  */
-import {
-  ConsensusError,
-  type FollowerStatus,
-  type NodeId,
-  PeerCallError,
-} from "../../../consensus/mod.ts";
+import { type FollowerStatus, isCallFailure, type NodeId } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { leaderLayoutOf } from "../../../sharding/placement/leader_layout.ts";
@@ -128,7 +123,7 @@ async function lagsIn(
       effect: "read",
     });
   } catch (error) {
-    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    if (!isCallFailure(error)) throw error;
     return lags;
   }
   lags.set(leaderId, 0);

@@ -44,12 +44,7 @@ export const upgradeRoutes = tagged("Cluster", [
     summary: "Get the progress of a rolling upgrade, and whether a downgrade is possible",
     answer: upgradeSchema,
     problems: ["no_leader"],
-    async handle(exchange) {
-      const status = await exchange.context.node.upgrade.status({
-        deadlineMs: exchange.deadlineMs,
-      });
-      return exchange.answerObject(await upgradeObject(exchange, status));
-    },
+    handle: async (exchange) => exchange.answerObject(await toJson(exchange)),
   }),
   route({
     method: "POST",
@@ -65,19 +60,17 @@ export const upgradeRoutes = tagged("Cluster", [
       const { value } = await exchange.readMessage({ isOptional: true });
       const ignoresStandbys = readFields(finalizeFields, value).ignoreStandbys;
       const outcome = await context.node.upgrade.finalize({ deadlineMs, ignoresStandbys });
-      if (outcome.isDone) {
-        return exchange.answerObject(await upgradeObject(exchange, outcome.status));
-      }
+      if (outcome.isDone) return exchange.answerObject(await toJson(exchange, outcome.status));
       const message = `Cannot finalize the upgrade: ${outcome.reason}`;
       throw new RequestError("refused", message, { reason: outcome.code });
     },
   }),
 ]);
 
-async function upgradeObject(
-  { context, deadlineMs }: MainExchange,
-  { members, standbys, ...status }: UpgradeStatus,
-) {
+/** Describes a known status, or else the current one. */
+async function toJson({ context, deadlineMs }: MainExchange, known?: UpgradeStatus) {
+  const { upgrade } = context.node;
+  const { members, standbys, ...status } = known ?? await upgrade.status({ deadlineMs });
   const waitMs = (deadlineMs - context.clock.monotonicMs()) / 2;
   const versionOf = await fetchMemberVersions(context, deadlineMs, { waitMs });
   const isStandby = context.database.role.name === "standby";

@@ -34,6 +34,7 @@
  */
 import {
   ConsensusError,
+  isCallFailure,
   PeerCallError,
   type PeerChannel,
   protocolVersionMax,
@@ -238,7 +239,7 @@ async function askClaim(
     if (error instanceof PeerCallError && error.code === "other_founders") {
       throw new ConsensusError("refused", error.message);
     }
-    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    if (!isCallFailure(error)) throw error;
     logger.log("debug", "claim_not_answered", { address, reason: error.message });
     return undefined;
   }
@@ -277,7 +278,7 @@ async function findMember(
       const found = `${address} is in a cluster that has no member ${who.name}`;
       silent.set(name, `${found}; to join it, use --join in place of --cluster`);
     } catch (error) {
-      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       silent.set(name, error.message);
     }
   }
@@ -320,16 +321,17 @@ async function askJoin(
     };
     return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
   } catch (error) {
-    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    if (!isCallFailure(error)) throw error;
     return error;
   }
 }
 
 async function keep(
-  { disk, directory }: FoundingConfig,
+  { channel, disk, directory }: FoundingConfig,
   grant: MembershipGrant,
   who: MemberIntroduction,
 ): Promise<NodeIdentity> {
+  if (grant.finalizedProtocol) channel.raiseProtocol(grant.finalizedProtocol);
   const identity = identityOf(grant, who);
   await writeIdentity(disk, directory, identity);
   return identity;
@@ -523,7 +525,7 @@ export class JoinPatience {
   /** Takes the error of an attempt. @throws {ConsensusError} `refused` after ten seconds of refusals. */
   failed(address: string, error: Error): void {
     const nowMs = this.#clock.monotonicMs();
-    const isAnswer = error instanceof ConsensusError || error instanceof PeerCallError;
+    const isAnswer = isCallFailure(error);
     const isRefused = isAnswer && (error.code === "refused" || error.code === "invalid");
     this.#refusedSinceMs = isRefused ? Math.min(this.#refusedSinceMs, nowMs) : Infinity;
     const reason = error.message;

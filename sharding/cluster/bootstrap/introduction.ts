@@ -50,6 +50,8 @@ export interface MembershipGrant extends Partial<ShardLayout> {
   readonly role: MemberRole;
   readonly founders: readonly Member[];
   readonly isFounder: boolean;
+  /** Overrides `--peer-protocol` at once: a member that seems older would suspend features for all. */
+  readonly finalizedProtocol?: number;
 }
 
 /** The answer to a claim. */

@@ -22,8 +22,8 @@
  */
 import {
   ConsensusError,
+  isCallFailure,
   type NodeId,
-  PeerCallError,
   type PeerChannel,
   peerSupports,
 } from "../../../consensus/mod.ts";
@@ -120,8 +120,7 @@ export class LogEnds {
         acknowledged.peerEnd = peerEnd;
       })
       .catch((error) => {
-        const isAnswer = error instanceof ConsensusError || error instanceof PeerCallError;
-        if (!isAnswer) onFatal(error);
+        if (!isCallFailure(error)) onFatal(error);
       });
   }
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { ConsensusError, PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
+import { ConsensusError, isCallFailure, type PeerChannel } from "../../../consensus/mod.ts";
 import { PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
@@ -151,7 +151,7 @@ function askWho(
         const body = await channel.ask(address, "who", packBody({}), { deadlineMs });
         return { address, who: unpackBody<WhoAnswer>(body) };
       } catch (error) {
-        if (!(error instanceof ConsensusError || error instanceof PeerCallError)) throw error;
+        if (!isCallFailure(error)) throw error;
         return { address, failure: error.message };
       }
     }),

@@ -95,6 +95,8 @@ export interface MetaState extends RoleState {
   readonly features?: readonly string[];
   /** Members offer at least this peer protocol, and older releases stop. Absent until an upgrade is finalized. */
   readonly finalizedProtocol?: number;
+  /** The highest peer protocol in which data may have been written. It only informs the operator. */
+  readonly offeredProtocol?: number;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -119,6 +121,16 @@ interface Arrival {
    * Absent in entries of older versions, which did not check the address.
    */
   readonly goneIds?: readonly NodeId[];
+  /** In a join, the highest protocol of the node's release; otherwise the one that it offers. Since release 0.5.0. */
+  readonly protocol?: number;
+}
+
+interface JoinCommand extends Arrival {
+  /** `thread` is the same for a further thread. Known since version 13. */
+  readonly kind: "join" | "thread";
+  readonly replacedId?: NodeId;
+  /** Further threads that have lost their data with the replaced member. */
+  readonly lostIds?: readonly NodeId[];
 }
 
 /** A command in the log of the meta group. */
@@ -129,13 +141,7 @@ export type MetaCommand =
     readonly members: readonly Member[];
     readonly replicaCount?: number;
   }
-  /** `thread` is the same for a further thread. Known since version 13. */
-  | Arrival & {
-    readonly kind: "join" | "thread";
-    readonly replacedId?: NodeId;
-    /** Further threads that have lost their data with the replaced member. */
-    readonly lostIds?: readonly NodeId[];
-  }
+  | JoinCommand
   | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
   | Arrival & { readonly kind: "expect" }
   | {
@@ -251,6 +257,7 @@ export function restoredMetaState(
   const state: MetaState = {
     ...emptyMetaState,
     isRestored: true,
+    offeredProtocol: protocolVersionMax,
     windowEnd,
     settings,
     ...quotas.length + tokens.length > 0 && { access },
@@ -505,9 +512,12 @@ function create(
 
 function join(
   state: MetaState,
-  { who, goneIds, replacedId, lostIds = [] }: Extract<MetaCommand, { kind: "join" | "thread" }>,
+  { who, goneIds, replacedId, lostIds = [], protocol = 0 }: JoinCommand,
   atMicros: number,
 ): MetaApplied {
+  if (protocol < (state.finalizedProtocol ?? 0)) {
+    refused("older_version", `The cluster's upgrade was finalized: upgrade ${who.name} first`);
+  }
   const first = who.machine === undefined ? undefined : firstThreadOf(state, who);
   const known = memberOfName(state, who.name);
   if (known !== undefined && !known.isExpected) {
@@ -565,7 +575,7 @@ function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberInt
 
 function announce(
   state: MetaState,
-  { nodeId, who, goneIds, logEnd }: Extract<MetaCommand, { kind: "announce" }>,
+  { nodeId, who, goneIds, logEnd, protocol }: Extract<MetaCommand, { kind: "announce" }>,
 ): MetaApplied {
   const known = memberOfId(state, nodeId);
   if (known === undefined || known.nonce !== who.nonce) {
@@ -578,7 +588,8 @@ function announce(
     ...{ zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd },
     ...etcdUrl !== undefined && { etcdUrl },
   };
-  return done(withMember(state, announced), nodeId);
+  const offer = (protocol ?? 0) > (state.offeredProtocol ?? 0) && { offeredProtocol: protocol };
+  return done({ ...withMember(state, announced), ...offer }, nodeId);
 }
 
 function expect(state: MetaState, { who, goneIds }: Arrival, atMicros: number): MetaApplied {
@@ -680,6 +691,8 @@ function recover(
     members: state.members.filter((member) => member.nodeId === nodeId),
     removedIds: [...state.removedIds, ...lost.map((member) => member.nodeId)]
       .slice(-removedCountMax),
+    // The survivor may have missed a finalization.
+    offeredProtocol: protocolVersionMax,
     // They may have commits that are lost here: other pasts begin.
     archives: [],
     ...shards && { shards },

@@ -14,7 +14,7 @@
  * @module
  */
 import {
-  ConsensusError,
+  isCallFailure,
   type Membership,
   type NodeId,
   PeerCallError,
@@ -192,7 +192,7 @@ export class StateComparison {
       const call = { kind: stateHashKind, group, question };
       return { nodeId, there: await calls.atNode(nodeId, call, { deadlineMs }) };
     } catch (error) {
-      if (!(error instanceof ConsensusError || error instanceof PeerCallError)) throw error;
+      if (!isCallFailure(error)) throw error;
       this.#counts.missedCount++;
       // A member that is away or behind is reported as such.
       if (error.code === "storage_failed") this.#unread = `node ${nodeId}: ${error.message}`;

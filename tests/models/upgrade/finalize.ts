@@ -15,6 +15,7 @@ import type { Model, Step } from "../shards/explore.ts";
 
 export type FinalizeMistake =
   | "members_unchecked"
+  | "join_unchecked"
   | "peer_assumed"
   | "response_outlives_connection"
   | "version_outlives_connection"
@@ -63,6 +64,9 @@ function stepsOf(before: State, mistake: FinalizeMistake | undefined): Step<Stat
     if (!before.hasJoined) add("a node joins", { hasJoined: true }, true);
     if (before.hasJoined && mistake !== "members_unchecked") add("refuse", { phase: "refused" });
     else add("commit", { phase: "committed", usesNew: mistake === "peer_assumed" });
+  }
+  if (phase === "committed" && mistake === "join_unchecked") {
+    add("the delayed join of an old release commits", { hasJoined: true }, true);
   }
   if (phase === "committed" && entry === "unapplied") {
     if (peer === "new") add("apply", { entry: "applied", offersNew: true });

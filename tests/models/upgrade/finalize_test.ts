@@ -9,6 +9,7 @@ Deno.test("finalize() raises every connection, except to the old release", () =>
 
 const violations: Readonly<Record<FinalizeMistake, string>> = {
   members_unchecked: "a member was not surveyed",
+  join_unchecked: "a member was not surveyed",
   peer_assumed: "the old release receives the new protocol",
   response_outlives_connection: "the old release receives the new protocol",
   version_outlives_connection: "the old release receives the new protocol",

@@ -1,6 +1,8 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { protocolVersionMax } from "../../../consensus/mod.ts";
+import type { ClusterControl } from "../../../server/node/admin/control.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { introduction } from "../../sharding/cluster/member_fixture.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import type { SimMember } from "./sim_member.ts";
 import { usesNewestProtocol } from "./upgrade_operator.ts";
@@ -141,4 +143,85 @@ Deno.test("finalizing works on full disks, and survives a restart", async () => 
   for (const member of members) member.start();
   await scheduler.run(10_000);
   ok(usesNewestProtocol(members));
+});
+
+Deno.test("a late handshake of the bulk connection does not lower a finalized version", async () => {
+  using cluster = await pinnedCluster();
+  const { members: [first, second], scheduler, network } = cluster;
+  equal(await finalize(first), "done");
+  network.reset(first.address, second.address);
+  await scheduler.run(10_000);
+  const transport = network.at(first.address);
+  ok(transport !== undefined);
+  transport.protocolOf = () => previous;
+  ok(usesNewestProtocol(cluster.members));
+});
+
+Deno.test("an older node whose join is overtaken by finalizing is refused", async () => {
+  using cluster = await pinnedCluster();
+  const [leader, other] = await cluster.settle();
+  const { cluster: admin, peers } = nodeOf(other);
+  const options = other.deadline(5_000);
+  const memberIds = cluster.members.map(({ identity }) => identity.nodeId);
+  for (const member of cluster.members) member.latencyMs = 50;
+  const command = { kind: "finalize", protocol: protocolVersionMax, memberIds } as const;
+  const finalizing = (admin as ClusterControl).propose(command, options);
+  await cluster.scheduler.run(5);
+  const question = packBody({ ...introduction("old"), protocolVersion: previous });
+  await rejects(cluster.scheduler.until(peers.ask(leader.address, "join", question, options)), {
+    code: "refused",
+    message: /finalized/,
+  });
+  ok((await cluster.scheduler.until(finalizing)).isDone);
+});
+
+Deno.test("a pinned node that joins a finalized cluster suspends no feature", async () => {
+  using cluster = await pinnedCluster({ joining: ["learner"], protocolVersion: 16 });
+  const [first, , , learner] = cluster.members;
+  equal(await finalize(first), "done");
+  const { cluster: admin, peers } = nodeOf(first);
+  const { features } = admin as ClusterControl;
+  const refusals = new Set<string | undefined>();
+  peers.onPeer({ up: () => refusals.add(features.commandRefusal("patchTtls")) });
+  learner.replaceDisk();
+  learner.start();
+  await cluster.scheduler.run(5_000);
+  deepEqual([...refusals], [undefined]);
+});
+
+Deno.test("pinning again promises no downgrade once the members have run without the pin", async () => {
+  for (const roles of [["data"], ["data", "data", "data"]] as const) {
+    using cluster = await pinnedCluster({ roles });
+    const { members, scheduler } = cluster;
+    const downgrades = [];
+    for (const protocolVersion of [previous, protocolVersionMax, previous]) {
+      Object.assign(members[0].world, { protocolVersion });
+      for (const member of members) member.kill();
+      for (const member of members) member.start();
+      await scheduler.run(5_000);
+      downgrades.push((await status(members[0])).downgradeProtocol);
+    }
+    deepEqual(downgrades, [previous, null, null]);
+  }
+});
+
+Deno.test("a round of restarts without drain, and finalizing, stall no write", async () => {
+  using cluster = await pinnedCluster({ shardCount: 3, joining: ["learner"] });
+  const { members: [first, second, third, learner], scheduler } = cluster;
+  const writeDuring = async (work: Promise<unknown>): Promise<void> => {
+    let isDone = false;
+    const ended = work.finally(() => isDone = true);
+    // Less than an election timeout.
+    for (let afterCount = 0; afterCount < 3; afterCount += Number(isDone)) {
+      await cluster.write(learner, 300);
+    }
+    await ended;
+  };
+  for (const member of [first, second, third]) {
+    await writeDuring(member.stop());
+    member.start();
+    await scheduler.run(5_000);
+  }
+  await writeDuring(nodeOf(first).upgrade.finalize(first.deadline(5_000)));
+  ok(usesNewestProtocol(cluster.members));
 });

@@ -4,6 +4,7 @@ import { createServer, readConfig } from "../../../../server/mod.ts";
 import { productVersion } from "../../../../server/wire/version.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
+import { isSweep } from "../../../support/share.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { cli, smallNode } from "../harness.ts";
 
@@ -13,7 +14,7 @@ async function startPinned(stack: AsyncDisposableStack, given: Record<string, st
   const server = createServer({ config: readConfig({ flags }), parts: { logger: silentLogger } });
   stack.defer(() => server.stop());
   await server.start();
-  return (...words: string[]) => cli([...words, "--url", server.url]);
+  return Object.assign((...words: string[]) => cli([...words, "--url", server.url]), { server });
 }
 
 Deno.test("upgrade finalize waits for the standby, and then enables features", () =>
@@ -79,16 +80,74 @@ Deno.test("upgrade finalize needs an admin token, and a readable archive unless 
     match((await root("upgrade", "finalize", "--ignore-standbys")).stdout, /finalized/);
   }));
 
-Deno.test("upgrade explains a node that lacks the route", async () => {
+Deno.test("upgrade shows the members and the first step on a release without the route", async () => {
+  const members = [{ name: "a", version: "0.5.0", protocol: 18 }, {
+    name: "b",
+    version: "0.4.0",
+    protocol: 17,
+  }, { name: "down", version: null, protocol: null }];
   await using old = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen() {} },
-    () =>
-      Response.json({ code: "not_found", status: 404 }, {
-        status: 404,
-        headers: { "content-type": "application/problem+json" },
-      }),
+    ({ url }) =>
+      url.includes("/v1/cluster")
+        ? Response.json({ members })
+        : Response.json({ code: "not_found", status: 404 }, {
+          status: 404,
+          headers: { "content-type": "application/problem+json" },
+        }),
   );
-  const { exitCode, stderr } = await cli(["upgrade", "--url", `http://127.0.0.1:${old.addr.port}`]);
-  equal(exitCode, 1);
-  match(stderr, /older_version: .*--peer-protocol/);
+  const url = ["--url", `http://127.0.0.1:${old.addr.port}`];
+  const shown = await cli(["upgrade", ...url]);
+  equal(shown.exitCode, 0);
+  match(shown.stdout, /b +│ 0.4.0 +│ 17 .*blocked.*next step: .*--peer-protocol 17/s);
+  const refused = await cli(["upgrade", "finalize", ...url]);
+  equal(refused.exitCode, 1);
+  match(refused.stderr, /older_version: .*--peer-protocol 17/);
 });
+
+Deno.test("upgrade works with links, a switchover, a restore and a forced recovery", {
+  ignore: !isSweep,
+}, () =>
+  withFolder(async (folder) => {
+    await using stack = new AsyncDisposableStack();
+    const start = (name: string, flags = {}) =>
+      startPinned(stack, { dataDir: `${folder}/${name}`, peerProtocol: "17", ...flags });
+    const output = async (running: ReturnType<typeof cli>): Promise<string> => {
+      const { exitCode, stdout, stderr } = await running;
+      equal(exitCode, 0, stderr + stdout);
+      return stdout;
+    };
+    Deno.mkdirSync(`${folder}/archive`);
+    const archive = `file://${folder}/archive`;
+    const [east, west] = [await start("east", { archive }), await start("west")];
+    await output(east("link", "add", "west", west.server.url, "--as", "east"));
+    await untilHolds(async () => void await output(east("backup", "full")));
+    const standby = await start("standby", { follow: archive, archive });
+    await output(standby("upgrade", "finalize"));
+    await untilHolds(async () => void await output(east("upgrade", "finalize")));
+    for (const [from, to, key] of [[east, west, "a"], [west, standby, "b"]] as const) {
+      await output(from("put", key, "linked"));
+      await untilHolds(async () => match(await output(to("get", key)), /linked/));
+    }
+    match(await output(west("upgrade")), /ready\ndowngrade: possible/);
+
+    await output(
+      cli(["restore", "--from", archive, "--to", "latest", "--data-dir", `${folder}/restored`]),
+    );
+    await output(east("switchover", "--yes", "--to", standby.server.url));
+    for (const run of [east, standby]) {
+      match(await output(run("upgrade")), /finalized\ndowngrade: not possible/);
+    }
+
+    // Neither an archive nor a survivor tells whether its cluster was finalized.
+    await west.server.stop();
+    await output(cli(["recover-quorum", "--data-dir", `${folder}/west`, "--yes"]));
+    for (const name of ["restored", "west"]) {
+      const run = await start(name);
+      await untilHolds(async () =>
+        match(await output(run("upgrade")), /ready\ndowngrade: not known/)
+      );
+      match(await output(run("upgrade", "finalize")), /finalized/);
+      match(await output(run("get", "b")), /linked/);
+    }
+  }));

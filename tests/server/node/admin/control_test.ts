@@ -238,7 +238,7 @@ Deno.test("ClusterControl passes on who wants to join to the meta leader", async
     return call;
   };
   const answer = await cluster.scheduler.until(joins(cluster));
-  const question = introduction("x");
+  const question = { ...introduction("x"), protocolVersion: 0 };
   deepEqual(answer as unknown, { target: 2, kind: "join", groupId: 1, question });
   await control.stop();
 });
