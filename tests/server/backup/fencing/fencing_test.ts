@@ -398,7 +398,8 @@ scenario("an ended timeline stays until a paused standby has left it", {}, async
   await sites.clock.sleep(30_000);
   equal((await expire()).expiredTimelines.length, 1);
   await write(west, putText("n", "2"));
-  await sites.clock.sleep(5_000);
+  // The standbys are idle, and poll every eight seconds.
+  await sites.clock.sleep(10_000);
   for (const site of [north, east]) deepEqual(await site.contents(), await west.contents());
   await pair.switchOver(west.peer, east.peer);
   equal(await write(east), "committed");

@@ -301,7 +301,7 @@ Deno.test("Standby.follow() does not choose between unrelated timelines", async 
     const outcome = await member.scheduler.until(
       standbyOf(member).follow({ from: url, until }, member.soon),
     );
-    match(outcome.isDone ? "" : outcome.reason, /"past" to \S+1 or \S+2$/);
+    match(outcome.isDone ? "" : outcome.reason, /\S+-0+1 or \S+-0+2\b/);
   }
 });
 

@@ -61,7 +61,8 @@ for (const [title, shape] of Object.entries({ "placed shards": apart, "data thre
           const { versions } = await database.history(key, { ...options, limit: 1 });
           equal(versions[0].version, version);
         }
-        deepEqual([database.role.name, database.role.successor], ["standby", "http://west"]);
+        ok(database.role.name === "standby");
+        equal(database.role.successor, "http://west");
       }
       if (round === 2) await east.restart(100);
       await assertFollow(sites, [west, east]);
