@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { equal, match, ok } from "node:assert/strict";
+import { equal, match, ok, rejects } from "node:assert/strict";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
@@ -196,7 +196,17 @@ for (const { name } of Deno.readDirSync(releases)) {
       withRelease(name, async (release) => {
         const { former } = release;
         ok(former);
-        const dataDir = await restore(release, { path: "former/archive", to: "latest" });
+        const path = "former/archive";
+        const names = Array.from(Deno.readDirSync(`${release.folder}/${path}`), (one) => one.name);
+        // Since 0.4.0, a promotion record shows that the successor's writes are elsewhere.
+        if (names.includes("promoted")) {
+          await rejects(restore(release, { path, to: "latest" }), {
+            code: "not_covered",
+            message: /promoted standby/,
+          });
+        }
+        const timeline = names.find((one) => /^\d{8}T/.test(one));
+        const dataDir = await restore(release, { path: `${path}/${timeline}`, to: "latest" });
         await withServer(dataDir, release, (server) => checkEtcdAndJobs(server, former.set));
       }),
   );

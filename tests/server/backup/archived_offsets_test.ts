@@ -25,10 +25,13 @@ async function writeAround(cluster: ArchivedCluster) {
 }
 
 /** Returns the timeline as if a full backup made it restorable from a version on. */
-function timelineOf(cluster: ArchivedCluster, from: number): TimelineInventory {
+function timelineOf(
+  cluster: ArchivedCluster,
+  from: number,
+): Pick<TimelineInventory, "folder" | "restorableSpans"> {
   const folder = `${cluster.state().past}/`;
   const restorableSpans = [{ from, to: cluster.member().node.database.versionNow }];
-  return { folder, restorableSpans, backups: [], logEnd: 0, logCount: 0, logSizeBytes: 0 };
+  return { folder, restorableSpans };
 }
 
 async function openWrong(names: readonly string[], clockAheadMs: number) {
