@@ -11,20 +11,21 @@ import { chartPath } from "../../deploy/helm/manifest.ts";
 import { findProgram } from "../support/programs.ts";
 import { isLongRun } from "../support/share.ts";
 
-/** An installation without a StatefulSet or pods. */
+/** An installation without pods. */
 interface Remains {
   readonly command: "install" | "upgrade";
   /** Their names after `data-ankylo-`. */
   readonly claims: readonly (number | string)[];
   readonly service?: object;
   readonly job?: object;
+  readonly statefulSet?: object;
 }
 
 function renderRestore(chart: string, remains: Remains): { stdout: string; stderr: string } {
-  const { command, claims, service = {}, job = {} } = remains;
+  const { command, claims, service = {}, job = {}, statefulSet = {} } = remains;
   const items = claims.map((suffix) => ({ metadata: { name: `data-ankylo-${suffix}` } }));
   const global = {
-    StatefulSet: { prod: { ankylo: {}, "ankylo-db": {} } },
+    StatefulSet: { prod: { ankylo: statefulSet, "ankylo-db": {} } },
     Service: { prod: { ankylo: service } },
     Job: { prod: { "ankylo-restore": job } },
     Pod: { prod: { "": { items: [] } } },
@@ -43,12 +44,14 @@ Deno.test(
     ignore: !isLongRun || findProgram("helm") === undefined,
   },
   async (t) => {
-    const chart = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
+    const [chart, parent] = [1, 2].map(() => Deno.makeTempDirSync({ prefix: "ankylo_chart_" }));
     try {
       cpSync(chartPath, chart, { recursive: true });
-      const path = `${chart}/templates/_checks.tpl`;
-      const checks = Deno.readTextFileSync(path);
-      Deno.writeTextFileSync(path, checks.replaceAll(/lookup "\S+"/g, "index $$.Values.global"));
+      for (const name of ["_checks", "_helpers"]) {
+        const path = `${chart}/templates/${name}.tpl`;
+        const text = Deno.readTextFileSync(path);
+        Deno.writeTextFileSync(path, text.replaceAll(/lookup "\S+"/g, "index $$.Values.global"));
+      }
       const first = renderRestore(chart, { command: "install", claims: [] });
       equal(first.stderr, "");
       const [restored, other] = [/ankylo\/restore: "(\w+)"/.exec(first.stdout)?.[1], "other"]
@@ -83,8 +86,29 @@ Deno.test(
         const { stderr } = renderRestore(chart, { command: "upgrade", claims: [0, 1, 2] });
         match(stderr, /Set db.fullnameOverride to ankylo to keep/);
       });
+      const installed: Remains = {
+        command: "upgrade",
+        claims: [0, 1, 2],
+        service: restored,
+        statefulSet: {
+          metadata: { annotations: { "meta.helm.sh/release-name": "ankylo" } },
+          spec: { replicas: 3 },
+        },
+      };
+      await t.step("an alias keeps the StatefulSet of 0.4.0", () => {
+        const { stdout, stderr } = renderRestore(chart, installed);
+        equal(stderr, "");
+        match(stdout, /kind: StatefulSet\nmetadata:\n {2}name: ankylo\n/);
+      });
+      await t.step("two aliases cannot both keep it", () => {
+        cpSync(chart, `${parent}/charts/db`, { recursive: true });
+        const dependencies = ["a", "b"].map((alias) => ({ name: "db", version: "1.0.0", alias }));
+        const description = { apiVersion: "v2", name: "shop", version: "1.0.0", dependencies };
+        Deno.writeTextFileSync(`${parent}/Chart.yaml`, JSON.stringify(description));
+        match(renderRestore(parent, installed).stderr, /would both be named ankylo/);
+      });
     } finally {
-      Deno.removeSync(chart, { recursive: true });
+      for (const path of [chart, parent]) Deno.removeSync(path, { recursive: true });
     }
   },
 );

@@ -3,7 +3,10 @@
   {{- $name := include "ankylo.name" . }}
   {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
     {{- fail (printf "Choose another release name or fullnameOverride: %s must begin with a letter, and have no dot and at most 52 characters" $name) }}
+  {{- else if ne (get .Release $name | default .Chart.Name) .Chart.Name }}
+    {{- fail (printf "%s and %s would both be named %s. Set fullnameOverride for the one that is a new cluster" .Chart.Name (get .Release $name) $name) }}
   {{- end }}
+  {{- $_ := set .Release $name .Chart.Name }}{{/* All charts of a release share this object. */}}
   {{- $reserved := list "ANKYLO_CLUSTER" "ANKYLO_JOIN" "ANKYLO_PEER_LISTEN" "ANKYLO_TLS_CERT" "ANKYLO_TLS_KEY" "ANKYLO_ETCD_LISTEN" "ANKYLO_FOLLOW" }}
   {{- range include "ankylo.env" . | fromYamlArray }}
     {{- $reserved = append $reserved .name }}
@@ -38,11 +41,10 @@
 {{/* Refuses values that do not fit the objects in the cluster. `helm template` sees no objects. */}}
 {{- define "ankylo.checkInstallation" }}
   {{- $name := include "ankylo.name" . }}
-  {{- $namespace := .Release.Namespace }}
   {{- $replicas := int .Values.replicas }}
-  {{- $live := lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- $live := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
   {{- $peerMode := empty .Values.tls.secretName | ternary "off" .Values.tls.peerMode }}
-  {{- range (lookup "v1" "Pod" $namespace "").items }}
+  {{- range (lookup "v1" "Pod" $.Release.Namespace "").items }}
     {{- $pod := .metadata.name }}
     {{- if and (regexMatch (printf "^%s-[0-9]+$" $name) $pod) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) $name) }}
       {{- $isReady := false }}
@@ -70,7 +72,7 @@
 
   {{- $lastClaim := -1 }}
   {{- $formerName := "" }}
-  {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+  {{- range (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "").items }}
     {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
       {{- $lastClaim = splitList "-" .metadata.name | last | atoi | max $lastClaim }}
     {{- else if eq .metadata.name (printf "data-%s-0" (include "ankylo.unaliasedName" $)) }}
@@ -88,12 +90,12 @@
   {{- end }}
   {{- if .Values.restore.from }}
     {{- /* The Service appears after the restore, and outlives the StatefulSet in a recovery. */}}
-    {{- $service := lookup "v1" "Service" $namespace $name }}
+    {{- $service := lookup "v1" "Service" $.Release.Namespace $name }}
     {{- $isRestored := eq (dig "metadata" "annotations" "ankylo/restore" "" $service) (toJson .Values.restore | sha256sum) }}
     {{- if and .Release.IsUpgrade $isRestored }}
     {{- else if or $service $live (gt $lastClaim 0) }}
       {{- fail (printf "restore.from needs a new release, but %s is installed or has volumes. Install under another name, or set restore.from to \"\" to keep the data" $name) }}
-    {{- else if and .Release.IsUpgrade (eq $lastClaim 0) (not (dig "status" "succeeded" 0 (lookup "batch/v1" "Job" $namespace (print $name "-restore")))) }}
+    {{- else if and .Release.IsUpgrade (eq $lastClaim 0) (not (dig "status" "succeeded" 0 (lookup "batch/v1" "Job" $.Release.Namespace (print $name "-restore")))) }}
       {{- fail (printf "The restore did not finish, and an upgrade does not repeat it. If the Job %s-restore is running, wait for it. Otherwise uninstall the release, and install it again" $name) }}
     {{- end }}
   {{- end }}

@@ -1,6 +1,12 @@
+{{/* 0.4.0 ignored aliases, so an alias keeps the StatefulSet that it installed without its name. */}}
 {{- define "ankylo.name" -}}
-{{- $aliased := print .Release.Name "-" (lower .Chart.Name | replace "_" "-") -}}
-{{ .Values.fullnameOverride | default (eq .Chart.Name "ankylo" | ternary (include "ankylo.unaliasedName" .) $aliased) }}
+{{- if not (hasKey . "defaultName") }}
+  {{- $plain := include "ankylo.unaliasedName" . }}
+  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $plain | dig "metadata" "annotations" dict }}
+  {{- $isOwn := and (eq (get $live "meta.helm.sh/release-name") .Release.Name) (has (get $live "ankylo/alias") (list "" .Chart.Name)) }}
+  {{- $_ := set . "defaultName" (or $isOwn (eq .Chart.Name "ankylo") | ternary $plain (print .Release.Name "-" (lower .Chart.Name | replace "_" "-"))) }}
+{{- end }}
+{{- .Values.fullnameOverride | default .defaultName }}
 {{- end }}
 
 {{- define "ankylo.unaliasedName" -}}

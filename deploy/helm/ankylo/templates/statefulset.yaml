@@ -6,6 +6,7 @@ kind: StatefulSet
   {{- if not .Values.plainManifest }}
   # The next upgrade compares its values with this.
   annotations:
+    ankylo/alias: {{ quote .Chart.Name }}
     ankylo/storage: {{ toJson .Values.storage | quote }}
   {{- end }}
 spec:
