@@ -36,9 +36,9 @@ import { RecoveryTargets } from "./restore/recovery_target.ts";
 
 /** A wall time in one timeline. */
 export interface TranslatedTime {
-  /** The restorable versions that it may mean, oldest first. */
+  /** The restorable versions that the time may mean, oldest first. */
   readonly versions: readonly number[];
-  /** Its version by the latest clocks, restorable or not. */
+  /** The version of the time according to the latest clock offset, even if it is not restorable. */
   readonly corrected: number;
   /** Set if the timeline has an offset history. */
   readonly hasSteps: boolean;
@@ -80,9 +80,9 @@ export async function translateTime(
 /**
  * Returns the version of a wall time, for callers that cannot show a warning.
  *
- * @param options.mayBeCommitTime The untranslated time is another meaning, if it is restorable.
+ * @param options.mayBeCommitTime Also considers the time itself as a version, if that version is restorable.
  * @param options.timeline Limits the search to the history of this timeline.
- * @throws {ArchiveError} `invalid_archive` if the time has several meanings; as the store.
+ * @throws {ArchiveError} `invalid_archive` if the time has several meanings, and the store's errors.
  */
 export async function versionOfWallTime(
   store: ObjectStore,

@@ -48,7 +48,7 @@ export interface SwitchoverPlan {
   readonly timeline: string;
   /** How far an earlier run has come. */
   readonly progress: "new" | "begun" | "done";
-  /** URL of the standby's archive, unless the primary's release does not take it. */
+  /** URL of the standby's archive, unless the primary's release does not accept this field. */
   readonly archive?: string;
   /** The primary can become a standby of its successor. */
   readonly rejoins: boolean;
@@ -109,7 +109,7 @@ export class SwitchoverProcedure {
     this.#config = config;
   }
 
-  /** Checks both clusters, and has the standby catch up so that the pause is short. Changes nothing. */
+  /** Checks both clusters, and lets the standby catch up so that the pause is short. Changes nothing. */
   async plan(peer: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
     const from = await this.#status(this.#config.primary);
     const to = await this.#standbyStatus(peer, from);
@@ -151,7 +151,7 @@ export class SwitchoverProcedure {
     };
   }
 
-  /** Has a cluster test the permissions for its next role. */
+  /** Asks a cluster to test the permissions for its next role. */
   async #probe(party: Party, archive?: string): Promise<ProbeResult> {
     try {
       const { readiness } = await this.#run(party, { step: "probe", archive }, this.#config.signal);
@@ -282,7 +282,7 @@ export class SwitchoverProcedure {
     return version;
   }
 
-  /** Aborts after a failure, and throws it with what has become of the primary. */
+  /** Aborts the switchover, and rethrows the failure with a description of the primary's state. */
   async #rollBack(plan: SwitchoverPlan, failure: unknown): Promise<never> {
     const outcome = await this.#abort(plan, false).then(
       () => "The switchover was aborted, and the primary accepts writes",
@@ -309,7 +309,7 @@ export class SwitchoverProcedure {
     force: boolean,
   ): Promise<void> {
     const { clock } = this.#config;
-    // An operator may have promoted it by hand. A standby that does not respond must not prevent the abort.
+    // An operator may have promoted the standby by hand. One that does not respond must not prevent the abort.
     const found = await standby.peer.status({ deadlineMs: clock.monotonicMs() + attemptMsMax })
       .catch((error) => codeOf(error) === undefined ? Promise.reject(error) : undefined);
     const isFound = found?.clusterId === standby.clusterId;
@@ -418,7 +418,7 @@ function whyNoRejoin(primary: SwitchoverStatus, standby: SwitchoverStatus): stri
 
 function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): string[] {
   const warnings: string[] = [];
-  // Since release 0.5.0, such a standby archives where it followed.
+  // This applies only before release 0.5.0. Later standbys default to the archive that they followed.
   if (!standby.hasArchive) {
     warnings.push("the standby has no --archive, so it will have no backups, and no standby");
   }

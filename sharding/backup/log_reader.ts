@@ -48,7 +48,7 @@ export interface LogPart {
   readonly records?: readonly SegmentWrite[];
   /** Left out if the catalog has not changed. */
   readonly changes?: CatalogChanges;
-  /** All commits up to it were read. */
+  /** All commits up to this version were read. */
   readonly through: number;
 }
 

@@ -50,7 +50,7 @@ export interface StandbyIndexesConfig {
 interface Backfill {
   index: DeclaredIndex;
   readonly version: number;
-  /** The owners of the claims that it has taken, by name. */
+  /** The owners of the claims that the batch has taken, by name. */
   readonly owners: Map<string, string>;
 }
 

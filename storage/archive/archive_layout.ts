@@ -35,7 +35,7 @@ const layouts: readonly (readonly RegExp[])[] = [
 
 /** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */
 const dottedPointPattern = /\/point\/[^/]*\.[^/]*$/;
-/** A restore point, plain or encrypted, even if it is empty, zeroed or damaged at one end. */
+/** A restore point, plain or encrypted, even if it is empty, zeroed or corrupt at one end. */
 const pointContentPattern = /^\0*$|^\{"name":"|"checksum":"[0-9a-f]{8}"|^anky|^.{4}seal/s;
 const pointSizeBytesMax = 1_024;
 

@@ -186,7 +186,7 @@ export async function hasWrites(
 ): Promise<boolean> {
   const listing = await listingFor(request);
   let { from } = request;
-  // One segment at a time, since the first write settles the question.
+  // One segment at a time, because the search ends at the first write.
   for (const segment of findRoute(listing.segments, request).steps) {
     const to = Math.min(segmentEnd(segment), request.to);
     const route = await fetchRoute({ ...request, listing, from, to }, options);

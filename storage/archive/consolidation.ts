@@ -73,7 +73,7 @@ export class LogConsolidator {
    * Deletes the segments that were replaced an hour ago, and merges the newer ones.
    *
    * @param options.position The version up to which the log is archived.
-   * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
+   * @throws {ArchiveError} If the store fails. @throws {StorageError} `disk_full`, `io` of the scratch folder.
    */
   async run(
     { position, signal }: { readonly position: number; readonly signal?: AbortSignal },

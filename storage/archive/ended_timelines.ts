@@ -63,7 +63,7 @@ export async function earlierTimelines(family: TimelineFamily): Promise<RelatedT
   return earlier.map((one) => ({ ...one, whyInUse: one.whyInUse ?? claims.get(one.name) }));
 }
 
-/** Returns the timeline from which another has its data. The one that a clone has left belongs to the other clone. */
+/** Returns the timeline whose data a timeline continues. A clone has none: its origin belongs to the other clone. */
 export function predecessorOf(
   { reason, origin, parent, source }: ListedTimeline,
 ): string | undefined {
@@ -75,8 +75,8 @@ async function inspect(record: ListedTimeline, family: TimelineFamily): Promise<
   const { store, current, records } = family;
   const { name } = record;
   const lineage = [current, ...predecessorsOf(current, records)];
-  const heir = lineage.find((one) => predecessorOf(one) === name);
-  const next = heir ?? lineage.findLast((one) => startOf(one) > startOf(record)) ?? current;
+  const child = lineage.find((one) => predecessorOf(one) === name);
+  const next = child ?? lineage.findLast((one) => startOf(one) > startOf(record)) ?? current;
   const branchVersion = next.parent?.timeline === name ? next.parent.version : undefined;
   const { objects, end: listedEnd } = await listTimeline(store, `${name}/`);
   const end = Math.max(listedEnd, branchVersion ?? 0, startOf(record));
@@ -84,12 +84,12 @@ async function inspect(record: ListedTimeline, family: TimelineFamily): Promise<
     name,
     objects,
     end,
-    inheritedThrough: heir === undefined ? 0 : branchVersion ?? Infinity,
+    inheritedThrough: child === undefined ? 0 : branchVersion ?? Infinity,
     whyInUse: await whyNotStopped({ name, end, next }, family),
   };
 }
 
-/** The longer a writer went on beside the next timeline, the likelier it is another cluster that is only down. */
+/** Returns why a timeline's writer may still run. A long overlap with the next one suggests a separate cluster. */
 async function whyNotStopped(
   { name, end, next }: {
     readonly name: string;

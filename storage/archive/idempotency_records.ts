@@ -1,6 +1,6 @@
 /**
  * Reads the idempotency records in segments. A record holds the result of a client's request for ten minutes, and is
- * archived so that a promoted standby can answer a retry without applying the request twice.
+ * archived so that a promoted standby can respond to a retry without applying the request twice.
  *
  * The records sort after all other entries, and an ordinary `SegmentMerge` leaves them out.
  *

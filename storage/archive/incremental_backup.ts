@@ -48,7 +48,7 @@ const putCountMax = 4;
  * Takes a backup that ends with the newest segment at or below the position.
  *
  * @returns Undefined if nothing is newer than the last backup.
- * @throws {ArchiveError} As the store. @throws {StorageError} `disk_full`, `io` of the scratch folder.
+ * @throws {ArchiveError} If the store fails. @throws {StorageError} `disk_full`, `io` of the scratch folder.
  */
 export async function takeIncrementalBackup(
   request: IncrementalBackupRequest,

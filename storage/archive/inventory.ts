@@ -26,7 +26,7 @@ import {
 } from "./segment.ts";
 import { isUnreadable, listTimelineRecords, longTermNameOf, timelineOf } from "./timeline.ts";
 
-/** A backup, which may be unfinished or damaged. */
+/** A backup, which may be unfinished or corrupt. */
 export interface ListedBackup {
   readonly segment: Segment;
   /** The last component of its folder's name. */
@@ -38,7 +38,7 @@ export interface ListedBackup {
   readonly tookMs: number | undefined;
   /** True once every byte has been read back. */
   readonly isVerified: boolean;
-  /** The reason why it cannot be used, if any. */
+  /** The reason why the backup cannot be used, if any. */
   readonly flaw: string | undefined;
 }
 
@@ -72,7 +72,7 @@ export interface InventoryOptions {
 /** Some timelines, with all objects that their histories need. */
 export interface ArchiveListing extends SegmentListing {
   readonly names: ReadonlySet<string>;
-  /** By folder. Long-term backups come first, so that the last one is the newest timeline. */
+  /** The history of each folder. Long-term backups come first, so that the last entry is the newest timeline. */
   readonly histories: ReadonlyMap<string, History>;
 }
 

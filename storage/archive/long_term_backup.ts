@@ -74,7 +74,7 @@ function keptFolder(path: string, name: string): string {
   return `${timelineOf(path)}/kept/${name}/`;
 }
 
-/** Copies a route, avoiding segments that turn out to be damaged. Returns the parts of the history that it spans. */
+/** Copies a route, avoiding segments that turn out to be corrupt. Returns the parts of the history that it spans. */
 async function copyRoute(history: History, request: LongTermBackupRequest): Promise<History> {
   const { store, timeline, version } = request;
   const copied = new Set<string>();
@@ -111,7 +111,7 @@ async function checkNameIsFree(parts: History, request: LongTermBackupRequest): 
   }
 }
 
-/** Copies a segment and verifies the copy. If that is damaged, deletes it and returns false. */
+/** Copies a segment and verifies the copy. If the copy is corrupt, deletes it and returns false. */
 async function copySegment(segment: Segment, request: LongTermBackupRequest): Promise<boolean> {
   const { store, signal, name } = request;
   const copy = { ...segment, folder: keptFolder(segment.folder, name) };

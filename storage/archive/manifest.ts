@@ -18,7 +18,7 @@ import { checksumText } from "./segment.ts";
 
 /** A table of a backup. */
 export interface ArchivedTable {
-  /** Its name in the folder of the backup. */
+  /** The file name in the folder of the backup. */
   readonly name: string;
   /** CRC-32 of all its bytes. */
   readonly crc32: number;
@@ -52,7 +52,7 @@ export interface Backup {
   readonly changes?: CatalogChanges;
   /** A base backup has exact copies of the trees' tables, which may include entries after `to`. */
   readonly tables: readonly ArchivedTable[];
-  /** Wall clock, in milliseconds since the Unix epoch. */
+  /** The start of the backup, in milliseconds since the Unix epoch. */
   readonly startedAtMs: number;
   readonly tookMs: number;
 }

@@ -25,7 +25,7 @@ export interface PromotionRecord {
   readonly recordedAt?: number;
   /** The successor's cluster ID. */
   readonly successorId: string;
-  /** The URL of one of its nodes. */
+  /** The URL of one of the successor's nodes. */
   readonly successor: string;
   /** Set for a planned switchover: its ID, or 0 if that is unknown. */
   readonly switchoverId?: number;

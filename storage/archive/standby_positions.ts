@@ -32,7 +32,7 @@ export interface StandbyPosition {
 export interface StandbyDetails {
   /** The peer protocol that all members of the standby use. */
   readonly protocol: number | null;
-  /** The URL of one of its nodes. */
+  /** The URL of one of the standby's nodes. */
   readonly url: string | null;
 }
 

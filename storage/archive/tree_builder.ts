@@ -51,7 +51,7 @@ import type { Scratch } from "./scratch.ts";
 
 /** The trees to build, and the version to restore. */
 export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOptions, TreeContent {
-  /** It must be on the same file system as the trees, because reused tables are hard-linked. */
+  /** The scratch directory must be on the same file system as the trees, because reused tables are hard-linked. */
   readonly scratch: Scratch;
   readonly clock: Clock;
   /** The fraction of the thread's time that the build may use; all of it by default. */

@@ -1,7 +1,7 @@
 /**
  * Verifies an archive: downloads every byte, and checks it with the code that a restore uses.
  *
- * An intact backup gets the marker object `verified`, and a damaged one loses it. Expiry relies only on backups that
+ * An intact backup gets the marker object `verified`, and a corrupt one loses it. Expiry relies only on backups that
  * have the marker.
  *
  * @module
@@ -89,7 +89,7 @@ export async function verifyArchive(
     if (problems.length > 0) damaged.set(segment, problems);
   });
   const names = [...listing.names].filter((name) => name.startsWith(prefix));
-  // A deletion removes the marker before the manifest, so a marker without a manifest means damage.
+  // A deletion removes the marker before the manifest, so a marker without a manifest means that the manifest was lost.
   for (const segment of segmentsIn(names, "verified")) {
     const name = `${segmentName(segment)}manifest.json`;
     if (!segments.has(segmentName(segment))) {
@@ -129,7 +129,7 @@ export async function verifyArchive(
   };
 }
 
-/** Verifies a log segment or a backup, and returns its damaged objects. @throws {ArchiveError} */
+/** Verifies a log segment or a backup, and returns its corrupt or missing objects. @throws {ArchiveError} */
 export async function verifySegment(
   request: VerifyOptions & { readonly segment: Segment },
 ): Promise<readonly Damage[]> {

@@ -88,7 +88,7 @@ export interface ArchivingNode extends HostedFolder, ArchivedData {
 /** The context of an archiver's work on one timeline. */
 export interface TimelineContext extends ArchivedData {
   readonly target: string;
-  /** Its calls reject once `signal` is aborted, even if the store hangs. */
+  /** The archive's store. Its calls reject once `signal` is aborted, even if they hang. */
   readonly store: ObjectStore;
   /** The timeline's folder in the archive, with a trailing "/". */
   readonly folder: string;

@@ -26,7 +26,7 @@ export interface FlushRequest {
   readonly target: string;
   /** The version that an earlier attempt has chosen. Without it, the present is used. */
   readonly version?: number;
-  /** Set if nobody may be left to finish the work: the node then claims the archive and takes a missing backup. */
+  /** Set if no archiver may remain after the stop. The receiver then claims the archive and takes a missing backup. */
   readonly isLast: boolean;
   readonly waitMs: number;
 }
@@ -55,7 +55,7 @@ export interface FlushedArchive {
 }
 
 const pollMs = 10;
-/** Makes a read of the log end after its first commits. */
+/** A tiny fraction of the size limit of a log read, because `hasNoWrites` needs only the first commit. */
 const probeShare = 0.0001;
 
 /** Waits up to `waitMs` until the archive has every write that was acknowledged before the first attempt. */

@@ -68,7 +68,7 @@ export class ArchiveJobs {
   /** The policy of the last expiry. A newly verified backup clears it, because more may expire then. */
   #expiredBy: BackupSchedule | undefined;
   #lastConsolidation: { readonly atMs: number; readonly shippedBytes: number };
-  /** These two use the monotonic clock. */
+  /** The times of the last base backup and of the last repair, on the monotonic clock. */
   #lastBaseBackupMs = -Infinity;
   #lastRepair = { atMs: -Infinity, nextPauseMs: repairPauseMsMin };
 
@@ -120,7 +120,7 @@ export class ArchiveJobs {
     return this.#queue.run(kind, onProgress);
   }
 
-  /** Rejects only for a bug. */
+  /** Runs the jobs as they become due. Rejects only for a bug. */
   async #runScheduler(): Promise<void> {
     const { signal } = this.#context;
     while (!signal.aborted) {
@@ -321,7 +321,7 @@ export class ArchiveJobs {
     return { name, problems };
   }
 
-  /** While the window is unknown, it deletes nothing, and alerts the operator once the default would have. */
+  /** Runs expiry. With an unknown recovery window it deletes nothing, and warns if the default window would. */
   async #expire(): Promise<object> {
     await this.#policy.confirm();
     const { schedule } = this.#policy;

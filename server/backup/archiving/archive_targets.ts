@@ -32,7 +32,7 @@ const defaultSettings: ArchiveSettings = {
   flags: {},
 };
 
-/** A live view: it changes with the cluster's settings. */
+/** The archives of this node. The list changes with the cluster's settings. */
 export class ArchiveTargets {
   readonly #config: TargetsConfig;
   /** Keeps one store open for as long as the setting is unchanged. */
@@ -60,7 +60,7 @@ export class ArchiveTargets {
     return setting ? JSON.parse(setting) : undefined;
   }
 
-  /** Of two URLs with the same target, the last one counts. */
+  /** Returns the archive with a target. If two URLs have the same target, the last one counts. */
   get(target: string): ArchiveTarget | undefined {
     return this.all.findLast((archive) => archive.target === target);
   }

@@ -61,7 +61,7 @@ export interface ArchiverWork {
 /** The time that a stopping node spends on committing its last position. */
 const lastCommitMsMax = 250;
 
-/** Runs from `start` until `stop`. */
+/** Competes for one archive and writes to it, from `start` until `stop`. */
 export class Archiver {
   readonly #config: ArchiverConfig;
   readonly #election: ArchiverElection;
@@ -89,7 +89,7 @@ export class Archiver {
     return this.#work;
   }
 
-  /** False invites other nodes to take over. A node that drains or is stuck continues until one does. */
+  /** True if this node archives normally. If it drains or is stuck, it continues only until another takes over. */
   get isWorking(): boolean {
     const { machine, identity } = this.#config.node;
     return this.#work?.shipping.isStuck === false &&
@@ -132,7 +132,7 @@ export class Archiver {
   onStateChange(): void {
     const work = this.#work;
     if (work === undefined) {
-      // The former primary is waiting for the new timeline.
+      // Claim at once after a promotion, because the former primary is waiting for the new timeline.
       if (this.#election.isReserved(this.#state)) this.#wakeUp.abort();
     } else if (this.#state?.epoch === work.claim.state.epoch && this.#config.node.ownsTimeline()) {
       work.shipping.observeConfiguration();
@@ -146,7 +146,7 @@ export class Archiver {
     return archiveOf(this.#config.node.machine.state.archives, this.#config.archive.target);
   }
 
-  /** Never rejects. */
+  /** Runs election rounds until the node stops, and archives after each one that it wins. Never rejects. */
   async #run(): Promise<void> {
     const { node: { logger, clock }, archive: { target } } = this.#config;
     const { signal } = this.#stopping;

@@ -167,7 +167,7 @@ export class ArchiverElection {
     return nowMs - this.#vacantSinceMs >= waitMs || nowMs < this.#hurriedUntilMs;
   }
 
-  /** A member whose release predates archives would stop at the first claim. */
+  /** Tells whether a member's release predates archives. Such a member would crash when it applies a claim. */
   #awaitsUpgrade(): boolean {
     const { node, archive: { target } } = this.#config;
     const older = knownOlderMember(node, "archives");

@@ -20,7 +20,7 @@ export interface BacklogConfig {
 }
 
 const mebibyte = 1_048_576;
-/** Discarding less would not relieve a disk that is low on space. */
+/** Low disk space never discards a backlog below this size, because that would free too little. */
 const discardedBytesMin = 64 * mebibyte;
 /** On a full disk, shipping must fail for this long before each gap. */
 const fullDiskGraceMs = 60_000;

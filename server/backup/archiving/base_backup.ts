@@ -61,7 +61,7 @@ export interface BaseBackupOptions {
 type Tables = PinnedTables | LeasedTables;
 
 const pinAttemptCountMax = 5;
-/** Together, these attempts outlast a stale listing. */
+/** The number of listings before a gap is believed. With their pauses, they outlast a stale listing. */
 const listingCountMax = 8;
 const listingPauseMs = 10_000;
 const backoffMsMin = 1_000;
@@ -161,7 +161,7 @@ async function syncParentDirectories(
   }
 }
 
-/** Steps 2 to 4, for one set of pinned tables. */
+/** Uploads one set of pinned tables and its manifest: steps 2 to 4 of the module comment. */
 class BackupUpload {
   readonly #context: ArchiveContext;
   readonly #tables: Tables;

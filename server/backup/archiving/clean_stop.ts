@@ -63,7 +63,7 @@ const briefAttemptMsMax = 500;
 const retryMs = 25;
 /** Time for which a node waits for a majority, or for a node that can archive. */
 const blockedMsMax = 2_000;
-/** Time for which another node's completion of an archive replaces a flush. */
+/** For this long after another node has completed an archive, this node may skip its own flush. */
 const completionMsMax = 5_000;
 const lastNoticeMsMax = 500;
 /** Attempts end this much before the timeout, at which a supervisor may kill the process and lose its report. */
@@ -73,7 +73,7 @@ const pauseMarginMs = 5_000;
 /** The order in which nodes are chosen for a flush. */
 const preference: readonly ArchiverReadiness[] = ["working", "warm", "cold"];
 
-/** The clean stop of one node. It also answers other nodes that stop. */
+/** The clean stop of one node. It also responds to other nodes that stop. */
 export class CleanStop {
   readonly #config: CleanStopConfig;
   readonly #peers: StopPeers;
@@ -226,7 +226,7 @@ export class CleanStop {
     if (impact === "continues") {
       return !(target in archives.standings()) || able.some(({ isStaying }) => isStaying);
     }
-    // No node is configured for it any more, so it only waits to be forgotten.
+    // An archive that no node is configured with cannot be completed, and only waits to be forgotten.
     return able.length === 0 &&
       machine.state.members.filter(holdsData).every(({ nodeId }) =>
         peers.some(({ member, state }) => member.nodeId === nodeId && state !== undefined)
@@ -276,7 +276,7 @@ export class CleanStop {
       const level = reason === undefined ? "info" : "warn";
       return node.logger.log(level, "archive_left_to_others", { archive, from, reason });
     }
-    // Such a node's copy of the archive position may be outdated, so it cannot claim that writes are missing.
+    // A node that never joined a majority may have an outdated archive position, so it cannot prove a loss.
     const isBystander = survey.impact === "ended" && acknowledgedIn(survey) === 0 &&
       newestAppliedVersion(node) < this.#startedMicros;
     if (isBystander) {

@@ -11,7 +11,7 @@ import type { TimelineContext } from "./archive_context.ts";
 import { staleListingMsMax } from "./coverage.ts";
 import { listLogAfter } from "./log_comparison.ts";
 
-/** Longer than the interval between the segments of an idle cluster. */
+/** The duration of the startup watch. It exceeds the interval between the segments of an idle cluster. */
 const watchMs = 70_000;
 const checkIntervalMs = 30_000;
 

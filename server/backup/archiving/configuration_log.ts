@@ -38,7 +38,7 @@ export class ConfigurationLog {
   /** The last queued snapshot as JSON, to detect changes. */
   #text = "";
   #version = 0;
-  /** The IDs of revoked tokens. Those in the archive are listed once. */
+  /** The IDs of revoked tokens that have yet to be written, and of those that the archive already has. */
   readonly #unwrittenIds = new Set<string>();
   #writtenIds: Set<string> | undefined;
 

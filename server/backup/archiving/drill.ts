@@ -26,7 +26,7 @@ import { runScratchJob } from "../scratch_job.ts";
 /** The report of a drill. On disk since format 1. */
 export interface DrillReport {
   readonly version: number;
-  /** Wall clock at its end, in milliseconds since the Unix epoch. */
+  /** The time at which the drill ended, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   /** True if the restored state equals the cluster's. */
   readonly isPassed: boolean;
@@ -34,7 +34,7 @@ export interface DrillReport {
   readonly rpoMs: number;
   /** Time that the restore took. */
   readonly rtoMs: number;
-  /** Keys at that version. */
+  /** The number of keys in the cluster at `version`. */
   readonly keyCount: number;
   /** Why the drill has failed. */
   readonly reason?: string;
@@ -42,7 +42,7 @@ export interface DrillReport {
   readonly warnings?: readonly string[];
 }
 
-/** Requests get the rest of the thread's time. */
+/** The fraction of the thread's time that the restore may use. */
 const restoreThreadShare = 0.25;
 
 /**

@@ -27,10 +27,10 @@ interface JobRecord {
 }
 
 const minuteMs = 60_000;
-/** An election or a shard move is over within seconds. */
+/** The first backoff after a `ShardError`. It is short, because an election or a shard move takes seconds. */
 const shardBackoffMs = 5_000;
 const backoffMsMax = 60 * minuteMs;
-/** Otherwise a store that corrupts every backup would cause one base backup after another. */
+/** The least time between scheduled base backups, so that a store which corrupts them causes no endless series. */
 const baseBackupIntervalMsMin = 30 * minuteMs;
 
 const titles: Readonly<Record<JobKind, string>> = {

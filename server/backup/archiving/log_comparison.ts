@@ -42,7 +42,7 @@ export async function listLogAfter(
 /**
  * Compares the segments that end after the version `from` with the cluster, by their checksums.
  *
- * @returns The end of the log if they match. Otherwise the difference, as a sentence without its subject, the archive.
+ * @returns The end of the log if they match. Otherwise the difference, worded to follow the archive's URL.
  * @throws {ShardError} @throws {StorageError} @throws {ArchiveError} if the store fails.
  */
 export async function compareLog(

@@ -47,7 +47,7 @@ const heartbeatMs = 15_000;
 /** The previous archiver of the same cluster may go on for this long. */
 const overlapMicrosMax = 10_000_000;
 
-/** Runs from its construction until `stop`. */
+/** Writes one pending log, from construction until `stop`. */
 export class PendingShipping {
   readonly #config: PendingShippingConfig;
   readonly #stopping = new AbortController();
@@ -75,7 +75,7 @@ export class PendingShipping {
     this.#config = config;
     this.#store = abortableStore(config.context.store, this.#stopping.signal);
     this.#running = this.#run();
-    // `stop` rethrows it.
+    // `stop` rethrows a failure of the loop.
     this.#running.catch(() => {});
   }
 
@@ -185,7 +185,7 @@ export class PendingShipping {
     if (part === undefined || part.through === after) return false;
     const span = { from: after, to: part.through };
     if (!isEmptyPart(part) || isDue) {
-      // Readers treat it as a segment of the timeline, so it is encoded under that name.
+      // Readers treat a pending segment as one of the timeline, so its checksums use the timeline's name for it.
       const { bytes } = await source.encode(part, after);
       await configuration.write(this.#store, { ...span, folder });
       this.#attempted = span.to;

@@ -1,5 +1,5 @@
 /**
- * Turns the cluster's writes into log segments, for both the timeline and a pending log.
+ * Turns the cluster's writes into log segments, for the timeline and for a pending log (`pending_shipping.ts`).
  *
  * @module
  */
@@ -46,9 +46,9 @@ export class SegmentSource {
   }
 
   /**
-   * Returns the version at which the next segment can end: a closed one that includes the writes so far.
+   * Returns the end of the next segment: a _closed_ version, at or below which nothing can commit any more.
    *
-   * @param wanted If set, the shards close this version and the current time, even if nothing was written.
+   * @param wanted If set, the end advances to this version and to about the present, even if nothing was written.
    */
   async closeVersion(wanted: number | undefined): Promise<number> {
     const { context } = this.#config;
@@ -57,7 +57,7 @@ export class SegmentSource {
       if (wanted !== undefined) {
         await context.awaitClosed(Math.max(wanted, replica.versionNow - clockSkewMicros));
       } else if (newestAppliedVersion(context) > replica.closedVersion) {
-        await context.currentVersion();
+        await context.currentVersion(); // Closes the versions of all acknowledged writes.
       }
     } catch (error) {
       // While a shard has no leader, the versions that are closed already can still be archived.
@@ -94,7 +94,7 @@ export class SegmentSource {
   }
 }
 
-/** Horizons advance constantly. Without them, two archivers encode the same span to the same bytes. */
+/** Omits the rules' VACUUM horizons, which keep advancing, so that two archivers encode a span identically. */
 function withoutHorizons(rules: readonly RetentionRule[]): readonly RetentionRule[] {
   return rules.filter(({ isRetired }) => !isRetired).map((rule) => ({
     prefix: rule.prefix,

@@ -51,7 +51,7 @@ export class ShippingFailures {
     return this.#storeFailureCount;
   }
 
-  /** Stays after a success. */
+  /** The most recent error. A later success does not clear it. */
   get lastError(): ArchiveError | ShardError | StorageError | undefined {
     return this.#lastError;
   }

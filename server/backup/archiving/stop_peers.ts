@@ -42,13 +42,13 @@ export interface PeerState {
 /** A connected member, or this node. */
 export interface Peer {
   readonly member: Member;
-  /** Absent if it has not responded, or is older. */
+  /** Absent if the member has not responded, or `isOlder` is set. */
   readonly state?: PeerState;
-  /** Set if it does not know these messages. */
+  /** Set if the member's release does not know these messages. */
   readonly isOlder: boolean;
-  /** Set if it has sent nothing at all for a while. */
+  /** Set if the member has sent nothing at all for `silentMs`. */
   readonly isSilent: boolean;
-  /** Set if it is expected to keep voting after this node has stopped. */
+  /** Set if the member is expected to keep voting after this node has stopped. */
   readonly isStaying: boolean;
 }
 
@@ -67,7 +67,7 @@ const noticeKind = jsonKind<StopNotice, PeerState>("stop_notice", { isForMembers
 const flushKind = jsonKind<FlushRequest, FlushProgress>("archive_flush", { isForMembers: true });
 
 const responseMsMax = 1_000;
-/** Applies even after the deadline: a node that has had no time to respond would count as stopping. */
+/** The least wait for a response, even after the deadline. A node without a response counts as stopping. */
 const responseMsMin = 200;
 const silentMs = 3_000;
 /** Time for which a response waits for the writes in progress. */
@@ -76,7 +76,7 @@ const writesPollMs = 5;
 /** Time for the response to a flush, after its wait. */
 const flushMarginMs = 250;
 
-/** Sends and answers the messages. */
+/** Sends and serves the messages of a clean stop. */
 export class StopPeers {
   readonly #config: StopPeersConfig;
   readonly #completed = new Map<string, { readonly version: number; readonly atMs: number }>();
@@ -127,7 +127,7 @@ export class StopPeers {
     }));
   }
 
-  /** Has a node flush an archive. Returns undefined without a response, or once another node has completed one. */
+  /** Asks a node to flush an archive. Returns undefined without a response, or once another node has completed one. */
   async flush(nodeId: NodeId, request: FlushRequest): Promise<FlushProgress | undefined> {
     const { node: { calls, metaGroup: group, identity, clock }, archives } = this.#config;
     const limitMs = request.waitMs + flushMarginMs;

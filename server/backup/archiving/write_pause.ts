@@ -20,7 +20,7 @@ import {
 export interface PauseRequest {
   /** The pause ends once all of these nodes are disconnected. */
   readonly nodeIds: readonly NodeId[];
-  /** It ends after this time in any case, because a stopping node may hang. */
+  /** The pause ends after this time in any case, because a stopping node may hang. */
   readonly durationMs: number;
 }
 
@@ -56,15 +56,15 @@ interface WaitingWrite {
 }
 
 const reviewMs = 20;
-/** Shards that keep their majority could commit again, so the next node's stop has this long to extend the pause. */
+/** How long a pause outlasts its nodes, so that the next stop can extend it before the remaining shards commit. */
 const lingerMs = 3_000;
 
 /** Counts and pauses the writes of one node. */
 export class WritePause {
   readonly #config: WritePauseConfig;
-  /** By the node that has asked. */
+  /** The pauses in effect, by the node that has requested each. */
   readonly #pauses = new Map<NodeId, Pause>();
-  /** In order of arrival. Admission control bounds their number. */
+  /** The paused writes, in order of arrival. Admission control bounds their number. */
   readonly #waiting = new Set<WaitingWrite>();
   #timer: Timer | undefined;
   #runningCount = 0;
@@ -153,7 +153,7 @@ export class WritePause {
     return promise;
   }
 
-  /** A node that connects may restore the majority. An owner that still runs decides that itself. */
+  /** Marks the pauses as outdated, because the new node may restore the majority. Running owners renew theirs. */
   #onConnect(nodeId: NodeId): void {
     this.#pauses.delete(nodeId);
     for (const pause of this.#pauses.values()) pause.isOutdated = true;

@@ -38,7 +38,7 @@ export interface FencingRecordConfig {
 export class FencingRecord {
   readonly #config: FencingRecordConfig;
   #uncommitted: readonly FencingChange[] = [];
-  /** Caches the result of applying those changes to the replicated state `base`. */
+  /** Caches the result of applying `#uncommitted` to the replicated state `base`. */
   #view: { readonly base: MetaState; readonly state: MetaState } | undefined;
 
   constructor(config: FencingRecordConfig) {

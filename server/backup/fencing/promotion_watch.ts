@@ -42,7 +42,7 @@ export interface UndecidedPromotion {
   readonly promotion: FoundPromotion;
   /** Undefined while the archive is searched for evidence. */
   readonly keptArchiving: boolean | undefined;
-  /** When it was found, on the monotonic clock. */
+  /** When the record was found, on the monotonic clock. */
   readonly atMs: number;
 }
 
@@ -223,7 +223,7 @@ export class PromotionWatch {
     }
     // An unmounted directory has no records either.
     await requireArchive(store, { target, knownPast: () => knownPast });
-    // A period must not begin within the outage that has delayed this read.
+    // A read that an outage has delayed does not count as a check, or the history would hide that outage.
     const isCurrent = clock.monotonicMs() - startMs < checkMsMax || this.#isSlow;
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs());
   }
@@ -246,7 +246,7 @@ export class PromotionWatch {
       const isUnreadable = promotedAt === 0;
       const wasWatching = !isFirstCheck && above >= this.#startedAt;
       if (keptArchiving || isUnreadable || wasWatching) return;
-      // An earlier process may have gone on archiving. What this one has uploaded since its start proves nothing.
+      // An earlier process may have gone on archiving. Uploads of the current process prove nothing.
       const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });
       const { segments = [] } = await withTimeLimit(listing, { clock, limitMs: checkMsMax }) ?? {};
       keptArchiving = segments.some(({ to }) =>

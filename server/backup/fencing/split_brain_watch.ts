@@ -15,7 +15,7 @@ import { timelinesOf, type WatchingNode } from "./promotion_watch.ts";
 /** Another cluster that accepts writes. */
 export interface OtherPrimary {
   readonly clusterId: string;
-  /** Its URL if that is known, and otherwise its timeline. */
+  /** The cluster's URL if that is known, and otherwise its timeline. */
   readonly name: string;
 }
 
@@ -27,7 +27,7 @@ export interface BranchPoint {
 
 /** The cluster that writes a timeline. */
 export interface TimelineWriter extends OtherPrimary {
-  /** True if it has archived since the promotion, and recently. */
+  /** True if the cluster has archived since the promotion, and recently. */
   readonly isLive: boolean;
 }
 

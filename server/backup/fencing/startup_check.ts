@@ -19,7 +19,7 @@ export interface StartupCheckConfig extends ArchivingNode {
   readonly signal: AbortSignal;
 }
 
-/** Asks a node to check some archives. The response is true if it awaits a fence. Known since version 17. */
+/** Asks a node to check some archives. The response is true if it awaits a fence. Since peer protocol 17. */
 const checkKind = jsonKind<readonly string[], boolean>("promotion_check", { isForMembers: true });
 
 const pollMs = 20;
@@ -53,7 +53,7 @@ export class StartupCheck {
 
   async #run(): Promise<void> {
     const { clock, signal, watches, metaGroup } = this.#config;
-    // The local state may lack the current timeline, or the fence. Only the loss of the leader repeats the refresh.
+    // The local state may lack the current timeline or the fence. A failed refresh is retried if the leader is lost.
     while (!signal.aborted) {
       if (metaGroup.leaderId === undefined) await pause(pollMs, { clock, signal });
       else if (await this.#refresh() || metaGroup.leaderId !== undefined) break;
@@ -63,7 +63,7 @@ export class StartupCheck {
     this.#isDone = true;
   }
 
-  /** Has the data nodes check the archives that this node lacks, and waits while any of them expects a fence. */
+  /** Asks the data nodes to check the archives that this node lacks, and waits while any of them expects a fence. */
   async #awaitPeers(): Promise<void> {
     const { machine, watches, identity, channel, calls, clock, signal } = this.#config;
     const question = machine.state.archives.map(({ target }) => target)

@@ -51,7 +51,7 @@ export class Succession {
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
   #polling: Promise<void> | undefined;
   #polledAtMs = -Infinity;
-  /** By the timeline that has branched. */
+  /** The other clusters that the last survey has found, by the timeline from which they branched. */
   readonly #writers = new Map<string, readonly TimelineWriter[]>();
   /** The names in the last `split_brain` log line. */
   #reported = "";
@@ -103,7 +103,7 @@ export class Succession {
         `the standby ${successor} was promoted from the same timeline: make sure that it is stopped`
       );
     } catch (error) {
-      // No failure to record it may hold up a failover.
+      // A failure to write the record must not hold up a failover.
       logger.log("warn", "promotion_unrecorded", { reason: errorText(error) });
       return [
         `the promotion is not recorded in the archive yet (see promotion_unrecorded in the log), so the old primary ` +
@@ -180,7 +180,7 @@ export class Succession {
     return isCurrent ? parent : undefined;
   }
 
-  /** The promotion despite which this cluster accepts writes. */
+  /** The promotion of one of this cluster's standbys, if this cluster has remained writable. */
   get #failover(): Failover | undefined {
     const { state, role } = this.#config.record;
     const failover = state.fencing?.failover;

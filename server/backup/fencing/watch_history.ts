@@ -14,7 +14,7 @@ const uploadMsMax = 3_000;
 
 /** Relates a promotion to the checks of one process. */
 export class WatchHistory {
-  /** From the first check after an outage to the last one before the next. Oldest first. */
+  /** The periods without an outage, each from its first check to its last. Oldest first. */
   readonly #periods: { readonly from: number; to: number }[] = [];
   /** True if the next check begins a new period. */
   #isInterrupted = true;

@@ -62,7 +62,7 @@ export const neverArchived =
 
 const namedCountMax = 10;
 
-/** Reads the configuration. Missing and damaged snapshots are reported, not thrown. @throws {ArchiveError} */
+/** Reads the configuration. Missing and corrupt snapshots are reported, not thrown. @throws {ArchiveError} */
 export async function readConfiguration(
   request: ConfigurationRequest,
 ): Promise<ArchivedConfiguration> {

@@ -45,7 +45,7 @@ export interface WriteSearch {
   readonly range: KeyRange;
   /** All kinds by default. A drop counts as a delete too. */
   readonly kind?: ArchivedWrite["kind"];
-  /** Only those above this version. */
+  /** Only the writes above this version. */
   readonly after: number;
   /** The part of the timeline that belongs to the searched history, as in `HistoryPart`; all of it by default. */
   readonly through?: number;

@@ -93,7 +93,7 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
   readonly nodeName: string;
   /** Demands twice the free space, so that a drill cannot fill the disk of its node. */
   readonly sharesDiskWithNode?: boolean;
-  /** Part of the thread's time that it takes; all by default. */
+  /** The fraction of the thread's time that the restore may use; all of it by default. */
   readonly threadShare?: number;
 }
 
@@ -114,7 +114,7 @@ export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
 const clusterIdSizeBytes = 16;
 /** The distance of the first new version from the local clock, which may be a little behind the old cluster's. */
 const marginMicros = 1_000_000;
-/** Its distance from the end of an archive that is ahead of the clock. The old cluster had later, unarchived writes. */
+/** The margin after the end of an archive that is ahead of the clock. It covers later, unarchived writes. */
 const marginAheadMicros = 60_000_000;
 /** The first Raft log file holds only a few records. The node continues with files of its configured size. */
 const segmentSizeBytesMin = 65_536;

@@ -1,8 +1,8 @@
 /**
  * Lets a standby follow an archive that has moved, or whose URL has changed, without loading its data again.
  *
- * The cluster stores the URL that it follows. The worker's `--follow` replaces that URL if it has the standby's
- * timeline at least as far. An outdated flag therefore cannot return the standby to a stale copy.
+ * The cluster stores the URL that it follows. The worker's `--follow` replaces it only if the standby's timeline
+ * extends at least as far there. An outdated flag therefore cannot return the standby to a stale copy.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import type { NamedArchive } from "./timeline_branches.ts";
 import { listHistoryFrom } from "./timeline_end.ts";
 
 /**
- * Stores the URL of `--follow`, from which the worker's next attempt then reads. Otherwise returns the objection.
+ * Switches the standby to the archive of `--follow`. Returns undefined on success, or the reason for not switching.
  *
  * @param end The newest version that the stored archive is known to have had.
  * @throws {ShardError}
@@ -23,19 +23,19 @@ export async function followMovedArchive(
   { url, store }: NamedArchive,
   end: number,
 ): Promise<string | undefined> {
-  const { past, pendingLog } = context.source;
+  const { past: timeline, pendingLog } = context.source;
   const obstacle = pendingLog ? "a pending log is being replayed" : whyNoTimelines(context.node);
   if (obstacle !== undefined) return obstacle;
   try {
-    if (!await hasTimelineRecord(store, past)) return `that archive lacks timeline ${past}`;
-    const { segments } = await listHistoryFrom(store, { past, position: end });
-    if (segments.length === 0) return `that archive has an older copy of timeline ${past}`;
+    if (!await hasTimelineRecord(store, timeline)) return `that archive lacks timeline ${timeline}`;
+    const { segments } = await listHistoryFrom(store, { past: timeline, position: end });
+    if (segments.length === 0) return `that archive has an older copy of timeline ${timeline}`;
   } catch (error) {
     if (error instanceof ArchiveError) return error.message;
     throw error;
   }
-  // A move is stored as a change to the same timeline, which keeps the last branch.
+  // A move is stored as a timeline change with a new URL, but with the same timeline and branch point.
   const { position, ...branch } = context.source.branch ?? { position: 0, version: 0 };
-  await followTimeline(context, { ...branch, from: url, timeline: past }, position);
+  await followTimeline(context, { ...branch, from: url, timeline }, position);
   return undefined;
 }

@@ -115,7 +115,7 @@ export function exactTime(version: number): string {
   return `${millis.slice(0, -1)}${String(version % 1_000).padStart(3, "0")}Z`;
 }
 
-/** Collects the result piece by piece, so that it is still useful if the archive fails midway. */
+/** Collects the result incrementally, so that it is still useful if the archive fails midway. */
 class PromotionCheck {
   readonly #request: CheckRequest;
   readonly #store: ObjectStore;

@@ -26,7 +26,7 @@ const retryMs = 10_000;
 /** Bounds the memory while deletes are refused. A withdrawal lists the names again. */
 const nameCountMax = 1_000;
 
-/** Runs on every data node of a standby, and writes only on that of the worker. */
+/** Runs on every data node of a standby, but writes only on the node of the replay worker. */
 export class Registration implements JobState {
   failure: string | undefined;
   needsOperator = false;

@@ -53,7 +53,7 @@ export async function startReplay(
   }
 }
 
-/** Returns a refusal unless the cluster is as new. */
+/** Returns a refusal if the cluster has ever had keys or changed its shards. */
 async function requireEmpty(
   { config }: StandbyNode,
   options: Deadline,

@@ -30,7 +30,7 @@ const retryMsMax = 30_000;
 const startMsMax = 30_000;
 /** The fencing token of an attempt is its term times this, plus a counter. */
 const attemptsPerTerm = 2 ** 24;
-/** `own_files.ts` knows this name. */
+/** The directory for downloads. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "restore";
 const historyBytesMax = 268_435_456;
 

@@ -31,7 +31,7 @@ export async function enableTimelines(
   return refusal;
 }
 
-/** Says why the worker must not use the feature. Unlike a switchover, it never locks out a member that is down. */
+/** Returns why the feature `timelines` cannot be used yet. A member that is down may be too old for it. */
 export function whyNoTimelines({ config }: StandbyNode): string | undefined {
   const reason = isInUse(config, "timelines") ? undefined : whyUnconfirmed(config, "timelines");
   return reason && `Following a new timeline or archive needs peer protocol 17, and ${reason}`;

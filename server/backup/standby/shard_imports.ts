@@ -148,7 +148,7 @@ export class ShardImports {
     return endAll(this.#feeds, "step");
   }
 
-  /** Ends the replay in all shards (`shard_release.ts`). @param options.isResumed Skips those where it has ended. */
+  /** Ends the replay in all shards (`shard_release.ts`). @param options.isResumed Skips released shards. */
   release(
     end: "release" | "takeover",
     { catalog, isResumed }: { readonly catalog?: Catalog; readonly isResumed: boolean },
@@ -161,7 +161,7 @@ export class ShardImports {
   /** Makes all future versions of this cluster higher than `version`. */
   async advanceVersionsPast(version: number): Promise<void> {
     const { shards, oracle, clock, signal } = this.#context;
-    // Only the leader of the first shard may do this.
+    // Only the leader of the first shard may advance the versions, and the signal ends with that leadership.
     signal.throwIfAborted();
     if (oracle === undefined) return shards[0].replica.drawAbove(version);
     await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + shardCallMsMax });

@@ -49,7 +49,7 @@ export interface PromotionPlan extends Assessment, Notices {
   /** The version that has been replayed. */
   readonly position: number;
   readonly target: ReplayTarget;
-  /** Descriptions of all writes that it would omit. */
+  /** Descriptions of all writes that the promotion would omit. */
   readonly leftBehind: readonly string[];
   readonly refusal: PromotionRefusal | undefined;
 }
@@ -65,7 +65,7 @@ interface ReplayWaiter {
   reach(version: number, options: Deadline): Promise<number>;
 }
 
-/** `own_files.ts` knows this name. */
+/** The directory for a promotion check. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "drill";
 const notStarted: PromotionRefusal = {
   code: "no_standby",

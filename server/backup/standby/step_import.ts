@@ -52,11 +52,11 @@ import { readWrites } from "./step_writes.ts";
 export interface StepStart {
   /** The step imports the writes above this version. */
   readonly from: number;
-  /** True if an earlier attempt has imported a part of it. */
+  /** True if an earlier attempt has imported a part of the step. */
   readonly isRepeated: boolean;
 }
 
-/** Shards without change records get every write only in steps up to this long, which covers an idle primary's. */
+/** The longest step that shards without history import write by write. An idle primary's segments are shorter. */
 const uncutMicrosMax = 150_000_000;
 
 /** Imports the steps of one attempt. */

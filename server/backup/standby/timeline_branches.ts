@@ -44,9 +44,9 @@ export interface Branch {
   readonly isCertain: boolean;
 }
 
-/** A running primary archives a segment as soon as it sees a promotion. */
+/** How long the old primary must be silent after a failover. If it runs, it archives as soon as it sees one. */
 const graceMs = 15_000;
-/** An idle primary of a release before 0.4.0 archives only once a minute. */
+/** The same wait for a primary before release 0.4.0, which archives only once a minute while idle. */
 const olderGraceMs = 75_000;
 
 /** The branches of the standby's timeline. The poller refreshes them, and the replay chooses among them. */
@@ -97,7 +97,7 @@ export class TimelineBranches {
       `this standby has replayed later writes: ${advice} to follow it`;
   }
 
-  /** Looks for new timelines. @param end The newest version of the standby's. @throws {ArchiveError} */
+  /** Looks for new timelines. @param end The newest version of the followed timeline. @throws {ArchiveError} */
   async refresh(end: number): Promise<void> {
     const { source, pace } = this.#context;
     if (source.pendingLog !== undefined) return;

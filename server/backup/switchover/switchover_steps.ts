@@ -22,7 +22,7 @@ export type PrimaryStep =
 
 /** A step on the standby. */
 export type StandbyStep =
-  /** Checks that it still follows, and makes sure that it can record a decision. */
+  /** Checks that the standby still replays, and makes sure that it can record a decision. */
   | { readonly step: "prepare" }
   /** Waits until a version is replayed. */
   | { readonly step: "wait"; readonly version: number }
@@ -61,7 +61,7 @@ export interface SwitchoverStatus {
   readonly standby: {
     readonly timeline: string;
     readonly state: "following" | "promoting" | "promoted";
-    /** Set once it is promoted. */
+    /** Empty until the standby is promoted. */
     readonly warnings: readonly string[];
     readonly notRestored: readonly string[];
   } | null;
@@ -70,20 +70,20 @@ export interface SwitchoverStatus {
   /** As a primary, the node would archive. */
   readonly hasArchive: boolean;
   readonly indexCount: number;
-  /** As a standby, it keeps history and indexes. Absent before release 0.4.0. */
+  /** As a standby, the cluster keeps history and indexes. Absent before release 0.4.0. */
   readonly keepsHistory?: boolean;
   readonly hasLinks: boolean;
   /** The response to `check`: the archive has all writes up to this version. */
   readonly archivedVersion: number | null;
-  /** URLs of the archives that it would write. Absent before release 0.4.0, as are the following. */
+  /** URLs of the archives that the cluster would write. This and later fields are absent before release 0.4.0. */
   readonly archives?: readonly string[];
-  /** The highest ID of a switchover in which it has taken part. */
+  /** The highest ID of a switchover in which the cluster has taken part. */
   readonly lastId?: number;
   /** All members support peer protocol 17. */
   readonly followsTimelines?: boolean;
   /** The response to `commit`: the primary has issued no higher version. */
   readonly versionCeiling?: number | null;
-  /** The response to `probe`, and otherwise null. Absent before release 0.5.0, as is the following. */
+  /** The response to `probe`, and otherwise null. Absent before release 0.5.0, as is `isRehearsal`. */
   readonly readiness?: Readonly<Record<"failures" | "warnings", readonly string[]>> | null;
   readonly isRehearsal?: boolean;
 }
