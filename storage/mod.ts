@@ -76,6 +76,7 @@ export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { keyIdOf as archiveKeyIdOf } from "./archive/key_id.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
+export { predecessorOf } from "./archive/ended_timelines.ts";
 export { verifyArchive, verifyBackup } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";

@@ -33,7 +33,7 @@ import {
 import { silenceMicrosMax, type StandbyPosition, standbyPositions } from "./standby_positions.ts";
 import {
   deleteTimelineRecord,
-  isUnreadable,
+  ifReadable,
   type ListedTimeline,
   listTimelineRecords,
 } from "./timeline.ts";
@@ -252,9 +252,7 @@ async function routeToOldestBackup(
     const route = findRoute([...usable], { from: 0, to: version });
     for (const backup of route.steps) {
       const folder = segmentName(backup);
-      const manifest = await fetchManifest(folder, store).catch((error) => {
-        if (!isUnreadable(error)) throw error;
-      });
+      const manifest = await ifReadable(fetchManifest(folder, store));
       if (!manifest?.tables.every(({ name }) => names.has(folder + name))) usable.delete(backup);
     }
     if (route.steps.every((backup) => usable.has(backup))) return route;

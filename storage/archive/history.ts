@@ -14,12 +14,13 @@
  * @module
  */
 import { listConfigurations, type ListedConfiguration } from "./configuration_objects.ts";
-import { getIntactMetadata } from "./metadata_object.ts";
+import { getMetadata } from "./metadata_object.ts";
 import type { ObjectStore, StoredObject } from "./object_store.ts";
 import { parsePendingSegment, pendingBase } from "./pending_log.ts";
 import { parseSegmentName, type Segment, segmentName, versionName } from "./segment.ts";
 import {
   getTimelineRecord,
+  ifReadable,
   type ListedTimeline,
   longTermNameOf,
   timelineOf,
@@ -73,9 +74,8 @@ export async function readHistory(
   // A long-term backup outlives the timeline records, so its restore point has a copy of the parents.
   const parents = keptName === undefined
     ? await readParents(store, timelineOf(path), records)
-    : (await getIntactMetadata<{ parents?: TimelineParent[] }>(
-      store,
-      `${part.folder}point/${keptName}`,
+    : (await ifReadable(
+      getMetadata<{ parents?: TimelineParent[] }>(store, `${part.folder}point/${keptName}`),
     ))?.parents;
   const descendants: HistoryPart[] = [];
   for (const parent of parents ?? []) {

@@ -67,7 +67,7 @@ export async function successorsOf(
 
 /** Tells whether a timeline that ends at `end` was still written after a standby of it had been promoted. */
 export function outlivesPromotion(end: number, { cause, promotedAt }: TimelineParent): boolean {
-  // A demoted primary archives empty segments until it finds its successor. A fenced one archives nothing.
+  // A paused primary archives empty segments until its demotion, and its clock may be ahead of the successor's.
   return end > promotedAt + (cause === "switchover" ? idleMicrosMax : 0);
 }
 

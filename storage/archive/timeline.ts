@@ -136,6 +136,11 @@ export function isUnreadable(error: unknown): error is ArchiveError {
     (error.code === "key_missing" || error.code === "object_damaged");
 }
 
+/** Resolves with undefined if the object is corrupt or cannot be decrypted. */
+export function ifReadable<Content>(read: Promise<Content>): Promise<Content | undefined> {
+  return read.catch((error) => isUnreadable(error) ? undefined : Promise.reject(error));
+}
+
 function recordName(timeline: string): string {
   return `past/${timeline}.json`;
 }

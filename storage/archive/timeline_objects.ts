@@ -4,6 +4,7 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
+import { segmentsOfHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { listArchive } from "./inventory.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
@@ -96,9 +97,10 @@ export async function dropTimeline(
   if (!isLongTerm && end > clock.wallMicros() - liveMicros) {
     throw refusal("a cluster has written into it in the last ten minutes");
   }
-  const backedUp = new Set(segments.filter(isBaseBackup).map((segment) => segment.folder));
   for (const [child, history] of histories) {
-    if (history.at(-2)?.folder !== folder || backedUp.has(child)) continue;
+    const index = history.findIndex((part) => part.folder === folder);
+    if (index < 0 || child === folder) continue;
+    if (segmentsOfHistory(history.slice(index + 1), segments).some(isBaseBackup)) continue;
     throw refusal(`${child.slice(0, -1)} has no full backup, and cannot be restored without it`);
   }
   // A long-term backup that crosses a promotion has a folder in each of the timelines.

@@ -7,11 +7,12 @@
  * @module
  */
 import type { ObjectStore } from "../../../storage/mod.ts";
-import type {
-  BackupPolicy,
-  PolicyField,
-  PolicyHandover,
-  StoredPolicy,
+import {
+  type BackupPolicy,
+  type PolicyField,
+  type PolicyHandover,
+  sourceTimeline,
+  type StoredPolicy,
 } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";
@@ -97,7 +98,8 @@ export class ArchivePolicy {
     const { machine, logger } = this.#node;
     const { policy, knownPast, began } = this.#claim.state;
     // A timeline that was written without a policy comes from an older release, which used flags and defaults.
-    const isUpgraded = knownPast !== undefined && knownPast !== began.parent?.timeline;
+    const isUpgraded = knownPast !== undefined && knownPast !== began.parent?.timeline &&
+      knownPast !== sourceTimeline(machine.state);
     this.#policy = policy ??
       (isUpgraded ? initialPolicy : await readInheritedPolicy(store, machine.state));
     if (JSON.stringify(this.#resolve(noChange)) !== JSON.stringify(policy)) await this.confirm();

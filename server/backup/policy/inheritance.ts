@@ -8,12 +8,13 @@
  * @module
  */
 import {
-  ArchiveError,
   configurationsIn,
-  getIntactMetadata,
+  getMetadata,
+  ifReadable,
   listConfigurations,
   listTimelineRecords,
   type ObjectStore,
+  predecessorOf,
 } from "../../../storage/mod.ts";
 import {
   type ArchiveState,
@@ -82,25 +83,41 @@ export async function readInheritedPolicy(
   const handover = storedHandover(state);
   const isSuccessor = state.standby !== undefined || wasRestored(state);
   const fallback = isSuccessor || handover !== undefined ? unknownPolicy : initialPolicy;
-  for (const timeline of await listPredecessors(store, state)) {
-    const name = await newestSnapshotName(store, timeline);
-    if (name !== undefined) return await readPolicy(store, name) ?? fallback;
+  const handedOver = handover?.archives.map(({ timeline }) => timeline) ?? [];
+  const predecessors = new Set([sourceTimeline(state), ...handedOver]);
+  const related = new Set(predecessors);
+  let inherited = handover?.policy ?? fallback;
+  let others: StoredPolicy[] = [];
+  for (const record of (await listTimelineRecords(store, { isLenient: true })).toReversed()) {
+    const isPredecessor = predecessors.has(record.name) || record.clusterId === state.clusterId;
+    if (!isPredecessor && !related.has(predecessorOf(record) ?? "")) continue;
+    related.add(record.name);
+    const name = await newestSnapshotName(store, record.name);
+    if (name === undefined) continue;
+    // A snapshot may be corrupt, encrypted with a retired key, or from a release before 0.5.0.
+    const snapshot = await ifReadable(getMetadata<Configuration>(store, name));
+    const policy = snapshot?.backupPolicy?.policy ?? fallback;
+    if (isPredecessor) inherited = policy;
+    others = isPredecessor ? [] : [...others, policy];
   }
-  return handover?.policy ?? fallback;
+  return others.reduce(withLongerRetention, inherited);
 }
 
-/** Lists the timelines that this cluster or its predecessors have written in an archive, newest first. */
-async function listPredecessors(store: ObjectStore, state: MetaState): Promise<string[]> {
-  const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
-  const names = new Set([sourceTimeline(state), ...handedOver]);
-  const records = await listTimelineRecords(store, { isLenient: true });
-  // A cluster that was restored to a time before a promotion also expires the timelines after it.
-  for (const { name, parent } of records.toReversed()) {
-    if (parent !== undefined && names.has(parent.timeline)) names.add(name);
+/**
+ * Adds the retention of another cluster that has continued the predecessor, and whose timeline this cluster will
+ * expire. That may have been the primary, or a copy that was only tried out, so it never shortens anything.
+ */
+function withLongerRetention(policy: StoredPolicy, other: StoredPolicy): StoredPolicy {
+  let { inEffect, setByCommand } = policy;
+  for (const field of ["keepMs", "keepFullCount"] as const) {
+    const value = other.inEffect[field];
+    if ((value ?? Infinity) <= (inEffect[field] ?? Infinity)) continue;
+    inEffect = { ...inEffect, [field]: value };
+    if (field in setByCommand || field in other.setByCommand) {
+      setByCommand = { ...setByCommand, [field]: value };
+    }
   }
-  return records
-    .filter(({ name, clusterId }) => names.has(name) || clusterId === state.clusterId)
-    .map(({ name }) => name);
+  return { inEffect, setByCommand };
 }
 
 /** Includes pending logs, which hold a change of flags for the first minute after the restart. */
@@ -113,14 +130,4 @@ async function newestSnapshotName(
     ...configurationsIn(await store.list(`${timeline}/pending/`)),
   ];
   return snapshots.sort((left, right) => left.version - right.version).at(-1)?.name;
-}
-
-/** Returns undefined for a snapshot that is corrupt, encrypted with a retired key, or from a release before 0.5.0. */
-async function readPolicy(store: ObjectStore, name: string): Promise<StoredPolicy | undefined> {
-  try {
-    return (await getIntactMetadata<Configuration>(store, name))?.backupPolicy?.policy;
-  } catch (error) {
-    if (error instanceof ArchiveError && error.code === "key_missing") return undefined;
-    throw error;
-  }
 }

@@ -40,6 +40,8 @@ export interface RecoveryTarget {
   readonly version: number;
   /** For `latest`: descriptions of later writes that it lacks. */
   readonly missing: readonly string[];
+  /** Likewise, those of promoted standbys that do not archive here, and beside which the timeline went on. */
+  readonly concurrent?: readonly string[];
 }
 
 /** One primary's period within a history. */
@@ -151,14 +153,16 @@ export class RecoveryTargets {
     const name = timelineOf(timeline.folder);
     const end = Math.max(version, timeline.logEnd);
     const missing: string[] = [];
+    const concurrent: string[] = [];
     for (const next of timeline === own ? [] : await successorsOf(store, { timeline: name, end })) {
       const { parent, beganAt, isConcurrent } = next;
       const isChild = parent?.timeline === name;
-      if (isChild ? outlivesPromotion(end, parent) : isConcurrent) continue;
       const writes = `the writes since ${versionName(parent?.promotedAt ?? beganAt)} ` +
         (next.timeline === undefined
           ? `of the promoted standby ${next.url}, which has not archived here`
           : `in timeline ${next.timeline}`);
+      if (isConcurrent && next.timeline === undefined) concurrent.push(writes);
+      if (isChild ? outlivesPromotion(end, parent) : isConcurrent) continue;
       if (isChild && past === undefined) {
         const reason = `The latest state is incomplete: the archive cannot restore ${writes}. ` +
           "Use the new primary's archive if it has another, or accept the loss";
@@ -166,7 +170,7 @@ export class RecoveryTargets {
       }
       missing.push(writes);
     }
-    return { timeline, version, missing };
+    return { timeline, version, missing, concurrent };
   }
 
   /**

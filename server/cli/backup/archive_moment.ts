@@ -62,13 +62,16 @@ export async function findMoment(archive: OpenArchive, text: string): Promise<Fo
   }
   // A name such as "yesterday" takes precedence over the time that it spells.
   const name = asked.kind === "latest" ? undefined : asked.name;
-  const candidates = name === undefined ? [] : await findPoint(archive, periods, name);
+  const candidates = name === undefined
+    ? []
+    : await findPoint(archive, pointPeriods(targets), name);
   const isPoint = candidates.length > 0;
   try {
     if (asked.kind === "latest") {
-      const { timeline, version, missing } = await targets.latest();
+      const { timeline, version, missing, concurrent = [] } = await targets.latest();
       await refuseShadowed(archive, periods, { text, version });
-      return { past: timeline, version, missing: missing.map(withLocalTimes), unrelated: [] };
+      const lacking = [...missing, ...concurrent].map(withLocalTimes);
+      return { past: timeline, version, missing: lacking, unrelated: [] };
     }
     if (asked.kind === "point" && !isPoint) throw await unknownPoint(archive, periods, asked.name);
     const wanted = {
@@ -103,6 +106,14 @@ export function choicesText(archive: OpenArchive, timelines: readonly TimelineIn
 
 function fromOption({ target, url = target }: OpenArchive, folder: string): string {
   return `--from ${shellWord(timelineUrl(url, `${timelineOf(folder)}/`))}`;
+}
+
+/** A long-term backup has its restore point in its last folder, even if the version precedes that promotion. */
+function pointPeriods({ periods }: RecoveryTargets): Period[] {
+  return periods.map((period) => {
+    const { folder, restorableSpans } = period.timeline;
+    return folder === period.folder ? { ...period, restorableSpans } : period;
+  }).filter(({ restorableSpans }) => restorableSpans.length > 0);
 }
 
 /** Returns the periods that may have a restore point's version: those of its timeline. None for an unknown name. */
