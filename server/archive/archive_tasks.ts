@@ -134,7 +134,7 @@ export async function runArchiveTask(
         keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),
         isDryRun,
       };
-      const { start, reason = null, lost: _, ...found } = await expireTimelines(request);
+      const { start, reason = null, ...found } = await expireTimelines(request);
       return { isDryRun, ...found, start: timeOrNull(start), reason };
     }
     case "keep": {

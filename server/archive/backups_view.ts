@@ -24,51 +24,14 @@ import {
   time,
   versionstamp,
 } from "../wire/schemas.ts";
+import type { TypeOf } from "../wire/schema_types.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 
-/** A backup. */
-export interface BackupView {
-  readonly name: string;
-  readonly type: "full" | "incremental" | "differential";
-  /** The time that it restores. */
-  readonly time: string;
-  readonly versionstamp: string;
-  /** The time on which it builds; null for a full backup. */
-  readonly from: string | null;
-  readonly tookMs: number | null;
-  readonly sizeBytes: number;
-  readonly verified: boolean;
-  /** Reason why it cannot be used. */
-  readonly flaw: string | null;
-  /** True if its moment can be restored, by this backup or another way. */
-  readonly restorable: boolean;
-}
-
-/** The first and the last moment of a span. */
-export interface SpanView {
-  readonly from: string;
-  readonly to: string;
-}
-
 /** A timeline. Its restorable times include those that it has inherited through promotions. */
-export interface PastView {
-  readonly past: string;
-  /** The oldest and the newest moment that can be restored; null if there is none. */
-  readonly from: string | null;
-  readonly to: string | null;
-  /** Moments in between that cannot be restored. */
-  readonly gaps: readonly SpanView[];
-  /** Oldest first. */
-  readonly backups: readonly BackupView[];
-  readonly logSizeBytes: number;
-  readonly points: readonly { readonly name: string; readonly time: string }[];
-  /** Its long-term backups. */
-  readonly kept: readonly {
-    readonly name: string;
-    readonly time: string;
-    readonly sizeBytes: number;
-  }[];
-}
+export type PastView = Pick<TypeOf<typeof backupsSchema>, keyof typeof pastProperties>;
+
+/** A backup. A timeline lists them oldest first. */
+export type BackupView = PastView["backups"][number];
 
 /** An archive: the cluster's timeline, or else the newest, and all others. */
 export interface BackupsView extends PastView {

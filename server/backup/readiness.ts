@@ -13,7 +13,7 @@ import { errorText, type JobState, PeriodicTask, withTimeLimit } from "../../sto
 import { ArchiveError, type Duty, type ObjectStore, probeAccess } from "../../storage/mod.ts";
 import { jsonKind, roleOf, type StandbyState } from "../../sharding/backup/mod.ts";
 import { abortableStore, lazyStore } from "./abortable_store.ts";
-import type { ArchiveAdmin } from "./archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "./archiving/archives.ts";
 import type { ArchivingNode } from "./archiving/archive_context.ts";
 import { requireArchive } from "./archiving/mount_check.ts";
 
@@ -160,7 +160,7 @@ export class PromotionReadiness {
     }
     const standby = this.#standby;
     if (standby === undefined) return [];
-    const comparing = archives.policyWarnings({ url: standby.from, timeline: standby.past });
+    const comparing = archives.policyWarnings({ url: standby.from });
     const [promotion, registration, warnings] = await Promise.all([
       this.#probePromotion(standby, limitMs),
       this.#probe("register", ifMounted(storeOf(standby.from), standby), { limitMs }),

@@ -19,7 +19,6 @@ import { fetchManifest } from "./fetched_segment.ts";
 import { type History, listHistory, readHistory, segmentsOfHistory } from "./history.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
-import type { Span } from "./restorable_spans.ts";
 import {
   findRoute,
   isBaseBackup,
@@ -63,8 +62,6 @@ export interface ExpireRequest extends DeleteOptions {
 export interface ExpireOutcome extends Deletion {
   /** The version of the current timeline's oldest backup, since which everything stays. */
   readonly start: number | undefined;
-  /** The period in which times cease to be restorable. */
-  readonly lost: Span | undefined;
   /** Why nothing was deleted. */
   readonly reason: string | undefined;
   /** The timelines that were deleted entirely. */
@@ -124,8 +121,7 @@ export async function expireTimelines(request: ExpireRequest): Promise<ExpireOut
   }
   const start = needs[0].route.reached || undefined;
   const reason = obsolete.length > 0 ? undefined : whyNothingExpires(survey, start);
-  const lost = lostPeriod(survey, obsolete, start);
-  return { ...deletion, start, lost, reason, expiredTimelines, retained };
+  return { ...deletion, start, reason, expiredTimelines, retained };
 }
 
 async function surveyArchive(request: ExpireRequest): Promise<Survey> {
@@ -278,20 +274,6 @@ function objectsBefore(
     Math.max(start, end) <= logStart
   );
   return [...segments, ...snapshots.slice(0, -1), ...pending.flatMap((log) => log.objects)];
-}
-
-function lostPeriod(
-  { names }: Survey,
-  obsolete: readonly StoredObject[],
-  start = 0,
-): Span | undefined {
-  const deleted = segmentsIn(obsolete.map(({ name }) => name));
-  const firstDeleted = deleted
-    .reduce((first, { job, from, to }) => Math.min(first, job === undefined ? from : to), Infinity);
-  // The log before the first base backup has never been restorable.
-  const firstBase = Math.min(...segmentsIn(names).filter(isBaseBackup).map(({ to }) => to));
-  const [from, to] = [Math.max(firstDeleted, firstBase), Math.max(newestEndOf(deleted), start)];
-  return from < to ? { from, to } : undefined;
 }
 
 function whyNothingExpires(survey: Survey, start: number | undefined): string {

@@ -31,6 +31,7 @@ import {
   invariant,
   MalformedBytesError,
   MissingKeyError,
+  withFile,
 } from "../env/mod.ts";
 import { attempt, StorageError, syncNames } from "../model/errors.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -233,14 +234,11 @@ export class PinnedTables extends BackupTables {
 
   /** A crash during a gradual removal may bring a table back truncated. */
   #hasFullSize({ name, meta }: ArchivedTable): boolean {
-    return attempt(() => {
-      const file = this.#location.disk.open(this.#folder + name, "read");
-      try {
-        return file.sizeBytes() === meta.sizeBytes;
-      } finally {
-        file.close();
-      }
-    });
+    const { disk } = this.#location;
+    const sizeBytes = attempt(() =>
+      withFile(disk, this.#folder + name, (file) => file.sizeBytes())
+    );
+    return sizeBytes === meta.sizeBytes;
   }
 
   /** Saves the draft of the manifest. */

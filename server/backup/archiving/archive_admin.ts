@@ -1,14 +1,10 @@
 /**
- * The interface through which routes, monitoring and role changes use a node's archives.
+ * The status and the job progress that a node's archives report to routes and monitoring.
  *
  * @module
  */
 import type { JobState } from "../../../storage/env/mod.ts";
-import type { ObjectStore } from "../../../storage/mod.ts";
-import type { AdminOutcome, ArchiveState } from "../../../sharding/backup/mod.ts";
-import type { PolicyView } from "./archive_policy.ts";
-import type { PolicyChange } from "../policy/backup_policy.ts";
-import type { ArchiveTarget } from "./archive_context.ts";
+import type { ArchiveState } from "../../../sharding/backup/mod.ts";
 import type { JobKind } from "./schedule.ts";
 
 /** The jobs that an operator can request from the archiver. */
@@ -89,53 +85,4 @@ export interface ShippingStatistics {
 /** All that an archiver knows about its archive. */
 export interface ArchiveStatus extends ShippingStatistics, Partial<JobStatistics> {
   readonly state: ArchiveState;
-}
-
-/** The methods that only the archiver can serve throw the `ShardError` `not_archiver` on other nodes. */
-export interface ArchiveAdmin {
-  /** The timeline from which the cluster was restored, or which it followed. */
-  readonly source?: string;
-  /** Returns the replicated state of all archives of the cluster. */
-  states(): readonly ArchiveState[];
-  /** Returns the archives that this node can write to. A promotion can add one, so callers must not keep the list. */
-  targets(): readonly ArchiveTarget[];
-  /** Returns the store of one of `targets`. */
-  store(target: string): ObjectStore | undefined;
-  /** Returns undefined unless this node is the archiver. */
-  status(target: string): ArchiveStatus | undefined;
-  /** Resolves once each of `targets` has an archiver, or at the deadline. */
-  claimed(options: Deadline): Promise<void>;
-
-  /**
-   * Runs a job, or joins a running one of the same kind. After a restart, it waits until the timeline is verified.
-   *
-   * @throws {ShardError} `overloaded` if it cannot be verified. @throws {ArchiveError}
-   */
-  run(
-    target: string,
-    kind: ArchiveJobKind,
-    onProgress?: (progress: JobProgress) => void,
-  ): Promise<object>;
-  /** Waits until every acknowledged write and `version` are archived. Returns a version that includes them. */
-  archived(target: string, options: Deadline & { readonly version?: number }): Promise<number>;
-  /** Returns the backup policy, or the one that `change` would lead to. */
-  policy(
-    target: string,
-    options: Deadline & { readonly change?: PolicyChange },
-  ): Promise<PolicyView>;
-  changePolicy(target: string, change: PolicyChange, options: Deadline): Promise<void>;
-  /**
-   * Makes the cluster stop expecting an archive and keeping versions for it. Its objects stay. Refuses with `in_use`
-   * while a node has it as `--archive` and writes to it.
-   */
-  forget(target: string, options: Deadline): Promise<AdminOutcome>;
-
-  /** Returns this node's `--archive`, or else the followed archive. Opens no connection. */
-  targetsAfterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]>;
-  /** Says what a promotion would change about backups, given this node's flags. @throws {ArchiveError} */
-  policyWarnings(
-    followed: { readonly url: string; readonly timeline?: string },
-  ): Promise<readonly string[]>;
-  /** Adopts the followed archive unless this node has `--archive`. Idempotent. Returns the new timeline's targets. */
-  prepareForPromotion(followedUrl: string, options: Deadline): Promise<readonly string[]>;
 }

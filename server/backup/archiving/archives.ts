@@ -26,13 +26,7 @@ import type { PolicyView } from "./archive_policy.ts";
 import { backlogBytesDefault, type PolicyChange } from "../policy/backup_policy.ts";
 import { storedHandover } from "../policy/inheritance.ts";
 import { promotionWarnings } from "./promotion_warnings.ts";
-import type {
-  ArchiveAdmin,
-  ArchiveJobKind,
-  ArchiveStatus,
-  Deadline,
-  JobProgress,
-} from "./archive_admin.ts";
+import type { ArchiveJobKind, ArchiveStatus, Deadline, JobProgress } from "./archive_admin.ts";
 import { proposalMsMax } from "./archive_claim.ts";
 import {
   type ArchiveTarget,
@@ -66,8 +60,11 @@ const backlogCheckMs = 5_000;
 const comparedMsMax = 180_000;
 const pollMs = 50;
 
-/** The methods are documented in {@linkcode ArchiveAdmin}. */
-export class Archives implements ArchiveAdmin {
+/** The methods that routes, monitoring and role changes use. */
+export type ArchiveAdmin = Omit<Archives, "start" | "stop" | "standings" | "flush">;
+
+/** The methods that only the archiver can serve throw the `ShardError` `not_archiver` on other nodes. */
+export class Archives {
   readonly #config: ArchivesConfig;
   readonly #targets: ArchiveTargets;
   readonly #shared: Omit<ArchiverConfig, "archive">;
@@ -117,28 +114,34 @@ export class Archives implements ArchiveAdmin {
     await Promise.all([this.#backlogCheck.running, this.#cleanup]);
   }
 
+  /** The timeline from which the cluster was restored, or which it followed. */
   get source(): string | undefined {
     return sourceTimeline(this.#config.machine.state);
   }
 
+  /** Returns the replicated state of all archives of the cluster. */
   states(): readonly ArchiveState[] {
     return this.#config.machine.state.archives;
   }
 
+  /** Returns the archives that this node can write to. A promotion can add one, so callers must not keep the list. */
   targets(): readonly ArchiveTarget[] {
     return this.#targets.all;
   }
 
+  /** Returns the store of one of `targets`. */
   store(target: string): ObjectStore | undefined {
     return this.#targets.get(target)?.store;
   }
 
+  /** Returns undefined unless this node is the archiver. */
   status(target: string): ArchiveStatus | undefined {
     const work = this.#archiverOf(target)?.work;
     return work &&
       { ...work.jobs?.statistics, ...work.shipping.statistics, state: work.shipping.state };
   }
 
+  /** Resolves once each of `targets` has an archiver, or at the deadline. */
   claimed({ deadlineMs }: Deadline): Promise<void> {
     const { identity: { nodeId }, ownsTimeline } = this.#config;
     const isClaimed = ({ target }: ArchiveTarget): boolean =>
@@ -147,6 +150,11 @@ export class Archives implements ArchiveAdmin {
     return this.#until(() => !ownsTimeline() || this.targets().every(isClaimed), deadlineMs);
   }
 
+  /**
+   * Runs a job, or joins a running one of the same kind. After a restart, it waits until the timeline is verified.
+   *
+   * @throws {ShardError} `overloaded` if it cannot be verified. @throws {ArchiveError}
+   */
   async run(
     target: string,
     kind: ArchiveJobKind,
@@ -157,6 +165,7 @@ export class Archives implements ArchiveAdmin {
     return await jobs.run(kind, onProgress);
   }
 
+  /** Waits until every acknowledged write and `version` are archived. Returns a version that includes them. */
   async archived(
     target: string,
     { version, deadlineMs }: Deadline & { readonly version?: number },
@@ -172,6 +181,7 @@ export class Archives implements ArchiveAdmin {
     return wanted;
   }
 
+  /** Returns the backup policy, or the one that `change` would lead to. */
   async policy(
     target: string,
     options: Deadline & { readonly change?: PolicyChange },
@@ -189,14 +199,17 @@ export class Archives implements ArchiveAdmin {
     await this.#set({ policyHandover: JSON.stringify(policy.handover) }, options);
   }
 
+  /** Returns this node's `--archive`, or else the followed archive. Opens no connection. */
   targetsAfterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]> {
     return this.#targets.afterPromotion(followedUrl);
   }
 
+  /** Says what a promotion would change about backups, given this node's flags. @throws {ArchiveError} */
   async policyWarnings({ url }: { readonly url: string }): Promise<readonly string[]> {
     return await promotionWarnings(this.#config, await this.targetsAfterPromotion(url));
   }
 
+  /** Adopts the followed archive unless this node has `--archive`. Idempotent. Returns the new timeline's targets. */
   async prepareForPromotion(followedUrl: string, options: Deadline): Promise<readonly string[]> {
     const { targets, machine } = this.#config;
     const adopted = targets.length === 0 ? await this.#targets.locate(followedUrl) : undefined;
@@ -207,6 +220,10 @@ export class Archives implements ArchiveAdmin {
     return adopted ? [adopted.target] : [...new Set(targets.map(({ target }) => target))];
   }
 
+  /**
+   * Makes the cluster stop expecting an archive and keeping versions for it. Its objects stay. Refuses with `in_use`
+   * while a node has it as `--archive` and writes to it.
+   */
   async forget(target: string, options: Deadline): Promise<AdminOutcome> {
     const { machine: { state }, targets: configured } = this.#config;
     const archive = archiveOf(state.archives, target);

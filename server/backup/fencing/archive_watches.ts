@@ -8,7 +8,7 @@
  */
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { GroupView } from "../../../sharding/backup/mod.ts";
-import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { PromotionWatch, type WatchingNode } from "./promotion_watch.ts";
 
 /** Dependencies of {@linkcode ArchiveWatches}. */

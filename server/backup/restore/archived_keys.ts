@@ -11,6 +11,7 @@ import {
   fetchRoute,
   type ObjectStore,
   openScratch,
+  type PlannedRoute,
   planRoute,
   SegmentMerge,
 } from "../../../storage/mod.ts";
@@ -38,14 +39,6 @@ export interface ArchiveReadOptions {
   onProgress?(done: { readonly readBytes: number; readonly totalBytes: number }): void;
 }
 
-/** The number of segments and bytes that a read downloads. */
-export interface ArchiveReadPlan {
-  readonly pieceCount: number;
-  readonly totalBytes: number;
-  /** The number of shards that the archived cluster had. */
-  readonly shardCount: number;
-}
-
 /** The version and the keys to read. */
 export interface KeySelection {
   readonly to: number;
@@ -56,13 +49,11 @@ export interface KeySelection {
 }
 
 /** Plans a read from listings and manifests alone. @throws {ArchiveError} */
-export async function planArchiveRead(
+export function planArchiveRead(
   { store, folder }: Pick<ArchiveReadOptions, "store" | "folder">,
   { to, prefix = "" }: KeySelection,
-): Promise<ArchiveReadPlan> {
-  const request = { store, folder, from: 0, to, prefix: treeKeyOf(prefix) };
-  const { steps, totalBytes, cluster } = await planRoute(request);
-  return { pieceCount: steps.length, totalBytes, shardCount: cluster?.shardCount ?? 1 };
+): Promise<PlannedRoute> {
+  return planRoute({ store, folder, from: 0, to, prefix: treeKeyOf(prefix) });
 }
 
 /**

@@ -29,7 +29,7 @@ import {
   type VersionOracle,
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore, lazyStore } from "../abortable_store.ts";
-import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "../archiving/archives.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 
 /** An archive that was opened by its URL. */

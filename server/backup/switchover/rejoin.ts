@@ -23,7 +23,7 @@ import {
   type SwitchoverState,
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
-import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { OpenArchive } from "../standby/standby.ts";
 import { SwitchoverError } from "./switchover_steps.ts";

@@ -31,7 +31,8 @@ import {
   type SwitchoverState,
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveAdmin, Deadline } from "../archiving/archive_admin.ts";
+import type { Deadline } from "../archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 import { Rejoin, type RejoinConfig } from "./rejoin.ts";

@@ -46,10 +46,9 @@ export async function showPlan(
     prefix: prefixText(options.prefix, options.keyBase64),
     isExactKey: options.isExactKey,
   };
-  const { totalBytes, pieceCount, shardCount } = await planArchiveRead({
-    store: archive.store,
-    folder,
-  }, state);
+  const { totalBytes, steps, cluster } = await planArchiveRead({ ...archive, folder }, state);
+  const pieceCount = steps.length;
+  const shardCount = cluster?.shardCount ?? 1;
   const disk = diskOf(io, options);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_restore_" });
   const progress = new Progress(io, { unit: "bytes", total: totalBytes });

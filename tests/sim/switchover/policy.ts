@@ -3,7 +3,8 @@
  *
  * @module
  */
-import type { ArchiveAdmin, Deadline } from "../../../server/backup/archiving/archive_admin.ts";
+import type { Deadline } from "../../../server/backup/archiving/archive_admin.ts";
+import type { ArchiveAdmin } from "../../../server/backup/archiving/archives.ts";
 import type { PolicyView } from "../../../server/backup/archiving/archive_policy.ts";
 import type { BackupPolicy } from "../../../sharding/backup/mod.ts";
 import { archiveUrl, type Site } from "./sites.ts";

@@ -95,12 +95,10 @@ Deno.test("the window and the number of full backups span a cluster's timelines"
   }
 });
 
-Deno.test("an expiry names the times that it gives up, and an unlimited window gives up none", async () => {
+Deno.test("an unlimited window deletes nothing", async () => {
   const archive = new Archive();
   await archive.addChain();
-  const unlimited = await archive.expire(Infinity);
-  deepEqual([unlimited.deletedCount, unlimited.lost], [0, undefined]);
-  deepEqual((await archive.expire(35)).lost, { from: 10 * hour, to: 60 * hour });
+  equal((await archive.expire(Infinity)).deletedCount, 0);
 });
 
 // Guarantee: BAK-3

@@ -85,6 +85,7 @@ export function emptyReport(): VacuumReport {
 export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
   const nobody = () => Promise.reject(new Error("There is no archive"));
   return {
+    source: undefined,
     targets: () => [],
     targetsAfterPromotion: () => Promise.resolve([]),
     policyWarnings: () => Promise.resolve([]),

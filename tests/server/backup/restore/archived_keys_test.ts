@@ -39,5 +39,5 @@ Deno.test("archivedKeys() yields the living keys of a prefix at a version, and l
   equal(disk.exists("/pieces"), false);
   await rejects(keysAt(start + 10), { code: "not_covered" });
   const plan = await planArchiveRead(reading, { to: start + 5, prefix: "a/" });
-  deepEqual([plan.pieceCount, plan.shardCount], [2, 1]);
+  deepEqual([plan.steps.length, plan.cluster?.shardCount], [2, 1]);
 });

@@ -24,7 +24,7 @@ const promotion = {
 Deno.test("a successor's kept backup of a time before its promotion is restored by name", async () => {
   const archive = await BranchedArchive.afterFailover();
   const { store } = archive;
-  const at = { micros: start + 17, isTime: false, mayBeCommitTime: false };
+  const at = { text: "", micros: start + 17, isTime: false, mayBeCommitTime: false };
   await runArchiveTask("keep", { store, clock, scratch: () => scratch }, {
     name: "audit",
     past: b,
