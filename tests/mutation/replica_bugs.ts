@@ -235,6 +235,6 @@ export const replicaBugs: readonly PlantedBug[] = [
     file: "server/node/offset_recorder.ts",
     find: "if (stepMicros !== 0) this.#add(",
     replace: "if (stepMicros === Infinity) this.#add(",
-    tests: ["tests/server/backup/archived_offsets_test.ts"],
+    tests: ["tests/server/backup/restore/archived_offsets_test.ts"],
   },
 ];

@@ -40,7 +40,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
-import { OffsetLog } from "../archived_offsets.ts";
+import { OffsetLog } from "../restore/archived_offsets.ts";
 import type { ArchivePolicy } from "./archive_policy.ts";
 import type { ArchiveGap, ArchivePhase, ShippingStatistics } from "./archive_admin.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";

@@ -23,7 +23,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { isOperationalError } from "../scratch_job.ts";
 import type { TimelineContext } from "./archive_context.ts";
-import { OffsetLog } from "../archived_offsets.ts";
+import { OffsetLog } from "../restore/archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { abortableStore } from "../abortable_store.ts";
 import { compareLog, listLogAfter } from "./log_comparison.ts";

@@ -21,7 +21,7 @@ import {
   whyUnavailable,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import { versionOfWallTime } from "../archived_offsets.ts";
+import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import { type Assessment, assessPromotion, exactTime, refusalOf } from "./promotion_check.ts";
 import { describeEffects, noNotices, type Notices, watchPrimary } from "./promotion_notices.ts";
 import { replayPosition } from "./shard_imports.ts";

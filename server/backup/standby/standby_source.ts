@@ -16,7 +16,7 @@ import {
   withPendingLog,
 } from "../../../storage/mod.ts";
 import type { FollowRequest } from "../../../sharding/backup/mod.ts";
-import { versionOfWallTime } from "../archived_offsets.ts";
+import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import { RecoveryTargets } from "../restore/recovery_target.ts";
 import type { OpenedArchive } from "./standby_node.ts";
 

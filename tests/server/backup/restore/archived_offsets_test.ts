@@ -1,14 +1,17 @@
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
-import { OffsetLog, versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
-import { takeBaseBackup } from "../../../server/backup/archiving/base_backup.ts";
-import { placeTime } from "../../../server/cli/backup/archive_clock.ts";
-import type { TimelineInventory } from "../../../server/node/mod.ts";
-import { timeText, versionstampText } from "../../../server/wire/times.ts";
-import { versionOfMoment } from "../../../server/wire/wall_times.ts";
-import { givenMoment } from "../../../server/wire/fields.ts";
-import { withSelectedLogs } from "../../../storage/mod.ts";
-import { ArchivedCluster } from "./archive_fixture.ts";
-import { DrivenArchive } from "./driven_archive.ts";
+import {
+  OffsetLog,
+  versionOfWallTime,
+} from "../../../../server/backup/restore/archived_offsets.ts";
+import { takeBaseBackup } from "../../../../server/backup/archiving/base_backup.ts";
+import { placeTime } from "../../../../server/cli/backup/archive_clock.ts";
+import type { TimelineInventory } from "../../../../server/node/mod.ts";
+import { timeText, versionstampText } from "../../../../server/wire/times.ts";
+import { versionOfMoment } from "../../../../server/wire/wall_times.ts";
+import { givenMoment } from "../../../../server/wire/fields.ts";
+import { withSelectedLogs } from "../../../../storage/mod.ts";
+import { ArchivedCluster } from "../archive_fixture.ts";
+import { DrivenArchive } from "../driven_archive.ts";
 
 const yearMs = 31_536_000_000;
 

@@ -19,7 +19,7 @@ import {
   meaningsOf,
   type OffsetSample,
   readOffsetSamples,
-} from "../../consensus/mod.ts";
+} from "../../../consensus/mod.ts";
 import {
   ArchiveError,
   covers,
@@ -31,8 +31,8 @@ import {
   timelineNames,
   timelineOf,
   versionName,
-} from "../../storage/mod.ts";
-import { RecoveryTargets } from "./restore/recovery_target.ts";
+} from "../../../storage/mod.ts";
+import { RecoveryTargets } from "./recovery_target.ts";
 
 /** A wall time in one timeline. */
 export interface TranslatedTime {
