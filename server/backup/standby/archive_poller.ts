@@ -14,6 +14,7 @@ import {
   hasTimelineRecord,
   newestEndOf,
   type ObjectStore,
+  type Segment,
   type SegmentListing,
   versionMax,
 } from "../../../storage/mod.ts";
@@ -31,7 +32,10 @@ import { listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
 
 /** The sleep of the loop at each pace. While idle, most rounds only check for a promotion, which needs no listing. */
 const roundMs = { hurried: 50, active: 1_000, idle: 2_000 } as const;
+/** The time between idle polls. It doubles while each poll needs a second listing, for the backups. */
 const idlePollMs = 8_000;
+/** After this many failed polls in a row, the stored archive counts as gone. */
+const failureCountMax = 3;
 /** The time between surveys: the first while the standby is active or the log grows, and otherwise the second. */
 const surveyMsMin = 2_000;
 const surveyMsMax = 75_000;
@@ -53,7 +57,12 @@ export class ArchivePoller {
   /** The last listing that included backups and ancestor timelines. */
   #fullListing: SegmentListing = { segments: [], sizes: new Map() };
   #lastSurvey = { atMs: -Infinity, end: 0 };
-  #isConfigurationDue = false;
+  /** True while the known segments do not lead to the end of the log. */
+  #needsBackup = false;
+  /** The newest version that the stored archive is known to have had. */
+  #end = 0;
+  #failureCount = 0;
+  #isConfigurationDue = true;
   #seenPromotionCount = 0;
   #hasWarnedOfFlag = false;
 
@@ -91,16 +100,16 @@ export class ArchivePoller {
   async #run(): Promise<void> {
     const { clock, pace } = this.#context;
     const { signal } = this.#stopping;
+    // This precedes the first listing, because a replay that fails ends the attempt, and with it the poller.
+    await this.#importConfiguration();
     for (let polledAtMs = -Infinity; !signal.aborted;) {
-      if (pace.current === "idle" && clock.monotonicMs() - polledAtMs < idlePollMs) {
+      const pollMs = this.#needsBackup ? 2 * idlePollMs : idlePollMs;
+      if (pace.current === "idle" && clock.monotonicMs() - polledAtMs < pollMs) {
         await this.#checkForPromotion();
       } else {
         polledAtMs = clock.monotonicMs();
         await this.#reportStall("archive", this.#poll());
-        // The import must not prolong a switchover, which ends with one anyway.
-        if (this.#isConfigurationDue && pace.current !== "hurried") {
-          await this.#reportStall("configuration", this.#importConfiguration());
-        }
+        await this.#importConfiguration();
       }
       await pace.poller.sleep(roundMs[pace.current], signal);
     }
@@ -121,14 +130,17 @@ export class ArchivePoller {
     const { node, source, pace, status } = this.#context;
     const previous = this.listing;
     const position = stepStart(source, this.#imports.position);
+    this.#end = Math.max(this.#end, position);
     try {
       const listing = await this.#list(position);
+      this.#end = Math.max(this.#end, newestEndOf(listing.segments));
       // The replay gets the new segments only after the survey, so that it does not pass a branch.
-      await this.#surveyIfDue(listing, position);
+      await this.#surveyIfDue(listing);
       this.listing = listing;
+      this.#failureCount = 0;
     } catch (error) {
       this.listing = undefined;
-      await this.#tryMove(Math.max(position, this.#lastSurvey.end));
+      if (++this.#failureCount >= failureCountMax) await this.#tryMove();
       throw error;
     }
     const { segments } = this.listing;
@@ -145,38 +157,42 @@ export class ArchivePoller {
   /** Lists the log. Backups and ancestors are listed again only if the known ones do not lead to its end. */
   async #list(position: number): Promise<SegmentListing> {
     const { past } = this.#context.source;
+    if (this.#needsBackup) return await this.#listAll(position);
     const log = await listLogFrom(this.#store, { past, position });
     const others = this.#fullListing.segments.filter(({ folder, job, to }) =>
       to >= position && (job !== undefined || folder !== `${past}/`)
     );
     const segments = [...others, ...log.segments];
-    const { reached } = findRoute(segments, { from: position, to: versionMax });
-    const isConnected = segments.length > 0 && reached >= logEndOf(segments);
     const isMounted = log.segments.length > 0 || await hasTimelineRecord(this.#store, past);
-    if (!isConnected || !isMounted) {
-      return this.#fullListing = await listHistoryFrom(this.#store, { past, position });
-    }
+    if (!isMounted || !isConnected(segments, position)) return await this.#listAll(position);
     const otherSizes = others.length === 0 ? [] : this.#fullListing.sizes;
     return { segments, sizes: new Map([...otherSizes, ...log.sizes]) };
   }
 
-  async #surveyIfDue({ segments }: SegmentListing, position: number): Promise<void> {
+  async #listAll(position: number): Promise<SegmentListing> {
+    const { past } = this.#context.source;
+    this.#fullListing = await listHistoryFrom(this.#store, { past, position });
+    this.#needsBackup = !isConnected(this.#fullListing.segments, position);
+    return this.#fullListing;
+  }
+
+  async #surveyIfDue({ segments }: SegmentListing): Promise<void> {
     const { clock, pace } = this.#context;
     const atMs = clock.monotonicMs();
-    const end = Math.max(position, newestEndOf(segments), this.#lastSurvey.end);
+    const end = this.#end;
     const mayHaveNews = pace.current !== "idle" || end > this.#lastSurvey.end ||
       segments.length === 0 || this.listing === undefined;
     if (atMs - this.#lastSurvey.atMs < (mayHaveNews ? surveyMsMin : surveyMsMax)) return;
-    await this.#tryMove(end);
+    await this.#tryMove();
     await this.branches.refresh(end);
     this.#lastSurvey = { atMs, end };
     this.#isConfigurationDue = true;
   }
 
-  async #tryMove(end: number): Promise<void> {
+  async #tryMove(): Promise<void> {
     const { node: { config: { logger, machine } }, source, pace } = this.#context;
     if (this.#alternative === undefined) return;
-    const reason = await followMovedArchive(this.#context, this.#alternative, end);
+    const reason = await followMovedArchive(this.#context, this.#alternative, this.#end);
     if (reason === undefined) return pace.follower.wake();
     // The original flags are expected to stay through any number of switchovers.
     if (this.#hasWarnedOfFlag || lastSwitchoverId(machine.state) > 0) return;
@@ -184,9 +200,16 @@ export class ArchivePoller {
     logger.log("warn", "setting_ignored", { setting: "follow", stored: source.from, reason });
   }
 
-  async #importConfiguration(): Promise<undefined> {
+  async #importConfiguration(): Promise<void> {
     const { position } = this.#imports;
-    if (position === 0) return;
+    const pace = this.#context.pace.current;
+    // The import must not prolong a switchover, which ends with one anyway.
+    if (position === 0 || pace === "hurried") return;
+    this.#isConfigurationDue ||= pace === "idle" && await this.#configuration.findsRevocation();
+    if (this.#isConfigurationDue) await this.#reportStall("configuration", this.#update(position));
+  }
+
+  async #update(position: number): Promise<undefined> {
     // A new snapshot applies only once the replay has reached it, so the next surveys must follow soon.
     if (await this.#configuration.update(position) === "changed") this.#context.pace.activate();
     this.#isConfigurationDue = false;
@@ -205,4 +228,10 @@ export class ArchivePoller {
     });
     this.#context.status.setStall(source, reason);
   }
+}
+
+/** Tells whether segments lead from a version to the end of their log. */
+function isConnected(segments: readonly Segment[], from: number): boolean {
+  const { reached } = findRoute(segments, { from, to: versionMax });
+  return segments.length > 0 && reached >= logEndOf(segments);
 }

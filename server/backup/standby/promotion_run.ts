@@ -120,6 +120,13 @@ export class PromotionRun {
       await node.commit({ kind: "import", pendingLog: pendingLog.name }, signal);
       return "continue";
     }
+    // Only the check finds a pending log, so it gets the same retries as the replay.
+    const hasFailed = target !== "current" &&
+      found.some(({ code }) => code === "archive_unreadable");
+    if (hasFailed && ++this.#failureCount < failureCountMax) {
+      await pause(retryMs, this.#context);
+      return "continue";
+    }
     const hasGrown = target === "latest" && failure === undefined && reaches > position;
     if (hasGrown && ++this.#checkCount < checkCountMax) {
       this.#archiveEnd = Math.max(this.#archiveEnd ?? 0, reaches);
