@@ -168,7 +168,7 @@ function standbySource(parts: NodeParts): JobSource {
     const here = standby?.here;
     if (here === undefined && standby?.isActive === true) {
       yield ["standby_replay", { failure: state?.failure ?? standby.reason }];
-    } else if (here !== undefined && here.end === undefined && standby?.leadsReplay) {
+    } else if (here !== undefined && here.end === undefined && standby?.node.leadsReplay) {
       yield ["standby_replay", state, here.from];
       yield ["standby_registration", standby.registration, here.from];
     } else {

@@ -129,7 +129,7 @@ export async function openParts(
     stopping,
     writes,
   });
-  const role = (): ClusterRole => standby?.isActive === true ? standby.role : fencing.role;
+  const role = (): ClusterRole => standby?.isActive === true ? standby.node.role : fencing.role;
   const archiving: ArchivesConfig = {
     ...config,
     machine,

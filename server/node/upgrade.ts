@@ -80,11 +80,7 @@ export class Upgrade {
     const archives = ignoresStandbys || !role().ownsTimeline ? [] : machine.state.archives;
     const [members, ...listings] = await Promise.all([
       this.#surveyMembers(deadlineMs),
-      ...archives.map(async ({ target: question, archiverId }) => {
-        const local = () => this.#standbysOf(question);
-        return await this.#call(archiverId, { kind: standbysKind, question, local, deadlineMs }) ??
-          `${question} or its archiver does not respond`;
-      }),
+      ...archives.map((archive) => this.standbys(archive, deadlineMs)),
     ]);
     const protocol = Math.min(channel.ownProtocol, ...members.flatMap((one) => one.protocol ?? []));
     const target = Math.max(protocolVersionMax, ...members.flatMap((one) => one.protocolMax ?? []));
@@ -106,6 +102,16 @@ export class Upgrade {
       standbys: listings.flatMap((listing) => typeof listing === "string" ? [] : listing),
       blockers,
     };
+  }
+
+  /** Asks an archiver for the standbys that have registered in its archive. Otherwise returns why it cannot. */
+  async standbys(
+    { target: question, archiverId }: { readonly target: string; readonly archiverId: NodeId },
+    deadlineMs: number,
+  ): Promise<readonly RegisteredStandby[] | string> {
+    const local = () => this.#standbysOf(question);
+    return await this.#call(archiverId, { kind: standbysKind, question, local, deadlineMs }) ??
+      `${question} or its archiver does not respond`;
   }
 
   /** Finalizes the upgrade. Safe to repeat. @throws {ShardError} `no_leader`, `outcome_unknown`. */

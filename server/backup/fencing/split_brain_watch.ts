@@ -4,11 +4,7 @@
  *
  * @module
  */
-import {
-  listTimelineRecords,
-  type ObjectStore,
-  type TimelineRecord,
-} from "../../../storage/mod.ts";
+import { listTimelineRecords, type ObjectStore } from "../../../storage/mod.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
 import { timelinesOf, type WatchingNode } from "./promotion_watch.ts";
 
@@ -49,11 +45,7 @@ export class SplitBrainWatch {
     { timeline, promotedAt }: BranchPoint,
   ): Promise<readonly TimelineWriter[]> {
     // A record that cannot be read has only its name.
-    const all: readonly (Partial<TimelineRecord> & Pick<TimelineRecord, "name">)[] =
-      await listTimelineRecords(store, {
-        since: timeline,
-        isLenient: true,
-      });
+    const all = await listTimelineRecords(store, { since: timeline, isLenient: true });
     const family = new Set([timeline]);
     const writers: TimelineWriter[] = [];
     const own = this.#config.record.state.archives.flatMap(timelinesOf);

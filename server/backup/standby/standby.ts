@@ -11,10 +11,8 @@
  */
 import {
   type AdminOutcome,
-  type ClusterRole,
   type PromotionRefusal,
   ShardError,
-  unbuiltIndexes,
 } from "../../../sharding/backup/mod.ts";
 import { notImported } from "./configuration_import.ts";
 import { Registration } from "./registration.ts";
@@ -67,26 +65,26 @@ const reportMsMax = 5_000;
 
 /** Exists on every data node, whatever the cluster's role. The methods with a deadline throw `ShardError`. */
 export class Standby {
+  readonly node: StandbyNode;
   readonly registration: Registration;
   readonly #config: StandbyConfig;
-  readonly #node: StandbyNode;
   readonly #worker: ReplayWorker;
   readonly #stopping = new AbortController();
 
   constructor(config: StandbyConfig) {
     this.#config = config;
-    this.#node = new StandbyNode(config, this.#stopping.signal);
-    this.#worker = new ReplayWorker(this.#node);
-    this.registration = new Registration(this.#node);
+    this.node = new StandbyNode(config, this.#stopping.signal);
+    this.#worker = new ReplayWorker(this.node);
+    this.registration = new Registration(this.node);
   }
 
   start(): void {
     const { shards, follow, logger } = this.#config;
-    const isPrimary = this.#node.state === undefined && this.role.role === "primary";
+    const isPrimary = this.node.state === undefined && this.node.role.role === "primary";
     if (follow !== undefined && isPrimary && shards.length > 0) {
       logger.log("warn", "follow_ignored", { url: follow.url, reason: "the cluster has keys" });
     }
-    storeStartupDelay(this.#node);
+    storeStartupDelay(this.node);
     this.registration.start();
     this.#worker.start();
   }
@@ -100,39 +98,24 @@ export class Standby {
   async stop(): Promise<void> {
     this.#stopping.abort(new ShardError("stopped", "Cannot continue: the node is shutting down"));
     await this.#worker.stop();
-    await this.#node.withScratchLock(() => Promise.resolve());
-  }
-
-  /** The role of the cluster, including that of a standby which has not stored its start yet. */
-  get role(): ClusterRole {
-    return this.#node.role;
+    await this.node.withScratchLock(() => Promise.resolve());
   }
 
   /** True from the decision to follow an archive until the replay has ended. */
   get isActive(): boolean {
-    return this.role.replays;
-  }
-
-  /** True if this node is the worker whenever the cluster replays. */
-  get leadsReplay(): boolean {
-    return this.#node.leadsReplay;
-  }
-
-  /** True while some shards of a former primary have yet to follow. */
-  get isRejoining(): boolean {
-    return this.#config.isRejoining();
+    return this.node.role.replays;
   }
 
   /** The explanation for a client whose write is refused; undefined unless the cluster replays. */
   get reason(): string | undefined {
-    const { replay, isStarting } = this.#node;
+    const { replay, isStarting } = this.node;
     if (isStarting) {
       const url = this.#config.follow?.url;
       return `the cluster is configured as a standby of ${url}, but has not started replicating`;
     }
     if (replay === undefined) return undefined;
     if (replay.until !== undefined) return `the cluster is being restored from ${replay.from}`;
-    const { successor } = this.role;
+    const { successor } = this.node.role;
     return successor === undefined
       ? `the cluster is a standby of ${replay.from}; to promote it, run: ankylo promote-standby`
       : `the cluster is a standby after a switchover; its successor is ${successor}`;
@@ -140,10 +123,10 @@ export class Standby {
 
   /** The state as this node knows it; undefined if the cluster has never followed an archive. */
   get here(): LocalStandbyView | undefined {
-    const { state } = this.#node;
+    const { state } = this.node;
     if (state === undefined) return undefined;
     const { from, past, delayMs, until, end } = state;
-    const { position } = this.#node;
+    const { position } = this.node;
     const lagMs = Math.max(0, this.#config.replica.versionNow - position) / 1_000;
     const notRestored = end === undefined ? undefined : state.notRestored ?? notImported;
     const isPaused = end === undefined && state.isPaused === true;
@@ -163,35 +146,27 @@ export class Standby {
 
   /** Makes an empty cluster a standby, or starts a restore into it. */
   follow(request: ReplayRequest, options: Deadline): Promise<AdminOutcome> {
-    return startReplay(this.#node, request, options);
-  }
-
-  /** Tells whether a shard has yet to build an index. */
-  async isIndexing(options: Deadline): Promise<boolean> {
-    await catchUp(this.#config, options);
-    return this.#config.shards.some(({ replica: { horizons: { catalog } } }) =>
-      catalog !== undefined && unbuiltIndexes(catalog).length > 0
-    );
+    return startReplay(this.node, request, options);
   }
 
   /** Checks a promotion, and changes nothing. */
   planPromotion(request: PromotionOptions & Deadline): Promise<PromotionPlan | PromotionRefusal> {
-    return planPromotion(this.#node, request);
+    return planPromotion(this.node, request);
   }
 
   /** Requests a promotion, unless it would lose archived writes. The worker may still refuse: see {@linkcode ended}. */
   promote(request: PromotionOptions & Deadline): Promise<PromotionOutcome> {
-    return requestPromotion(this.#node, request, this);
+    return requestPromotion(this.node, request, this);
   }
 
   /** Pauses the replay, and waits for a step in progress to end, as far as the deadline allows. */
   async pause(options: Deadline): Promise<AdminOutcome> {
     const { clock } = this.#config;
-    const outcome = await changeStandby(this.#node, { step: "pause" }, options);
+    const outcome = await changeStandby(this.node, { step: "pause" }, options);
     if (!outcome.isDone) return outcome;
     // A quarter of the time is left for the response.
     const waitEndMs = options.deadlineMs - (options.deadlineMs - clock.monotonicMs()) / 4;
-    while (this.#node.state?.isPaused === true && clock.monotonicMs() < waitEndMs) {
+    while (this.node.state?.isPaused === true && clock.monotonicMs() < waitEndMs) {
       if ((await this.#worker.fetchReport(options)).isHeld === true) break;
       await clock.sleep(reportPollMs);
     }
@@ -201,7 +176,7 @@ export class Standby {
 
   /** Resumes the replay, with another delay if one is given. */
   resume({ delayMs, deadlineMs }: Deadline & { readonly delayMs?: number }): Promise<AdminOutcome> {
-    return changeStandby(this.#node, { step: "resume", delayMs }, { deadlineMs });
+    return changeStandby(this.node, { step: "resume", delayMs }, { deadlineMs });
   }
 
   /**
@@ -235,7 +210,7 @@ export class Standby {
     const { clock, replica } = this.#config;
     for (;; await clock.sleep(reportPollMs)) {
       this.#stopping.signal.throwIfAborted();
-      const { number = 0, refusal } = this.#node.state?.promotion ?? {};
+      const { number = 0, refusal } = this.node.state?.promotion ?? {};
       if (refusal !== undefined && number >= promotionNumber) {
         throw new ShardError("standby", `${refusal.reason}. The cluster remains a standby`);
       }
@@ -252,7 +227,7 @@ export class Standby {
 
   async #failedStart(options: Deadline): Promise<StandbyView | undefined> {
     const { follow, shards } = this.#config;
-    if (follow === undefined || shards.length === 0 || !this.#node.isStarting) return undefined;
+    if (follow === undefined || shards.length === 0 || !this.node.isStarting) return undefined;
     const { waiting, progress } = await this.#worker.fetchReport(options);
     if (waiting === undefined) return undefined;
     const { url: from, delayMs } = follow;

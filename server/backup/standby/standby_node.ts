@@ -1,6 +1,6 @@
 /**
  * The cluster as the standby code on one node sees it: the stored state of the replay, the ways to change that state,
- * and the archives. The operator's commands and the replay worker share one {@linkcode StandbyNode}.
+ * and the archives. The operator's commands, the switchover and the replay worker share one {@linkcode StandbyNode}.
  *
  * @module
  */
@@ -29,6 +29,7 @@ import {
   type VersionOracle,
 } from "../../../sharding/backup/mod.ts";
 import { abortableStore, lazyStore } from "../abortable_store.ts";
+import type { Deadline } from "../archiving/archive_admin.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import type { PromotionReadiness } from "../readiness.ts";
 
@@ -50,10 +51,7 @@ export interface FollowedArchive {
   readonly delayMs: number;
 }
 
-/** The time limit of an operation, on the monotonic clock. */
-export interface Deadline {
-  readonly deadlineMs: number;
-}
+export type { Deadline };
 
 /** The parts of a data node that a standby uses. */
 export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"> {
@@ -80,7 +78,10 @@ export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"
 
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;
-  readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "prepareForPromotion">;
+  readonly archives: Pick<
+    ArchiveAdmin,
+    "targets" | "targetsAfterPromotion" | "prepareForPromotion"
+  >;
   readonly readiness: Pick<PromotionReadiness, "check">;
   /** `announce` writes the record that fences the old primary, and returns warnings. */
   readonly succession: { announce(parent: TimelineParent): Promise<readonly string[]> };

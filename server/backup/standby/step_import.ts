@@ -26,6 +26,7 @@ import {
   hasLinks,
   isBaseBackup,
   type RetentionRule,
+  timelineOf,
 } from "../../../storage/mod.ts";
 import {
   archivedDeclarations,
@@ -156,7 +157,7 @@ export class StepImport {
     const { store, source } = this.#context;
     for (const { fetched: { segment: { folder } } } of steps) {
       if (this.#failovers.has(folder)) continue;
-      const parent = (await getTimelineRecord(store, folder.split("/")[0]))?.parent;
+      const parent = (await getTimelineRecord(store, timelineOf(folder)))?.parent;
       this.#failovers.set(folder, parent?.cause === "failover" ? parent.promotedAt : 0);
     }
     return Math.max(source.branch?.abandonedThrough ?? 0, ...this.#failovers.values());

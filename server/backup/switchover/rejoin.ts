@@ -6,42 +6,18 @@
  *
  * @module
  */
-import {
-  type Clock,
-  errorText,
-  type Logger,
-  PeriodicTask,
-  type RunResult,
-} from "../../../storage/env/mod.ts";
+import { errorText, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import { listTimelineRecords } from "../../../storage/mod.ts";
 import {
-  type ClusterState,
-  type GateSources,
   type MetaCommand,
   type NextTimeline,
   roleOf,
   type SwitchoverState,
 } from "../../../sharding/backup/mod.ts";
-import { abortableStore, withCallTimeout } from "../abortable_store.ts";
-import type { ArchiveAdmin } from "../archiving/archives.ts";
+import { withCallTimeout } from "../abortable_store.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
-import type { OpenArchive } from "../standby/standby.ts";
+import type { StandbyNode } from "../standby/standby_node.ts";
 import { SwitchoverError } from "./switchover_steps.ts";
-
-/** Dependencies of a {@linkcode Rejoin}. */
-export type RejoinConfig = GateSources & {
-  readonly machine: ClusterState;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly archives: Pick<ArchiveAdmin, "targets">;
-  /** This node's `--follow`, with which an operator can name the successor's archive. */
-  readonly followUrl: string | undefined;
-  readonly open: OpenArchive | undefined;
-  /** Returns the version up to which VACUUM may have run. */
-  watermark(): number;
-  /** Commits a command, and waits until this node has applied it. */
-  commit(command: MetaCommand): Promise<void>;
-};
 
 /** The interval between attempts grows by a second every ten attempts. */
 const pollMsMin = 1_000;
@@ -51,50 +27,47 @@ const quietAttemptCount = 10;
 
 /** Looks for the successor's timeline for as long as the cluster is demoted. */
 export class Rejoin {
-  readonly #config: RejoinConfig;
-  readonly #task: PeriodicTask;
-  readonly #stopping = new AbortController();
+  readonly #node: StandbyNode;
+  readonly #commit: (command: MetaCommand) => Promise<void>;
   #attemptCount = 0;
   #loggedReason: string | undefined;
 
-  constructor(config: RejoinConfig) {
-    this.#config = config;
-    this.#task = new PeriodicTask({
+  /** @param commit Waits until this node has applied the command, and rejects if it was refused. */
+  constructor(node: StandbyNode, commit: (command: MetaCommand) => Promise<void>) {
+    const { config, stopping: signal } = node;
+    this.#node = node;
+    this.#commit = commit;
+    const task = new PeriodicTask({
+      signal,
       clock: config.clock,
       periodMs: () => Math.min(pollMsMax, pollMsMin * Math.ceil((1 + this.#attemptCount) / 10)),
       run: () => this.#poll(),
     });
     const startIfDemoted = (): void => {
-      if (this.#switchover !== undefined && !this.#stopping.signal.aborted) this.#task.start();
+      if (this.#switchover !== undefined && !signal.aborted) task.start();
     };
     config.machine.observe(startIfDemoted);
     startIfDemoted();
   }
 
-  stop(): void {
-    this.#stopping.abort(new SwitchoverError("stopped", "The node is shutting down"));
-    this.#task.stop();
-  }
-
   /** Rejoins now, if the cluster is demoted. @throws {SwitchoverError} `behind` if it may succeed later. */
   async attempt(): Promise<void> {
-    const { commit } = this.#config;
     const switchover = this.#switchover;
     if (switchover === undefined) return;
     const next = await this.#findSuccessor(switchover);
     // Only releases before 0.4.0 vacuum behind a fence.
-    if (this.#config.watermark() > next.version) {
+    if (this.#node.config.replica.watermark > next.version) {
       const message = "VACUUM has run since the switchover: create a new standby instead";
       throw new SwitchoverError("vacuumed", message);
     }
-    const older = await enableTimelines(this.#config, commit);
+    const older = await enableTimelines(this.#node.config, this.#commit);
     if (older !== undefined) throw new SwitchoverError("older_version", older);
-    await commit({ kind: "rejoin", id: switchover.id, next });
+    await this.#commit({ kind: "rejoin", id: switchover.id, next });
   }
 
   /** The switchover that has demoted this cluster, until it has rejoined. */
   get #switchover(): SwitchoverState | undefined {
-    const { state } = this.#config.machine;
+    const { state } = this.#node.config.machine;
     return roleOf(state).role === "demoted" ? state.switchover : undefined;
   }
 
@@ -109,19 +82,19 @@ export class Rejoin {
       const reason = errorText(error);
       if (++this.#attemptCount < quietAttemptCount || reason === this.#loggedReason) return;
       this.#loggedReason = reason;
-      this.#config.logger.log("warn", "standby_waits", { reason });
+      this.#node.config.logger.log("warn", "standby_waits", { reason });
     }
   }
 
   /** Searches this node's archives, its `--follow`, and the archive that the successor has named. */
   async #findSuccessor({ id, timeline, archive }: SwitchoverState): Promise<NextTimeline> {
-    const { archives, followUrl, open, clock } = this.#config;
+    const { archives, follow, clock } = this.#node.config;
     const archiveUrls = archives.targets().map(({ url, target }) => url ?? target);
     const findings: string[] = [];
-    for (const url of new Set([...archiveUrls, followUrl, archive])) {
-      if (url === undefined || open === undefined) continue;
+    for (const url of new Set([...archiveUrls, follow?.url, archive])) {
+      if (url === undefined) continue;
       try {
-        const store = abortableStore((await open(url)).store, this.#stopping.signal);
+        const store = this.#node.storeOf(url);
         const options = { since: timeline, isLenient: true };
         const records = await listTimelineRecords(withCallTimeout(store, clock), options);
         for (const { name, parent } of records) {

@@ -7,19 +7,19 @@
  * @module
  */
 import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
-import { type Catalog, hasLinks } from "../../../storage/mod.ts";
+import { hasLinks } from "../../../storage/mod.ts";
 import {
   answerMsMax,
   type ArchiveState,
   commitWriteFence,
   endWarningsOf,
   featureRefusal,
+  type GateSources,
   type GroupView,
   isInUse,
   jsonKind,
   lastSwitchoverId,
   type MetaCommand,
-  type MetaProposer,
   type MetaState,
   type PeerCalls,
   replayOf,
@@ -29,13 +29,15 @@ import {
   type SwitchoverChange,
   switchoverObstacle,
   type SwitchoverState,
+  unbuiltIndexes,
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
 import type { Deadline } from "../archiving/archive_admin.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
+import { catchUp } from "../standby/shard_imports.ts";
 import type { PromotionReadiness } from "../readiness.ts";
-import { Rejoin, type RejoinConfig } from "./rejoin.ts";
+import { Rejoin } from "./rejoin.ts";
 import type { Standby } from "../standby/standby.ts";
 import {
   type PrimaryStep,
@@ -47,28 +49,24 @@ import {
 } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Switchover}. */
-export type SwitchoverConfig = Omit<RejoinConfig, "commit"> & {
+export type SwitchoverConfig = GateSources & {
   readonly metaGroup: GroupView;
-  readonly control: MetaProposer & {
+  readonly control: {
     refreshAccess(options: Deadline): Promise<void>;
     nowMicros(): number;
   };
   readonly calls: PeerCalls;
   readonly clock: Clock;
-  /** This node's `--archive`. */
-  readonly archiveUrls: readonly string[];
+  /** True if this node has an `--archive`. */
+  readonly hasOwnArchive: boolean;
   readonly archives: Pick<
     ArchiveAdmin,
     "archived" | "status" | "targets" | "targetsAfterPromotion"
   >;
   readonly readiness: PromotionReadiness;
-  readonly hasRootToken: boolean;
-  readonly standby: Pick<Standby, "here" | "reach" | "isIndexing" | "isRejoining">;
+  readonly standby: Pick<Standby, "here" | "reach" | "node">;
   /** Returns the leaders of all shards, wherever they are. */
   leaders(): readonly ShardLeader[];
-  catalog(): Catalog | undefined;
-  /** Tells whether a shard still follows an archive. */
-  isFollowing(): boolean;
   /** Returns a version at or above all that the cluster has issued. */
   versionCeiling(options: Deadline): Promise<number>;
 };
@@ -87,21 +85,18 @@ const otherArchivesMsMax = 1_000;
 /** Runs the steps of a switchover on either side. */
 export class Switchover implements SwitchoverPeer {
   readonly #config: SwitchoverConfig;
+  readonly #node: Standby["node"];
   readonly #rejoin: Rejoin;
 
   constructor(config: SwitchoverConfig) {
     this.#config = config;
+    this.#node = config.standby.node;
     const { calls, metaGroup } = config;
     calls.handle(archiveKind, metaGroup, (target, options) => this.#archiveHere(target, options));
-    this.#rejoin = new Rejoin({
-      ...config,
-      commit: (command) =>
-        this.#commit(command, { deadlineMs: config.clock.monotonicMs() + attemptMsMax }),
-    });
-  }
-
-  stop(): void {
-    this.#rejoin.stop();
+    this.#rejoin = new Rejoin(
+      config.standby.node,
+      (command) => this.#commit(command, { deadlineMs: config.clock.monotonicMs() + attemptMsMax }),
+    );
   }
 
   /** @throws {ShardError} */
@@ -144,7 +139,7 @@ export class Switchover implements SwitchoverPeer {
         return await this.#change({ id: step.id, phase: "done" }, options);
       case "rejoin":
         await this.#rejoin.attempt();
-        return await this.#waitBriefly(() => !this.#config.standby.isRejoining, options);
+        return await this.#waitBriefly(() => !this.#node.config.isRejoining(), options);
       case "abort":
         return await this.#abort(step, options);
       default:
@@ -168,7 +163,7 @@ export class Switchover implements SwitchoverPeer {
   get #standbyStatus(): SwitchoverStatus["standby"] {
     const { standby } = this.#state;
     if (standby === undefined) return null;
-    const isPromoted = standby.end !== undefined && !this.#config.isFollowing();
+    const isPromoted = standby.end !== undefined && !this.#node.config.replica.isFollowing;
     const isPromoting = standby.isEnding || standby.end !== undefined;
     if (standby.until !== undefined && !isPromoting) return null;
     return {
@@ -180,7 +175,8 @@ export class Switchover implements SwitchoverPeer {
   }
 
   async #status(): Promise<Required<SwitchoverStatus>> {
-    const { control, archives, hasRootToken, catalog } = this.#config;
+    const { control, archives } = this.#config;
+    const { hasRootToken, replica: { horizons: { catalog } } } = this.#node.config;
     const followed = replayOf(this.#state)?.from;
     const targets = followed === undefined
       ? archives.targets()
@@ -195,9 +191,9 @@ export class Switchover implements SwitchoverPeer {
       standby: this.#standbyStatus,
       requiresToken: hasRootToken || access?.isClosed === true,
       hasArchive: archiveUrls.length > 0,
-      indexCount: catalog()?.indexes.length ?? 0,
+      indexCount: catalog?.indexes.length ?? 0,
       keepsHistory: featureRefusal(this.#config, "standbyHistory") === undefined,
-      hasLinks: hasLinks(catalog()),
+      hasLinks: hasLinks(catalog),
       archivedVersion: null,
       archives: archiveUrls,
       lastId: lastSwitchoverId(this.#state),
@@ -213,9 +209,9 @@ export class Switchover implements SwitchoverPeer {
     follow: string | undefined,
     options: Deadline,
   ): Promise<SwitchoverStatus["readiness"]> {
-    const { readiness, archiveUrls } = this.#config;
+    const { readiness, hasOwnArchive } = this.#config;
     const { canArchive, failures, warnings } = await readiness.check({ ...options, follow });
-    if (canArchive || archiveUrls.length === 0) return { failures, warnings };
+    if (canArchive || !hasOwnArchive) return { failures, warnings };
     throw new SwitchoverError("cannot_archive", `Permissions are missing: ${failures.join(". ")}`);
   }
 
@@ -366,7 +362,11 @@ export class Switchover implements SwitchoverPeer {
   /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */
   async #checkIndexes(options: Deadline): Promise<void> {
     if (featureRefusal(this.#config, "standbyHistory") !== undefined) return;
-    if (!await this.#config.standby.isIndexing(options)) return;
+    await catchUp(this.#node.config, options);
+    const catalogs = this.#node.config.shards.flatMap(({ replica }) =>
+      replica.horizons.catalog ?? []
+    );
+    if (catalogs.every((catalog) => unbuiltIndexes(catalog).length === 0)) return;
     const message = "The standby is still building its indexes: see `ankylo index list` there";
     throw new SwitchoverError("behind", message);
   }
@@ -400,15 +400,8 @@ export class Switchover implements SwitchoverPeer {
 
   /** Commits a command, and waits until this node has applied it. */
   async #commit(command: MetaCommand, { deadlineMs }: Deadline): Promise<void> {
-    const { calls, control, clock } = this.#config;
-    const outcome = await calls.retry(
-      () =>
-        control.propose(command, {
-          deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + attemptMsMax),
-        }),
-      { deadlineMs, effect: "idempotent" },
-    );
+    const outcome = await this.#node.propose(command, { deadlineMs });
     if (!outcome.isDone) throw new SwitchoverError(outcome.code, outcome.reason);
-    await control.refreshAccess({ deadlineMs });
+    await this.#config.control.refreshAccess({ deadlineMs });
   }
 }

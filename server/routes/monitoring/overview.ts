@@ -23,7 +23,7 @@ import { memberVersion, memberVersionProperties } from "../admin/member_versions
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
 import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
-import { registeredStandbySchema, standbyLister } from "./overview_standbys.ts";
+import { listStandbys, registeredStandbySchema } from "./overview_standbys.ts";
 import { failurePointsSchema, toleranceOf } from "./overview_tolerance.ts";
 
 type Member = ReturnType<ClusterAdmin["members"]>[number];
@@ -126,7 +126,6 @@ export function overviewRoutes(server: RequestServer) {
     kind: "load",
     answer: (window) => series[window]?.steps ?? [],
   });
-  const listStandbys = standbyLister(context);
   return tagged("Monitoring", [
     route({
       method: "GET",
@@ -199,7 +198,7 @@ export function overviewRoutes(server: RequestServer) {
           figures.ask(null, deadlineMs),
           linksInTime(context, deadlineMs),
           // The dashboard's polls must not list a bucket.
-          isPatient && exchange.caller.rights.isAll ? listStandbys(deadlineMs) : undefined,
+          isPatient && exchange.caller.rights.isAll ? listStandbys(context, deadlineMs) : undefined,
         ]);
         const overview = overviewOf(exchange, { shards, told, links: view?.links });
         return exchange.answerObject({ ...overview, standbys });

@@ -4,10 +4,7 @@
  *
  * @module
  */
-import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { registeredStandbys } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
-import { NodeQuestion } from "../../http/node_question.ts";
 import { described, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { timeText } from "../../wire/times.ts";
@@ -25,44 +22,25 @@ export const registeredStandbySchema = objectSchema("RegisteredStandby", {
 /** A standby in the overview. */
 export type ListedStandby = TypeOf<typeof registeredStandbySchema>;
 
-const listingMsMax = 1_500;
-
-/** Returns a function that lists the standbys of all archives. Its result is null if an archive was not read. */
-export function standbyLister(
-  context: AppContext,
-): (deadlineMs: number) => Promise<readonly ListedStandby[] | null> {
-  const { clock, node } = context;
-  const listings = new NodeQuestion<string, readonly ListedStandby[] | null>(context, {
-    kind: "standbys",
-    answer: async (archive) =>
-      await withTimeLimit(listHere(context, archive), { clock, limitMs: listingMsMax }) ?? null,
-  });
-  return async (deadlineMs) => {
-    const lists = await Promise.all(
-      node.archives.states().map(async ({ target }) =>
-        (await listings.ask(target, deadlineMs)).values().find((list) => list !== null)
-      ),
-    );
-    return lists.every((list) => list !== undefined) ? lists.flat() : null;
-  };
-}
-
-/** Returns nothing unless this node is the archiver and can read the archive. `log_shipping` reports why it cannot. */
-async function listHere(
-  { clock, node: { archives } }: AppContext,
-  archive: string,
-): Promise<readonly ListedStandby[] | undefined> {
-  const store = archives.store(archive);
-  const phase = archives.status(archive)?.phase;
-  if (store === undefined || phase === undefined || phase === "waiting") return undefined;
-  const standbys = await registeredStandbys(store, clock.wallMicros()).catch(() => undefined);
-  return standbys?.map(({ clusterId, url, timeline, position, publishedAt, isHeld }) => ({
-    clusterId,
-    url,
-    archive,
-    timeline,
-    replayedUpTo: position === 0 ? null : timeText(position),
-    lastSeen: timeText(publishedAt),
-    held: isHeld,
-  }));
+/** Lists the standbys of all archives. Returns null if an archive was not read. */
+export async function listStandbys(
+  { node }: AppContext,
+  deadlineMs: number,
+): Promise<readonly ListedStandby[] | null> {
+  const lists = await Promise.all(
+    node.archives.states().map(async (archive) => {
+      const standbys = await node.upgrade.standbys(archive, deadlineMs).catch(String);
+      if (typeof standbys === "string") return undefined;
+      return standbys.map(({ clusterId, url, timeline, position, publishedAt, isHeld }) => ({
+        clusterId,
+        url,
+        archive: archive.target,
+        timeline,
+        replayedUpTo: position === 0 ? null : timeText(position),
+        lastSeen: timeText(publishedAt),
+        held: isHeld,
+      }));
+    }),
+  );
+  return lists.every((list) => list !== undefined) ? lists.flat() : null;
 }

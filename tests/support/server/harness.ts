@@ -129,6 +129,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     checkVacuum() {},
     upgrade: {
       status: () => Promise.resolve(finalizedUpgrade),
+      standbys: () => Promise.resolve([]),
       finalize: () => Promise.resolve({ isDone: true, status: finalizedUpgrade }),
     },
     vacuum: nothing,

@@ -95,7 +95,7 @@ scenario("placed shards cross a gap, build an index, move and fail over as a sta
   await assertFollow(sites, [west, east], 120_000);
   await checkIndexes(sites, east, ["id"]);
   const [from, { node: worker }] = east.members.entries()
-    .find(([, { node }]) => node.standby?.leadsReplay) ?? fail();
+    .find(([, { node }]) => node.standby?.node.leadsReplay) ?? fail();
   const to = east.names.find((name) => name !== from) ?? fail();
   const move = { kind: "move", shard: 1, from, to } as const;
   ok((await east.insist(({ cluster }, options) => cluster.run(move, options))).isDone);

@@ -77,6 +77,7 @@ Deno.test("upgrade finalize needs an admin token, and a readable archive unless 
     Deno.renameSync(path, `${path}.unmounted`);
     Deno.mkdirSync(path, { recursive: true });
     match((await root("upgrade")).stdout, /blocked\n.*\nnext step: the standbys cannot be listed/);
+    match((await root("status")).stdout, /standbys: unknown/);
     match((await root("upgrade", "finalize", "--ignore-standbys")).stdout, /finalized/);
   }));
 
