@@ -52,7 +52,7 @@ const consequences: Readonly<Record<Duty, string>> = {
 };
 
 const periodMs = 300_000;
-/** Shorter than the time after which a failing job is reported, so that one lost request is no problem. */
+/** The delay after a failed probe. The retry precedes the job's alert, so one lost request raises none. */
 const retryMs = 20_000;
 const periodicProbeMsMax = 30_000;
 /** The share of a call's time that probes may use. The rest is for the response. */

@@ -100,7 +100,7 @@ export async function expireTimelines(request: ExpireRequest): Promise<ExpireOut
   const { needs, retained } = await findNeeds(survey, horizon);
   let obsolete: readonly StoredObject[] = [];
   const expiredTimelines: string[] = [];
-  /** The timelines of which only the record remains, as of all those before them. Oldest first. */
+  /** The oldest consecutive timelines that have expired, whose records can be deleted. Oldest first. */
   let emptied: readonly string[] = [];
   for (const timeline of survey.timelines) {
     const { name, objects, whyInUse } = timeline;
@@ -255,7 +255,7 @@ async function routeToOldestBackup(
   }
 }
 
-/** Returns the objects of a timeline that precede each of some oldest backups. */
+/** Returns the objects of a timeline that are older than all of the given routes need. */
 function objectsBefore(
   { name, objects }: RelatedTimeline,
   routes: readonly Route[],

@@ -99,7 +99,7 @@ export abstract class BackupTables {
 /** The tables of one base backup, pinned on this node's disk. */
 export class PinnedTables extends BackupTables {
   readonly #location: PinDirectory;
-  /** These two are empty unless the file system lacks hard links. */
+  /** The tables' own paths, and the snapshots that pin them. Both are empty unless hard links are unavailable. */
   #originalPaths = new Map<string, string>();
   #openSnapshots: readonly EngineSnapshot[] = [];
 

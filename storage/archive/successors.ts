@@ -21,12 +21,12 @@ import {
 export interface Successor {
   /** Undefined if only a promotion record exists. */
   readonly timeline: string | undefined;
-  /** The URL of one of its nodes, from its promotion record. */
+  /** The URL of one of the successor's nodes, from its promotion record. */
   readonly url: string | undefined;
-  /** Undefined unless it began with a promotion. It may name another timeline than the one in question. */
+  /** The promotion that began the successor, if any. It may have branched off a different timeline. */
   readonly parent: TimelineParent | undefined;
   readonly beganAt: number;
-  /** True if the old timeline evidently went on beside it, so that it is no replacement. */
+  /** True if the old timeline was still written alongside the successor, which therefore has not replaced it. */
   readonly isConcurrent: boolean;
 }
 

@@ -19,15 +19,15 @@ export interface TimelineRecord {
   /** The version at which its log begins. */
   readonly beganAt: number;
   readonly clusterId: string;
-  /** Why it began: `new`, `commits_lost` or `cloned`. */
+  /** Why the timeline began: `new`, `commits_lost` or `cloned`. */
   readonly reason: string;
   /** The previous timeline of the same cluster. */
   readonly origin?: string;
   /** The timeline from which the cluster was restored, or which it followed. */
   readonly source?: string;
-  /** Set if it began with a promotion. Absent before release 0.4.0. */
+  /** Set if the timeline began with a promotion. Absent before release 0.4.0. */
   readonly parent?: TimelineParent;
-  /** Its primary archives a segment as soon as it sees a standby promoted. Absent before release 0.4.0. */
+  /** True if the primary archives a segment as soon as it sees a standby promoted. Absent before release 0.4.0. */
   readonly answersPromotions?: boolean;
 }
 

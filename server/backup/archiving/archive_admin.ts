@@ -65,7 +65,7 @@ export interface ShippingStatistics {
   readonly phase: ArchivePhase;
   /** Why nothing is being shipped; undefined in the phase `shipping`. */
   readonly waiting: string | undefined;
-  /** For the job monitor. */
+  /** The state of the job `log_shipping`, for the job monitor. */
   readonly shippingJob?: JobState;
   /** True if the last upload can be restored. */
   readonly isProtected: boolean;

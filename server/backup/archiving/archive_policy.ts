@@ -43,7 +43,7 @@ export interface PolicyView {
 
 const noChange: PolicyChange = { set: {}, reset: [] };
 
-/** Lives as long as a claim. Only `load` may be called until it has succeeded. */
+/** The policy during one archiver's claim. No other method may be called until `load` has succeeded. */
 export class ArchivePolicy {
   readonly #node: ArchivingNode;
   readonly #archive: ArchiveTarget;

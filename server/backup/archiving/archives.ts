@@ -56,7 +56,7 @@ export interface ArchivesConfig extends ArchivingNode, Omit<TargetsConfig, "mach
 }
 
 const backlogCheckMs = 5_000;
-/** Enough to watch and compare an archive after a full restart. */
+/** How long a job waits for the archiver, which must watch and compare the archive after a full restart. */
 const comparedMsMax = 180_000;
 const pollMs = 50;
 
@@ -195,7 +195,7 @@ export class Archives {
     const { policy, shipping } = await this.#withPolicy(target, options);
     await policy.change(change);
     shipping.observeConfiguration();
-    // A forced recovery or a new --archive discards the archive's state. The cluster then inherits from itself.
+    // Keep a copy in the settings, because a forced recovery or a new --archive discards the archive's state.
     await this.#set({ policyHandover: JSON.stringify(policy.handover) }, options);
   }
 
@@ -227,7 +227,7 @@ export class Archives {
   async forget(target: string, options: Deadline): Promise<AdminOutcome> {
     const { machine: { state }, targets: configured } = this.#config;
     const archive = archiveOf(state.archives, target);
-    // No restart would end an adoption, so an adopted archive can be forgotten while it is in use.
+    // An adopted archive has no flag to remove, so it can be forgotten while it is in use.
     const isOnlyAdopted = this.#targets.adopted?.target === target &&
       !configured.some((other) => other.target === target);
     if (archive !== undefined && !isOnlyAdopted && await this.#hasArchiver(archive)) {
@@ -323,7 +323,7 @@ export class Archives {
     const { nodeId } = this.#config.identity;
     const isDecided = (): boolean => {
       const work = this.#archiverOf(target)?.work;
-      // Between two timelines, the archiver has no work for a moment.
+      // Between two timelines, the archiver briefly has no `work`.
       if (work === undefined) return archiveOf(this.states(), target)?.archiverId !== nodeId;
       return pick(work) !== undefined || work.shipping.statistics.phase === "waiting";
     };
@@ -360,7 +360,7 @@ export class Archives {
     };
   }
 
-  /** Never rejects. The next start tries again. */
+  /** Removes the local directories of unused archives. A failure is logged, and the next start tries again. */
   async #removeUnusedFolders(): Promise<void> {
     try {
       await removeUnusedArchiveFolders(this.#config, this.targets().map(({ target }) => target));

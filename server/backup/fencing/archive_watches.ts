@@ -19,7 +19,7 @@ export interface ArchiveWatchesConfig extends Omit<WatchingNode, "wasSuspended">
 
 /** The interval at which {@linkcode ArchiveWatches.tick} must be called. */
 export const tickMs = 1_000;
-/** A longer interval means that the process was suspended. */
+/** A longer time between two ticks means that the process was suspended. */
 const tickMsMax = 2_500;
 /** The age at which a check is repeated, on the archiver and elsewhere. Both lie between two ticks. */
 const archiverPeriodMs = 1_500;

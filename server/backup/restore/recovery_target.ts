@@ -86,7 +86,7 @@ export class RecoveryTargets {
     this.#manifests = manifests;
     this.timelines = timelines;
     const listed = new Set(timelines.map(({ folder }) => folder));
-    // A listed ancestor stands for itself, but only its descendant knows which pending log continues it.
+    // A listed ancestor has its own period. Its descendant's copy is kept only if it adds a pending log.
     this.periods = timelines.flatMap(periodsOf).filter(({ folder, timeline, pendingLog }) =>
       folder === timeline.folder || !listed.has(folder) || pendingLog !== undefined
     );
@@ -121,16 +121,16 @@ export class RecoveryTargets {
   ): Candidate | undefined {
     const covering = candidates.filter((one) => covers(one.restorableSpans, one.version));
     // Until a failover, the parent was the primary, and it has the writes that the failover abandoned.
-    const isPremature = ({ parent, version, timeline, folder }: Candidate): boolean =>
+    const wasStillStandby = ({ parent, version, timeline, folder }: Candidate): boolean =>
       parent !== undefined &&
       version <= (parent.cause === "failover" ? parent.promotedAt : parent.version) &&
       covering.some((other) =>
         timelineOf(other.folder) !== timelineOf(folder) && hasInHistory(timeline, other.folder)
       );
-    const promoted = covering.filter((one) => !isPremature(one));
-    const inOffice = promoted.length > 0 ? promoted : covering;
-    const remaining = inOffice
-      .filter((one) => !inOffice.some((other) => supersedes(other.timeline, one.timeline)));
+    const promoted = covering.filter((one) => !wasStillStandby(one));
+    const primaries = promoted.length > 0 ? promoted : covering;
+    const remaining = primaries
+      .filter((one) => !primaries.some((other) => supersedes(other.timeline, one.timeline)));
     const own = this.#own;
     const preferred = remaining.findLast(({ folder }) => own && hasInHistory(own, folder));
     if (preferred === undefined) refuseSeveral(remaining);
@@ -174,8 +174,8 @@ export class RecoveryTargets {
   }
 
   /**
-   * Returns the earlier timelines from which nothing suggests that one descends. A node that restarts with an empty
-   * disk founds a new cluster, whose timeline is the newest in the archive but lacks all the data.
+   * Returns the earlier timelines that do not appear to be ancestors of `timeline`. A node that restarts with an empty
+   * disk creates a new cluster, whose timeline is the newest in the archive but lacks all the data.
    */
   unrelatedTo(timeline: TimelineInventory): readonly TimelineInventory[] {
     if (this.#scope.past !== undefined) return [];
@@ -209,7 +209,7 @@ export class RecoveryTargets {
     }
     const { version: branch = 0, promotedAt = 0 } = last.history.at(-1)?.parent ?? {};
     const firstOwn = last.restorableSpans.find(({ to }) => to > branch)?.from ?? 0;
-    // A rival was written while this timeline was in use, and may only be idle at its end.
+    // Another timeline is a rival if it was written while this one was in use, and may be idle rather than stopped.
     const rivalEnd = Math.max(promotedAt, firstOwn, restorableEnd(last) - idleMicrosMax);
     const running = leaves.filter((one) => one === last || restorableEnd(one) > rivalEnd);
     refuseSeveral(running.map((timeline) => ({ folder: timeline.folder, timeline })));

@@ -40,7 +40,7 @@ export const notImported: readonly string[] = [
   neverArchived,
 ];
 
-/** The final import has no later chance, so it retries for a moment. */
+/** The final import has no later chance, so it retries briefly. */
 const finalRetryMs = 500;
 const finalRetryMsMax = 1_000;
 /** Keeps a command well below the size limit of a log entry. */

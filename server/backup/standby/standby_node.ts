@@ -71,7 +71,7 @@ export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"
   readonly replica: ReplicaView;
   /** Returns the Raft group of the first shard, if it has a replica on this node. */
   firstGroup(): GroupView & { readonly term: number } | undefined;
-  /** Tells whether some shards of a former primary have yet to follow. */
+  /** Tells whether some shards of a former primary have not begun to replay yet. */
   isRejoining(): boolean;
   /** The size at which a batch of writes is sent to a shard. */
   readonly importSizeBytes?: number;
@@ -126,7 +126,7 @@ export class StandbyNode {
     return isStandby ? { ...standby, delayMs: this.delayMsMin } : standby;
   }
 
-  /** The state of the replay until it has ended. */
+  /** The state of the replay in progress; undefined once it has ended. */
   get replay(): StandbyState | undefined {
     return this.state?.end === undefined ? this.state : undefined;
   }
@@ -151,11 +151,11 @@ export class StandbyNode {
   get position(): number {
     const { replica, isRejoining } = this.config;
     if (replica.isFollowing && !isRejoining()) return replica.closedVersion;
-    const promotedWith = replica.abandoned?.after;
+    const promotionVersion = replica.abandoned?.after;
     const demotion = this.state?.demotion;
-    // Until all its shards follow, a former primary closes versions that it has not replayed.
-    if (demotion !== undefined) return Math.max(demotion.version, promotedWith ?? 0);
-    return promotedWith ?? replica.closedVersion;
+    // Until all its shards replay, a former primary's closed version may be ahead of its data.
+    if (demotion !== undefined) return Math.max(demotion.version, promotionVersion ?? 0);
+    return promotionVersion ?? replica.closedVersion;
   }
 
   /** Returns the store of an archive. It opens lazily, so that a forced promotion can do without the archive. */

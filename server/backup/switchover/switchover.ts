@@ -79,7 +79,7 @@ const attemptMsMax = 5_000;
 /** The time for which a response waits for a change of role, and the interval of its local checks. */
 const settleMsMax = 1_000;
 const settleCheckMs = 2;
-/** Time for the archives that the standby does not follow. */
+/** The time limit for completing the archives that the standby does not follow. */
 const otherArchivesMsMax = 1_000;
 
 /** Runs the steps of a switchover on either side. */
@@ -185,7 +185,7 @@ export class Switchover implements SwitchoverPeer {
     const { clusterId, switchover = this.#completed ?? null, access } = this.#state;
     return {
       clusterId,
-      // A time, so that IDs rise although a forced recovery may lose the last one.
+      // IDs are based on the time, so that they keep rising even if a forced recovery loses the last one.
       nextId: Math.max(Math.floor(control.nowMicros()), lastSwitchoverId(this.#state) + 1),
       switchover,
       standby: this.#standbyStatus,
