@@ -204,18 +204,30 @@ export class ArchiverElection {
       isCompared: this.isWarm(known),
       ...expectsParent && { knownPast: known.began.parent?.timeline },
     };
+    // Timeline names are unique, so another entry with this one is left from an interrupted move. The entries are
+    // read before the claim: then two nodes with different URLs cannot both remove the other's.
+    const leftovers = node.machine.state.archives.filter((other) =>
+      other.past === known.past && other.target !== known.target &&
+      targets.get(other.target) === undefined
+    );
     if (!await changeArchive(node, known, { set })) return false;
+    for (const former of leftovers) await this.#forget(former);
     return known.target === target || await this.#move({ ...known, ...set });
   }
 
   /** Transfers a claimed state to this URL. The old entry is removed last, so that the backlog is never unpinned. */
   async #move(claimed: ArchiveState): Promise<boolean> {
-    const { node, archive: { target } } = this.#config;
-    const former = await appliedClaim(node, claimed);
+    const former = await appliedClaim(this.#config.node, claimed);
     if (former === undefined || !await this.#register(former)) return false;
+    await this.#forget(former);
+    return true;
+  }
+
+  /** Removes the entry of a former URL, unless a node has claimed it since. */
+  async #forget(former: ArchiveState): Promise<void> {
+    const { node, archive: { target } } = this.#config;
     const event = eventOf("archive_forgotten", `${former.target} has moved to ${target}`);
     await changeArchive(node, former, { event });
-    return true;
   }
 
   /** Creates the archive's state, unless another node has done so. */
