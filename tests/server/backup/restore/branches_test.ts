@@ -1,6 +1,10 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { runArchiveTask } from "../../../../server/archive/archive_tasks.ts";
 import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
+import { archivedKeys } from "../../../../server/backup/restore/archived_keys.ts";
+import { EncryptedStore } from "../../../../storage/archive/encrypted_store.ts";
+import { keyIdOf } from "../../../../storage/archive/key_id.ts";
+import { type NamedKey, SeededRandom } from "../../../../storage/env/mod.ts";
 import {
   ArchiveError,
   createLongTermBackup,
@@ -9,6 +13,7 @@ import {
   putPromotion,
 } from "../../../../storage/mod.ts";
 import { TestArchive } from "../../../storage/archive/archive_fixture.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { a, b, BranchedArchive, c, start } from "../branched_archive.ts";
 
 const { scratch, clock } = new TestArchive();
@@ -83,4 +88,28 @@ Deno.test("a kept backup whose key is lost can be dropped", async () => {
   };
   await dropTimeline({ store: keyless, clock, timeline: `${a}/kept/y` });
   deepEqual(await store.list(`${a}/kept/`), []);
+});
+
+Deno.test("a restore across a promotion needs the encryption keys of both timelines", async () => {
+  const { store: inner } = await BranchedArchive.afterFailover();
+  await putPromotion(inner, { ...promotion, version: start + 20 });
+  const [keyA, keyB] = [1, 2].map((id) => ({ id: `k${id}`, bytes: new Uint8Array(32).fill(id) }));
+  const random = new SeededRandom(1);
+  const open = (keys: NamedKey[]): ObjectStore =>
+    new EncryptedStore(inner, { keys, random, clock });
+  for (const { name } of await inner.list("")) {
+    const bytes = await inner.get(name);
+    ok(bytes !== undefined);
+    await open([name.includes(b) || name.startsWith("promoted/") ? keyB : keyA]).put(name, bytes);
+  }
+  const restoreLatest = async (keys: NamedKey[]): Promise<number[]> => {
+    const store = open(keys);
+    const { past: { folder }, version: to } = await findMoment({ store, target }, "latest");
+    const source = { store, folder, clock, disk: new MemoryDisk(), scratchDirectory: "/s" };
+    return await Array.fromAsync(archivedKeys(source, { to }), ({ version }) => version - start);
+  };
+  deepEqual(await restoreLatest([keyB, keyA]), [5, 15, 45]);
+  deepEqual(await restoreLatest([keyA, keyB]), [5, 15, 45]);
+  await rejects(restoreLatest([keyB]), new RegExp(keyIdOf(keyA.bytes)));
+  await rejects(restoreLatest([keyA]), /latest state is incomplete.*key_missing/);
 });
