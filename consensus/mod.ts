@@ -29,7 +29,6 @@ export { slowSyncMs } from "./log/sync_latency.ts";
 export {
   type Feature,
   peerSupports,
-  protocolSince,
   protocolVersionMax,
   protocolVersionMin,
   versionSupports,

@@ -32,7 +32,7 @@ export {
   registrationNames,
 } from "./archive/standby_positions.ts";
 export { FolderStore } from "./archive/folder_store.ts";
-export { type FetchedSegment, fetchManifest, fetchSegment } from "./archive/fetched_segment.ts";
+export { type FetchedSegment, fetchSegment } from "./archive/fetched_segment.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
 export {
   BackupTables,
@@ -46,7 +46,6 @@ export {
   type ArchivedCluster,
   type ArchivedTable,
   type Backup,
-  encodeManifest,
   oldestVersionOf,
 } from "./archive/manifest.ts";
 export { createLongTermBackup } from "./archive/long_term_backup.ts";
@@ -106,7 +105,6 @@ export {
   isLeaseKey,
   keyOfOwner,
   keySizeBytesMax,
-  leaseIdLength,
   leaseKeyOf,
   linkedKeyOf,
   linkSpace,
@@ -144,14 +142,7 @@ export {
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";
-export {
-  autovacuumDeadRatioBounds,
-  type Compression,
-  memtableSizeBytesCeiling,
-  type TreeOptions,
-  treeOptions,
-  treeOptionsDefault,
-} from "./model/options.ts";
+export { type TreeOptions, treeOptions, treeOptionsDefault } from "./model/options.ts";
 export * from "./model/partition.ts";
 export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";

@@ -18,6 +18,7 @@ import { sharedStateOf } from "./request_store.ts";
 import type { KeyValue, PutRequest, RangeRequest, RequestOp } from "./requests.ts";
 import { compactionKey, currentRevision, keyOf, keyValueOf } from "./snapshot.ts";
 import { contentTypeOf } from "./txn.ts";
+import { writeBytes, writeInteger } from "./watch_events.ts";
 
 /** Tags of the fields that are written here: their number, and 0 for a varint or 2 for bytes. */
 const tags = {
@@ -130,12 +131,12 @@ function answerValue(
   const { createdAt, writeCount } = writeCountersOf(value);
   nested.clear();
   writeBytes(nested, tags.key, keyBytes);
-  writeNumber(nested, tags.createRevision, createdAt);
-  writeNumber(nested, tags.modRevision, value.version);
-  writeNumber(nested, tags.version, writeCount);
+  writeInteger(nested, tags.createRevision, createdAt);
+  writeInteger(nested, tags.modRevision, value.version);
+  writeInteger(nested, tags.version, writeCount);
   writeBytes(nested, tags.value, value.bytes);
   writeBytes(out, tags.kvs, nested.view());
-  writeNumber(out, tags.count, 1);
+  writeInteger(out, tags.count, 1);
   return endResponse(call);
 }
 
@@ -143,7 +144,7 @@ function answerValue(
 function beginResponse({ headers }: Call, revision: number): void {
   nested.clear();
   nested.bytes(headers.encodedFor(revision));
-  writeNumber(nested, tags.revision, revision);
+  writeInteger(nested, tags.revision, revision);
   out.clear();
   for (let count = 0; count < frameHeadSizeBytes; count++) out.u8(0);
   writeBytes(out, tags.header, nested.view());
@@ -154,14 +155,4 @@ function endResponse({ exchange, contentType }: Call): Response {
   const frame = Buffer.from(out.view());
   frame.writeUInt32BE(frame.length - frameHeadSizeBytes, 1);
   return exchange.answer(200, contentType, frame);
-}
-
-function writeNumber(to: ByteWriter, tag: number, number: number): void {
-  to.u8(tag);
-  to.varint(number);
-}
-
-function writeBytes(to: ByteWriter, tag: number, bytes: Uint8Array): void {
-  to.u8(tag);
-  to.bytesPrefixed(bytes);
 }

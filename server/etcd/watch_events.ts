@@ -134,12 +134,14 @@ function entryOf(key: string, version: number, value: StoredValue | undefined): 
   return out.view();
 }
 
-function writeInteger(out: ByteWriter, tag: number, value: number): void {
+/** Writes a protobuf varint field. */
+export function writeInteger(out: ByteWriter, tag: number, value: number): void {
   out.u8(tag);
   out.varint(value);
 }
 
-function writeBytes(out: ByteWriter, tag: number, bytes: Uint8Array): void {
+/** Writes a length-delimited protobuf field. */
+export function writeBytes(out: ByteWriter, tag: number, bytes: Uint8Array): void {
   out.u8(tag);
   out.bytesPrefixed(bytes);
 }

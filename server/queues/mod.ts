@@ -29,7 +29,7 @@ export {
   storedJob,
 } from "./enqueue.ts";
 export { LeaseGrace } from "./grace.ts";
-export { findJob, type Job, jobIdOf, type JobState, stateOf } from "./jobs.ts";
+export { findJob, jobIdOf, type JobState, stateOf } from "./jobs.ts";
 export { QueueLine, type Taker } from "./line.ts";
 export { releaseLost } from "./lost_takes.ts";
 export { readWithOwner, requireLocal } from "./ownership.ts";

@@ -65,7 +65,6 @@ export {
   endWarningsOf,
   type FollowRequest,
   type NewTimeline,
-  type Promotion,
   type PromotionRefusal,
   type PromotionRequest,
   type ReplayTarget,

@@ -11,7 +11,8 @@
  * @module
  */
 import { getMetadata, putMetadata } from "./metadata_object.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import type { ObjectStore } from "./object_store.ts";
+import { isUnreadable } from "./timeline.ts";
 
 /** The promotion of a standby. On disk. */
 export interface PromotionRecord {
@@ -42,9 +43,7 @@ export async function getPromotion(
   try {
     return await getMetadata<PromotionRecord>(store, name);
   } catch (error) {
-    const isUnreadable = error instanceof ArchiveError &&
-      (error.code === "object_damaged" || error.code === "key_missing");
-    if (!isUnreadable) throw error;
+    if (!isUnreadable(error)) throw error;
     const successor = `unknown (${name}: ${error.code})`;
     return { timeline, version: 0, promotedAt: 0, successorId: "", successor };
   }

@@ -28,7 +28,6 @@ export { readFile, removeQuietly, withFile } from "./files.ts";
 export {
   brokenInvariant,
   invariant,
-  InvariantError,
   isolateInvariants,
   onBrokenInvariant,
   within,

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { protocolSince } from "../../consensus/mod.ts";
+import { protocolSince } from "../../consensus/peers/protocol.ts";
 import { ClusterControl } from "../../server/node/admin/control.ts";
 import type { ClusterParts } from "../../sharding/cluster/parts.ts";
 import { olderShardCountMax } from "../../sharding/cluster/state/shards_state.ts";

@@ -9,7 +9,7 @@
  * @module
  */
 import { AssertionError, ok } from "node:assert/strict";
-import { InvariantError } from "../../storage/env/mod.ts";
+import { InvariantError } from "../../storage/env/invariant.ts";
 import { ConsensusError } from "../../consensus/errors.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Commit, History, HistoryEntry } from "./history.ts";

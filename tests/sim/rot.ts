@@ -15,7 +15,8 @@
  * @module
  */
 import { AssertionError } from "node:assert/strict";
-import { InvariantError, type KeyRing, type Random, SeededRandom } from "../../storage/env/mod.ts";
+import { type KeyRing, type Random, SeededRandom } from "../../storage/env/mod.ts";
+import { InvariantError } from "../../storage/env/invariant.ts";
 import { segmentHeaderSizeBytes } from "../../consensus/log/segment.ts";
 import { DiskImage } from "./disk_image.ts";
 import type { Commit } from "./history.ts";

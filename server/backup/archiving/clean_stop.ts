@@ -97,7 +97,7 @@ export class CleanStop {
     writes.beginStop();
     this.#add(machine.state.archives.map(({ target }) => target));
     this.#add(Object.keys(archives.standings()));
-    if (this.#tasks.size === 0 || node.ownsTimeline?.() === false || isRemoved()) return;
+    if (this.#tasks.size === 0 || !node.ownsTimeline() || isRemoved()) return;
     const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
     let survey: Survey;
     for (let couldAdvanceAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {

@@ -12,6 +12,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { documentForm, isInvalidJson, type NewValue, traitsOf } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
+import { isJsonType } from "./json_warnings.ts";
 import type { EnqueuingTransaction } from "./queue_enqueue.ts";
 
 type Write = EnqueuingTransaction["mutations"][number];
@@ -41,7 +42,9 @@ export function warnOfBrokenJson(
   const allowance = allowanceAt(nowMs, exchange.context);
   if (allowance.keyCount <= 0 || allowance.parsedBytes <= 0) return undefined;
   const appends = mutations.filter(isAppend);
-  const ofJson = new Set(appends.filter(({ value }) => isJson(value)).map(({ key }) => key));
+  const ofJson = new Set(
+    appends.filter(({ value }) => isJsonType(value.contentType)).map(({ key }) => key),
+  );
   const keys = [...new Set([...ofJson, ...appends.map(({ key }) => key)])].slice(
     0,
     readKeyCountMax,
@@ -86,10 +89,10 @@ async function examine(
     if (!isLikelyJson) {
       // Most appends are to text, which any replica can tell without waiting for the commit.
       const { value } = await database.get(key, { deadlineMs, freshness: { kind: "eventual" } });
-      if (value !== undefined && !isJson(value)) return;
+      if (value !== undefined && !isJsonType(value.contentType)) return;
     }
     const { value } = await database.get(key, { deadlineMs, at: version });
-    if (value === undefined || !isJson(value) || allowance.parsedBytes <= 0) return;
+    if (value === undefined || !isJsonType(value.contentType) || allowance.parsedBytes <= 0) return;
     allowance.parsedBytes -= value.bytes.length;
     if (!isInvalidJson(value.bytes, documentForm(value.contentType))) return;
     exchange.warn(
@@ -100,9 +103,4 @@ async function examine(
   } catch {
     // A failed read only loses the warning.
   }
-}
-
-function isJson({ contentType }: { readonly contentType: string }): boolean {
-  const form = documentForm(contentType);
-  return form === "json" || form === "+json";
 }

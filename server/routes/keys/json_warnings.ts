@@ -57,7 +57,7 @@ export function* warnOfInvalidBytes(
   }
 }
 
-function isJsonType(contentType: string): boolean {
+export function isJsonType(contentType: string): boolean {
   const form = documentForm(contentType);
   return form === "json" || form === "+json";
 }

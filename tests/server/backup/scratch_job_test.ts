@@ -1,6 +1,6 @@
 import { equal, rejects } from "node:assert/strict";
 import { runScratchJob } from "../../../server/backup/scratch_job.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
+import { InvariantError } from "../../../storage/env/invariant.ts";
 import { StorageError } from "../../../storage/mod.ts";
 
 Deno.test("runScratchJob() turns a bug into a failure, and passes other errors through", async () => {

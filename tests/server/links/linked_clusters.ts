@@ -10,12 +10,12 @@ import {
   type LinkAdmin,
   type LinkCaller,
   LinkError,
-  type LinksConfig,
   type LinkView,
   type LinkWish,
   Node,
   ShardError,
 } from "../../../server/node/mod.ts";
+import type { LinksConfig } from "../../../server/links/links.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { type Clock, SeededRandom } from "../../../storage/env/mod.ts";

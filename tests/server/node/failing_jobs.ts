@@ -7,12 +7,12 @@ import { deepEqual, ok } from "node:assert/strict";
 import {
   backgroundJobs,
   type Command,
-  jobFailureMs,
   type JobName,
-  jobSampleMs,
   type JobTrouble,
   type Node,
 } from "../../../server/node/mod.ts";
+import { jobSampleMs } from "../../../server/node/job_monitor.ts";
+import { jobFailureMs } from "../../../server/node/background_jobs.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { jobProblems } from "../../../server/routes/monitoring/overview_background.ts";
 import type { FaultRule } from "../../sim/disk_faults.ts";

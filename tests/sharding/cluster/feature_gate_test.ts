@@ -1,10 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import {
-  type Feature,
-  protocolSince,
-  protocolVersionMax,
-  protocolVersionMin,
-} from "../../../consensus/mod.ts";
+import { type Feature, protocolVersionMax, protocolVersionMin } from "../../../consensus/mod.ts";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { FeatureGate } from "../../../sharding/cluster/feature_gate.ts";
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import { FakeCluster } from "./admin_fixture.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/mod.ts";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { setLinks } from "../../server/backup/linked_history.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";

@@ -14,7 +14,7 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/mod.ts";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import {
   type Command,
   type CommandResult,

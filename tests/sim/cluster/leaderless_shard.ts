@@ -9,7 +9,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { protocolSince } from "../../../consensus/mod.ts";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { Check, Command, Database } from "../../../sharding/shard/api/database.ts";

@@ -28,7 +28,8 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import { ConsensusError, protocolSince } from "../../../consensus/mod.ts";
+import { ConsensusError } from "../../../consensus/mod.ts";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";

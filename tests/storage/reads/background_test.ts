@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { WorkLane } from "../../../storage/reads/background.ts";
-import { InvariantError, silentLogger } from "../../../storage/env/mod.ts";
+import { silentLogger } from "../../../storage/env/mod.ts";
+import { InvariantError } from "../../../storage/env/invariant.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { Lifecycle } from "../../../storage/model/lifecycle.ts";
 import { Scheduler } from "../../sim/scheduler.ts";

@@ -1,5 +1,6 @@
 import { ok, rejects } from "node:assert/strict";
-import { type Feature, protocolSince } from "../../../../consensus/mod.ts";
+import { type Feature } from "../../../../consensus/mod.ts";
+import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { serveJoins } from "../../../../server/node/admin/joins.ts";
 import type { ClusterParts } from "../../../../sharding/cluster/parts.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";

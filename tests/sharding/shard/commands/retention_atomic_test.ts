@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { protocolSince } from "../../../../consensus/mod.ts";
+import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { fewOf } from "../../../support/share.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";

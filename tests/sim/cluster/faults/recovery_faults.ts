@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { protocolSince } from "../../../../consensus/mod.ts";
+import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { recoverQuorum } from "../../../../server/node/mod.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { SimClock } from "../../sim_clock.ts";

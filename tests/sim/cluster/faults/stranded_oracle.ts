@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { protocolSince } from "../../../../consensus/mod.ts";
+import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { text } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
