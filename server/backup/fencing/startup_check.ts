@@ -1,6 +1,6 @@
 /**
  * The first check for promotion records after a node starts. Writes wait for it, but only for a bounded time once the
- * cluster has a leader. A node that is not configured with an archive waits for the check of one that is.
+ * node has caught up. A node that is not configured with an archive waits for the check of one that is.
  *
  * @module
  */
@@ -52,12 +52,8 @@ export class StartupCheck {
   }
 
   async #run(): Promise<void> {
-    const { clock, signal, watches, metaGroup } = this.#config;
-    // The local state may lack the current timeline or the fence. A failed refresh is retried if the leader is lost.
-    while (!signal.aborted) {
-      if (metaGroup.leaderId === undefined) await pause(pollMs, { clock, signal });
-      else if (await this.#refresh() || metaGroup.leaderId !== undefined) break;
-    }
+    const { clock, watches } = this.#config;
+    await this.#refresh();
     const checks = Promise.all(watches.current().map((watch) => watch.check()));
     await Promise.all([withTimeLimit(checks, { clock, limitMs: checkMsMax }), this.#awaitPeers()]);
     this.#isDone = true;
@@ -84,11 +80,13 @@ export class StartupCheck {
     await this.#refresh();
   }
 
-  /** Brings the local meta state up to date. Returns false if that fails. */
-  async #refresh(): Promise<boolean> {
-    const { control, clock, signal } = this.#config;
-    if (signal.aborted) return false;
-    const refreshed = control.refreshAccess({ deadlineMs: clock.monotonicMs() + checkMsMax });
-    return await untilStopped(refreshed.then(() => true, () => false), signal) === true;
+  /** Waits until the local meta state is up to date. Before that, it may lack the current timeline or the fence. */
+  async #refresh(): Promise<void> {
+    const { control, clock, signal, metaGroup } = this.#config;
+    for (; !signal.aborted; await pause(pollMs, { clock, signal })) {
+      if (metaGroup.leaderId === undefined) continue;
+      const refreshed = control.refreshAccess({ deadlineMs: clock.monotonicMs() + checkMsMax });
+      if (await untilStopped(refreshed.then(() => true, () => false), signal)) return;
+    }
   }
 }
