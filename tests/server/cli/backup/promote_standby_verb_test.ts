@@ -101,3 +101,37 @@ Deno.test("promote-standby sends no dry run and no target to the route of an old
     deepEqual(paths.filter((path) => path.endsWith("/promote")), []);
   }
 });
+
+Deno.test(
+  "a rehearsal serves etcd clients only with --serve-etcd, and never passes for the primary",
+  {
+    ignore: !isLongRun,
+  },
+  async () => {
+    const archive = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+    await using cleanup = new AsyncDisposableStack();
+    cleanup.defer(() => Deno.remove(archive, { recursive: true }));
+    await writeArchive(archive);
+    const succeeds = async (url: string, body?: object): Promise<boolean> => {
+      const response = await fetch(url, body && { method: "POST", body: JSON.stringify(body) });
+      await response.body?.cancel();
+      return response.ok;
+    };
+    for (const servesEtcd of [true, false]) {
+      await withNode(async (run, { url, etcdUrl }) => {
+        const clock = new SystemClock();
+        while (!/replayed up to\W+20/.test((await run(["standby"])).stdout)) await clock.sleep(20);
+        const rehearse = ["promote-standby", "--rehearsal"];
+        equal((await run(servesEtcd ? [...rehearse, "--serve-etcd"] : rehearse)).exitCode, 0);
+        // A repeated command cannot add the flag.
+        equal((await run([...rehearse, "--serve-etcd"])).exitCode, servesEtcd ? 0 : 1);
+        const key = btoa("etcd");
+        equal(await succeeds(`${etcdUrl}/v3/kv/put`, { key, value: btoa("1") }), servesEtcd);
+        equal(await succeeds(`${etcdUrl}/v3/kv/range`, { key, serializable: true }), servesEtcd);
+        equal((await run(["get", "etcd"])).stdout.trim(), servesEtcd ? "1" : "");
+        equal(await succeeds(`${etcdUrl}/health`), false);
+        equal(await succeeds(`${url}/primary`), false);
+      }, { follow: `file://${archive}`, etcdListen: "127.0.0.1:0" });
+    }
+  },
+);
