@@ -165,6 +165,8 @@ export const protocolSince = {
   readinessProbes: 18,
   /** An archiver applies the stored backup policy. */
   backupPolicy: 18,
+  /** A standby stores the archive that it has moved from. */
+  lastArchiveMove: 18,
 } as const;
 
 /** The name of a protocol feature. */

@@ -97,6 +97,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   // An older replica applies a marked move correctly. Only as a leader does it ignore the mark.
   markedMoves: { policy: "reachable", uses: [] },
   outlastingParts: { policy: "all", uses: [] },
+  lastArchiveMove: { policy: "all", uses: [] },
   // Only the voters of the shard in question are checked.
   evenLeaders: { policy: "reachable", uses: [] },
   // Release 0.3.0 stores the field without reading it.

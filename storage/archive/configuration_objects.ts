@@ -46,11 +46,6 @@ export function putRevocation(store: ObjectStore, id: string): Promise<void> {
   return store.put(`revoked/${id}`, new Uint8Array(0));
 }
 
-/** Tells whether a token was revoked, without a listing. @throws {ArchiveError} */
-export async function hasRevocation(store: ObjectStore, id: string): Promise<boolean> {
-  return await store.get(`revoked/${id}`) !== undefined;
-}
-
 /** Returns the ids of the tokens that were revoked in any timeline. @throws {ArchiveError} */
 export async function listRevocations(store: ObjectStore): Promise<Set<string>> {
   const objects = await store.list("revoked/");

@@ -2,20 +2,20 @@
  * Lets a standby follow an archive that has moved, or whose URL has changed, without loading its data again.
  *
  * The cluster stores the URL that it follows. The worker's `--follow` replaces it only if the standby's timeline
- * extends at least as far there. An outdated flag therefore cannot return the standby to a stale copy.
+ * extends at least as far there. An outage can hide how far that is, so each move is stored and can be undone.
  *
  * @module
  */
-import { ArchiveError, hasTimelineRecord } from "../../../storage/mod.ts";
+import { ArchiveError, hasTimelineRecord, newestEndOf } from "../../../storage/mod.ts";
 import type { ReplayContext } from "./replay_context.ts";
 import { followTimeline, whyNoTimelines } from "./role_changes.ts";
 import type { NamedArchive } from "./timeline_branches.ts";
 import { listHistoryFrom } from "./timeline_end.ts";
 
 /**
- * Switches the standby to the archive of `--follow`. Returns undefined on success, or the reason for not switching.
+ * Switches the standby to another archive. Returns undefined on success, or the reason for not switching.
  *
- * @param end The newest version that the stored archive is known to have had.
+ * @param end The version that the other archive must have. The previous archive must also be beyond the last move.
  * @throws {ShardError}
  */
 export async function followMovedArchive(
@@ -23,19 +23,22 @@ export async function followMovedArchive(
   { url, store }: NamedArchive,
   end: number,
 ): Promise<string | undefined> {
-  const { past: timeline, pendingLog } = context.source;
+  const { past: timeline, pendingLog, from, lastMove } = context.source;
   const obstacle = pendingLog ? "a pending log is being replayed" : whyNoTimelines(context.node);
   if (obstacle !== undefined) return obstacle;
   try {
     if (!await hasTimelineRecord(store, timeline)) return `that archive lacks timeline ${timeline}`;
-    const { segments } = await listHistoryFrom(store, { past: timeline, position: end });
+    const endMin = url === lastMove?.from ? Math.max(end, lastMove.end + 1) : end;
+    const { segments } = await listHistoryFrom(store, { past: timeline, position: endMin });
     if (segments.length === 0) return `that archive has an older copy of timeline ${timeline}`;
+    const move = context.node.features.isAvailable("lastArchiveMove") &&
+      { lastMove: { from, end: newestEndOf(segments) } };
+    // A move is stored as a timeline change with a new URL, but with the same timeline and branch point.
+    const { position, ...branch } = context.source.branch ?? { position: 0, version: 0 };
+    await followTimeline(context, { ...branch, ...move, from: url, timeline }, position);
+    return undefined;
   } catch (error) {
     if (error instanceof ArchiveError) return error.message;
     throw error;
   }
-  // A move is stored as a timeline change with a new URL, but with the same timeline and branch point.
-  const { position, ...branch } = context.source.branch ?? { position: 0, version: 0 };
-  await followTimeline(context, { ...branch, from: url, timeline }, position);
-  return undefined;
 }

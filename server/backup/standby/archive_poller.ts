@@ -72,11 +72,9 @@ export class ArchivePoller {
     const { node, source, clock } = attempt;
     const archive = abortableStore(attempt.archive, signal);
     const context = { ...attempt, archive, store: abortableStore(attempt.store, signal) };
-    const url = node.config.follow?.url ?? source.from;
-    this.#alternative = url === source.from
-      ? undefined
-      : { url, store: withCallTimeout(node.storeOf(url, signal), clock) };
     this.#context = context;
+    const url = node.config.follow?.url ?? source.from;
+    this.#alternative = url === source.from ? undefined : this.#open(url);
     this.#imports = imports;
     this.#store = withCallTimeout(context.store, clock);
     this.#configuration = new ConfigurationImport(context);
@@ -179,18 +177,28 @@ export class ArchivePoller {
   async #surveyIfDue({ segments }: SegmentListing): Promise<void> {
     const { clock, pace } = this.#context;
     const atMs = clock.monotonicMs();
-    const end = this.#end;
-    const mayHaveNews = pace.current !== "idle" || end > this.#lastSurvey.end ||
+    const mayHaveNews = pace.current !== "idle" || this.#end > this.#lastSurvey.end ||
       segments.length === 0 || this.listing === undefined;
     if (atMs - this.#lastSurvey.atMs < (mayHaveNews ? surveyMsMin : surveyMsMax)) return;
     await this.#tryMove();
-    await this.branches.refresh(end);
-    this.#lastSurvey = { atMs, end };
+    await this.branches.refresh(this.#end);
+    this.#lastSurvey = { atMs, end: this.#end };
     this.#isConfigurationDue = true;
   }
 
+  #open(url: string): NamedArchive {
+    const { node, clock } = this.#context;
+    return { url, store: withCallTimeout(node.storeOf(url, this.#stopping.signal), clock) };
+  }
+
   async #tryMove(): Promise<void> {
-    const { node: { config: { logger, machine } }, source, pace } = this.#context;
+    const { node: { config: { logger, machine } }, source, pace, status } = this.#context;
+    // A stale copy receives nothing, which is a stall. The previous archive may then have more.
+    if (source.lastMove !== undefined && status.report.waiting !== undefined) {
+      const previous = this.#open(source.lastMove.from);
+      const reason = await followMovedArchive(this.#context, previous, this.#end + 1);
+      if (reason === undefined) return pace.follower.wake();
+    }
     if (this.#alternative === undefined) return;
     const reason = await followMovedArchive(this.#context, this.#alternative, this.#end);
     if (reason === undefined) return pace.follower.wake();
@@ -202,10 +210,8 @@ export class ArchivePoller {
 
   async #importConfiguration(): Promise<void> {
     const { position } = this.#imports;
-    const pace = this.#context.pace.current;
     // The import must not prolong a switchover, which ends with one anyway.
-    if (position === 0 || pace === "hurried") return;
-    this.#isConfigurationDue ||= pace === "idle" && await this.#configuration.findsRevocation();
+    if (position === 0 || this.#context.pace.current === "hurried") return;
     if (this.#isConfigurationDue) await this.#reportStall("configuration", this.#update(position));
   }
 

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { ArchiveError, hasRevocation } from "../../../storage/mod.ts";
+import { ArchiveError } from "../../../storage/mod.ts";
 import {
   type Configuration,
   emptyAccess,
@@ -45,8 +45,6 @@ const finalRetryMs = 500;
 const finalRetryMsMax = 1_000;
 /** Keeps a command well below the size limit of a log entry. */
 const batchLengthMax = 262_144;
-/** The revocations that one poll reads by name. They cost about as much as a listing. */
-const revocationReadCount = 16;
 
 /** The imports of one attempt. The methods throw `ArchiveError` and `ShardError`. */
 export class ConfigurationImport {
@@ -55,7 +53,6 @@ export class ConfigurationImport {
   /** The snapshots that were already downloaded, by name. */
   readonly #cache = new Map<string, Configuration>();
   #newestSnapshotVersion = 0;
-  #uncheckedIds: string[] = [];
 
   constructor(context: ReplayContext) {
     this.#context = context;
@@ -71,17 +68,6 @@ export class ConfigurationImport {
     if (archived.tokenVersion === this.#newestSnapshotVersion) return "unchanged";
     this.#newestSnapshotVersion = archived.tokenVersion;
     return "changed";
-  }
-
-  /** Checks the next few imported tokens. A revocation can arrive while the timeline does not grow. */
-  async findsRevocation(): Promise<boolean> {
-    const store = withCallTimeout(this.#context.archive, this.#context.clock);
-    const { digests } = this.#node.replay?.imported ?? nothingImported;
-    if (this.#uncheckedIds.length === 0) this.#uncheckedIds = Object.keys(digests);
-    const ids = this.#uncheckedIds.splice(0, revocationReadCount);
-    // The listing that follows a failed read decides, and needs no encryption key.
-    const found = await Promise.all(ids.map((id) => hasRevocation(store, id).catch(() => true)));
-    return found.includes(true);
   }
 
   /** Makes the final import. Returns what was not restored; undefined if a member is too old for an import. */

@@ -19,6 +19,9 @@ import type { ReplayPosition, ShardImports } from "./shard_imports.ts";
 import { StepImport } from "./step_import.ts";
 import { logEndOf } from "./timeline_end.ts";
 
+/** The wait before a corrupt segment is downloaded again. */
+const corruptRetryMs = 30_000;
+
 /** A step to take. */
 export interface StepRequest {
   readonly replayed: ReplayPosition;
@@ -49,6 +52,7 @@ export class ReplaySteps {
   readonly #stepImport: StepImport;
   /** The gap that stopped the last step, and the listing that it was found in. */
   #gap: { readonly reason: string; readonly listing: SegmentListing | undefined } | undefined;
+  #retryAtMs = -Infinity;
 
   constructor(context: ReplayContext, imports: ShardImports) {
     this.#context = context;
@@ -67,11 +71,12 @@ export class ReplaySteps {
    * @param standby The state from which the caller has derived the limit.
    */
   async advance(standby: StandbyState, request: StepRequest): Promise<boolean> {
-    const { node, signal, status } = this.#context;
+    const { node, clock, signal, status } = this.#context;
     const { replayed: { position, target }, limit, listing } = request;
     const from = stepStart(standby, position);
     const to = Math.max(target, limit);
-    if (to <= position || (listing !== undefined && listing === this.#gap?.listing)) return false;
+    const isBlocked = listing === this.#gap?.listing || clock.monotonicMs() < this.#retryAtMs;
+    if (to <= position || (listing !== undefined && isBlocked)) return false;
     this.#gap = undefined;
     // A backup can arrive before the log that covers it. A standby waits for that log, which has every write.
     if (listing !== undefined && from > 0 && logEndOf(listing.segments) <= position) return false;
@@ -80,6 +85,7 @@ export class ReplaySteps {
       if (route.reached <= position || route.reached < target) {
         const awaitsFirstBackup = target === 0 && route.leftOut.length === 0;
         if (!awaitsFirstBackup) this.#gap = { reason: describeGap(route), listing };
+        if (route.leftOut.length > 0) this.#retryAtMs = clock.monotonicMs() + corruptRetryMs;
         return false;
       }
       // A pause, a longer delay or a target may have been set during the download.

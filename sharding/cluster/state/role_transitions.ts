@@ -22,7 +22,7 @@ import {
 import { type SwitchoverChange, withSwitchover } from "./switchover_state.ts";
 
 /** A timeline that continues the one which a cluster has written or replayed. */
-export interface NextTimeline {
+export interface NextTimeline extends Pick<StandbyState, "lastMove"> {
   /** URL of its archive. */
   readonly from: string;
   readonly timeline: string;
@@ -246,11 +246,12 @@ function followTimeline(
   const { standby } = state;
   if (standby?.past !== parent || roleOf(state).role !== "standby") return { set: {} };
   const { pendingLog: _, imported, ...kept } = standby;
-  const { abandonedThrough } = next;
+  const { abandonedThrough, lastMove } = next;
   const moved: StandbyState = {
     ...kept,
     from: next.from,
     past: next.timeline,
+    ...lastMove && { lastMove },
     branch: { version: next.version, position, ...abandonedThrough && { abandonedThrough } },
     // The first snapshot of the new timeline may be older than the last one of its parent.
     ...imported && { imported: { ...imported, version: 0, tokenVersion: 0 } },

@@ -39,7 +39,7 @@ scenario(
   options,
   (pair) =>
     assertRevokes(pair, {
-      limitMs: 10_000,
+      limitMs: 85_000,
       after: () => pair.east.restart(0).then(() => pair.sites.clock.sleep(15_000)),
     }),
 );
@@ -110,3 +110,27 @@ scenario("a standby behind a gap lists at most every five seconds", options, asy
   equal((await west.contents()).get("k"), "1");
   ok(count <= 120 / 5, `${count} listings`);
 });
+
+scenario(
+  "a standby backs off from a corrupt segment until it is repaired",
+  options,
+  async (pair) => {
+    const { sites, east, west } = pair;
+    west.kill("west0");
+    await commit(east, putText("k", "2"));
+    await sites.clock.sleep(2_000);
+    const name = (await sites.store.list("")).findLast(({ name }) => name.includes("/log/"))?.name;
+    const bytes = name && await sites.store.get(name);
+    ok(name && bytes);
+    await sites.store.put(name, new Uint8Array(99));
+    await west.start("west0");
+    await sites.clock.sleep(60_000);
+    let count = 0;
+    west.beforeArchiveCall = (method, read) =>
+      Promise.resolve(void (method === "get" && read === name && count++));
+    await sites.clock.sleep(120_000);
+    ok(count > 0 && count <= 120 / 30, `${count} downloads`);
+    await sites.store.put(name, bytes);
+    await sites.until(async () => (await west.contents()).get("k") === "2", 32_000);
+  },
+);

@@ -57,3 +57,36 @@ scenario("a standby takes neither a stale copy of its archive nor another archiv
   }
   deepEqual(warnings.map((line) => /older copy|lacks/.exec(line)?.[0]), ["older copy", "lacks"]);
 });
+
+for (const kind of ["paused", "delayed"]) {
+  scenario(
+    `a ${kind} standby returns from a stale copy after an outage, and avoids it afterwards`,
+    {
+      east: { options: {} },
+      west: { options: {} },
+      isLong: true,
+    },
+    async ({ sites, east, west }) => {
+      await west.insist((node, given) =>
+        kind === "paused"
+          ? standbyOf(node).pause(given)
+          : standbyOf(node).resume({ ...given, delayMs: 3_600_000 })
+      );
+      await sites.copyArchive(movedUrl);
+      await commit(east, putText("k", "2"));
+      await sites.clock.sleep(2_000);
+      west.configure({ follow: movedUrl });
+      for (const urlInOutage of [movedUrl, archiveUrl]) {
+        sites.store.isAway = true;
+        await west.restart(0);
+        await sites.clock.sleep(10_000);
+        equal((await stateOf(west))?.from, urlInOutage);
+        sites.store.isAway = false;
+        await west.restart(0);
+        await sites.until(async () => (await stateOf(west))?.from === archiveUrl, 180_000);
+      }
+      await west.insist((node, given) => standbyOf(node).resume({ ...given, delayMs: 0 }));
+      await assertFollow(sites, [east, west], 45_000);
+    },
+  );
+}

@@ -55,7 +55,7 @@ Deno.test("a standby names a fault of its archive within ten seconds, and forget
     await rig.run(10_000);
     match((await rig.view())?.waiting ?? "", faultPatterns[fault]);
     rig.fault = () => undefined;
-    await rig.run(20_000);
+    await rig.run(fault === "corrupt" ? 32_000 : 20_000);
     deepEqual([(await rig.view())?.waiting, rig.position], [undefined, rig.pairs.position]);
   }
 });
