@@ -109,7 +109,7 @@ export const standbyBugs: readonly PlantedBug[] = [
     ...follower,
     name: "a promoted cluster begins below the versions that the old one has given",
     file: "server/backup/standby/shard_release.ts",
-    find: "const last = firstVersionAfter(newest, now) - 1;",
+    find: "const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);",
     replace: "const last = now;",
   },
   {

@@ -165,7 +165,7 @@ export class RecoveryTargets {
       if (isChild ? outlivesPromotion(end, parent) : isConcurrent) continue;
       if (isChild && past === undefined) {
         const reason = `The latest state is incomplete: the archive cannot restore ${writes}. ` +
-          "Use the new primary's archive if it has another, or accept the loss";
+          "Use the new primary's archive or encryption key if it has another, or accept the loss";
         throw new TimelineChoiceError(reason, [timeline]);
       }
       missing.push(writes);

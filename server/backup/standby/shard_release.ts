@@ -122,7 +122,10 @@ export class ShardRelease {
       if (error instanceof ArchiveError) return 0;
       throw error;
     });
-    const last = firstVersionAfter(newest, now) - 1;
+    // An election must not restart the wait below, or frequent elections would prevent the promotion.
+    if (node.firstRelease?.position !== position) node.firstRelease = { position, startedAt: now };
+    const waited = newest <= now ? Math.max(0, now - node.firstRelease.startedAt) : 0;
+    const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);
     // Waiting for a short margin keeps the versions in step with the clock.
     if (newest <= now) await pause((last - now) / 1_000, { clock, signal });
     else await this.#imports.advanceVersionsPast(last);

@@ -109,6 +109,8 @@ export class StandbyNode {
   readonly stopping: AbortSignal;
   /** This node's `--delay`, until `startup_delay.ts` has stored it. Then 0. */
   delayMsMin: number;
+  /** When this node first tried to release the shards at a position, as a version. */
+  firstRelease: { readonly position: number; readonly startedAt: number } | undefined;
   #scratchUse: Promise<unknown> = Promise.resolve();
 
   constructor(config: StandbyConfig, stopping: AbortSignal) {

@@ -134,3 +134,20 @@ scenario(
     await sites.until(async () => (await west.contents()).get("k") === "2", 32_000);
   },
 );
+
+scenario(
+  "a failover completes although no leader of the standby lasts a second",
+  { west: { nodeCount: 3, shardCount: 1 }, isLong: true },
+  async ({ sites, east, west }) => {
+    await sites.until(() => west.hasReplayed());
+    for (const name of east.names) east.kill(name);
+    let isPromoted = false;
+    const promotion = promote(west).then(() => isPromoted = true);
+    for (let count = 0; count < 30 && !isPromoted; count++) {
+      await sites.clock.sleep(500);
+      await west.insist(({ cluster }, given) => cluster.run({ kind: "transfer" }, given));
+    }
+    ok(isPromoted);
+    await promotion;
+  },
+);
