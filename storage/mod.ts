@@ -63,8 +63,7 @@ export {
   versionName,
 } from "./archive/segment.ts";
 export { EntrySorter, type SortedEntry } from "./archive/entry_sorter.ts";
-export { mergeIdempotencyRecords } from "./archive/idempotency_records.ts";
-export { SegmentMerge } from "./archive/segment_merge.ts";
+export { mergeIdempotencyRecords, SegmentMerge } from "./archive/segment_merge.ts";
 export { type SegmentWrite, writeLogSegment } from "./archive/log_segment.ts";
 export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";

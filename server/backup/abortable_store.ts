@@ -7,8 +7,22 @@
  * @module
  */
 import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore } from "../../storage/mod.ts";
+import { ArchiveError, type ObjectStore, wrapStore } from "../../storage/mod.ts";
 import { unlessAborted } from "../../sharding/backup/mod.ts";
+
+/** An archive that was opened by its URL. */
+export interface OpenedArchive {
+  readonly store: ObjectStore;
+  /** The URL in its normal form, without a timeline or parameters. */
+  readonly target?: string;
+  /** The URL with the parameters that another cluster needs to open it. */
+  readonly url?: string;
+  /** The timeline, if the URL names one. */
+  readonly past?: string;
+}
+
+/** @throws {ArchiveError} */
+export type OpenArchive = (url: string) => Promise<OpenedArchive>;
 
 /** Returns a store whose calls reject once `signal` is aborted. */
 export function abortableStore(store: ObjectStore, signal: AbortSignal): ObjectStore {
@@ -34,21 +48,10 @@ export function lazyStore(open: () => Promise<ObjectStore>): ObjectStore {
   };
 }
 
-/** Returns a store that passes each call to `intercept`, which makes the call and returns its result. */
-export function wrapStore(
-  store: ObjectStore,
-  intercept: <Result>(call: () => Promise<Result>) => Promise<Result>,
-): ObjectStore {
-  return {
-    put: (name, bytes) => intercept(() => store.put(name, bytes)),
-    get: (name) => intercept(() => store.get(name)),
-    list: (prefix, options) => intercept(() => store.list(prefix, options)),
-    delete: (name) => intercept(() => store.delete(name)),
-    get remarks() {
-      return store.remarks;
-    },
-    get respondedAtMs() {
-      return store.respondedAtMs;
-    },
-  };
+/** Returns the {@linkcode lazyStore} of an archive's URL. */
+export function storeAt(url: string, open: OpenArchive | undefined): ObjectStore {
+  return lazyStore(async () => {
+    if (open !== undefined) return (await open(url)).store;
+    throw new ArchiveError("store_refused", "This node cannot open archives");
+  });
 }

@@ -155,7 +155,7 @@ export class PromotionReadiness {
     const { clock, storeOf, archives } = this.#config;
     const limitMs = Math.max(0, deadlineMs - clock.monotonicMs()) * probeTimeShare;
     if (url !== null) {
-      const probe = (duty: Duty) => this.#probe(duty, storeOf(url), { limitMs });
+      const probe = (duty: Duty) => this.#probe(duty, storeOf(url), limitMs);
       return await Promise.all([probe("follow"), probe("register")]);
     }
     const standby = this.#standby;
@@ -163,7 +163,7 @@ export class PromotionReadiness {
     const comparing = archives.policyWarnings({ url: standby.from });
     const [promotion, registration, warnings] = await Promise.all([
       this.#probePromotion(standby, limitMs),
-      this.#probe("register", ifMounted(storeOf(standby.from), standby), { limitMs }),
+      this.#probe("register", ifMounted(storeOf(standby.from), standby), limitMs),
       withTimeLimit(comparing, { clock, limitMs, failure: timeout })
         .catch((error) => [`the recovery windows were not compared. ${errorText(error)}`]),
     ]);
@@ -175,15 +175,15 @@ export class PromotionReadiness {
     const { storeOf, archives } = this.#config;
     const targets = await archives.targetsAfterPromotion(standby.from);
     return await Promise.all([
-      this.#probe("fence", ifMounted(storeOf(standby.from), standby), { limitMs }),
+      this.#probe("fence", ifMounted(storeOf(standby.from), standby), limitMs),
       ...targets.map(({ target, store }) => {
         const isFollowed = standby.from.split("?")[0] === target;
-        return this.#probe("archive", isFollowed ? ifMounted(store, standby) : store, { limitMs });
+        return this.#probe("archive", isFollowed ? ifMounted(store, standby) : store, limitMs);
       }),
     ]);
   }
 
-  async #probe(duty: Duty, store: ObjectStore, { limitMs }: { limitMs: number }): Promise<Finding> {
+  async #probe(duty: Duty, store: ObjectStore, limitMs: number): Promise<Finding> {
     try {
       const probing = probeAccess(abortableStore(store, this.#stopping.signal), duty);
       await withTimeLimit(probing, { clock: this.#config.clock, limitMs, failure: timeout });
@@ -197,8 +197,7 @@ export class PromotionReadiness {
 
 /** Returns a store that fails unless it has the followed timeline. An unmounted directory would pass every probe. */
 function ifMounted(store: ObjectStore, { from: target, past }: StandbyState): ObjectStore {
-  const expected = { target, knownPast: () => past };
-  return lazyStore(() => requireArchive(store, expected).then(() => store));
+  return lazyStore(() => requireArchive(store, target, past).then(() => store));
 }
 
 function timeout(): ArchiveError {

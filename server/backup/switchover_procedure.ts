@@ -39,13 +39,9 @@ interface Party {
 }
 
 /** A switchover whose checks have passed. */
-export interface SwitchoverPlan {
-  readonly id: number;
+export interface SwitchoverPlan extends Pick<SwitchoverState, "id" | "successor" | "timeline"> {
   readonly primary: Party;
   readonly standby: Party;
-  /** URL of the standby. */
-  readonly successor: string;
-  readonly timeline: string;
   /** How far an earlier run has come. */
   readonly progress: "new" | "begun" | "done";
   /** URL of the standby's archive, unless the primary's release does not accept this field. */

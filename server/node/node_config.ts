@@ -8,13 +8,14 @@ import type { ArchiveSettings, ArchiveTarget } from "../backup/archiving/archive
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
 import type { NodeUsage } from "../../sharding/cluster/parts.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
-import type { FollowedArchive, OpenArchive } from "../backup/standby/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
 import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import type { NodeOptions } from "./options.ts";
 import type { StoresConfig } from "./stores.ts";
 import type { BootstrapChecks } from "../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { StateDifference } from "../../sharding/shard/maintenance/state_comparison.ts";
+import type { FollowedArchive } from "../backup/standby/standby_node.ts";
+import type { OpenArchive } from "../backup/abortable_store.ts";
 
 /** A node's way into its cluster. */
 export interface NodeClusterConfig {

@@ -18,7 +18,7 @@
  */
 import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import type { Engine } from "../../storage/mod.ts";
-import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
+import { Archives } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WritePause } from "../backup/archiving/write_pause.ts";
 import { PromotionReadiness } from "../backup/readiness.ts";
@@ -50,6 +50,7 @@ import { watchConfiguredPeers } from "../../sharding/cluster/bootstrap/peer_chec
 import { configuredAddresses, openSound } from "./opening_folder.ts";
 import { type OpenShards, openShards } from "./opening_shards.ts";
 import type { NodeConfig } from "./node_config.ts";
+import type { ArchivingNode } from "../backup/archiving/archive_context.ts";
 
 /** The parts of a running node. */
 export interface NodeParts extends StatisticsSources {
@@ -130,7 +131,7 @@ export async function openParts(
     writes,
   });
   const role = (): ClusterRole => standby?.isActive === true ? standby.node.role : fencing.role;
-  const archiving: ArchivesConfig = {
+  const archiving: ArchivingNode = {
     ...config,
     machine,
     metaGroup,
@@ -145,6 +146,7 @@ export async function openParts(
     replica: router.replica,
     shards: () => shards.serving,
     placed,
+    leaders: () => router.leaders,
     ownsTimeline: () => role().ownsTimeline,
     segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     guardUploads: (target, store) => fencing.guard(target, store),
@@ -160,8 +162,7 @@ export async function openParts(
   const archives = new Archives(archiving);
   opened.defer(() => archives.stop());
   const fencing: Fencing = new Fencing({
-    ...{ ...archiving, control, archives, holdsData, open: config.openArchive },
-    leaders: () => router.leaders,
+    ...{ ...archiving, archives, holdsData, open: config.openArchive },
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));
@@ -169,7 +170,7 @@ export async function openParts(
   const readiness = new PromotionReadiness({ ...archiving, archives, storeOf });
   opened.defer(() => readiness.stop());
   const cleanStop = new CleanStop({
-    ...{ node: archiving, channel, writes, archives, handOverMs: options.handOverMs },
+    ...{ node: archiving, writes, archives, handOverMs: options.handOverMs },
     shardGroups: () =>
       router.isPlaced
         ? router.placed.shards

@@ -162,10 +162,7 @@ export class Upgrade {
     if (store === undefined) return `${identity.nodeName} no longer archives to ${target}`;
     try {
       // An unmounted directory would list no standbys.
-      await requireArchive(store, {
-        target,
-        knownPast: () => archiveOf(archives.states(), target)?.knownPast,
-      });
+      await requireArchive(store, target, archiveOf(archives.states(), target)?.knownPast);
       const standbys = await registeredStandbys(store, control.nowMicros());
       return standbys.filter(({ clusterId }) => clusterId !== identity.clusterId);
     } catch (error) {

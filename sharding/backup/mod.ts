@@ -123,7 +123,6 @@ export { FeatureGate, featureRefusal, isInUse, whyUnavailable } from "../cluster
 export type { GateSources } from "../cluster/feature_table.ts";
 export {
   commonProtocol,
-  type FeatureSources,
   isConfirmed,
   knownOlderMember,
   whyUnconfirmed,

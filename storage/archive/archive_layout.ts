@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { ObjectStore, StoredObject } from "./object_store.ts";
+import { type ObjectStore, type StoredObject, wrapStore } from "./object_store.ts";
 
 // Regular expressions for the variable parts of names.
 const timeline = String.raw`\d{8}T\d{6}-[0-9a-f]{8}`;
@@ -51,27 +51,18 @@ export function isArchiveName(name: string): boolean {
 
 /** Returns a view of a store that lists only the objects of the archive. Encryption must wrap this view. */
 export function withoutForeignObjects(store: ObjectStore): ObjectStore {
-  return {
-    get remarks() {
-      return store.remarks;
-    },
-    get respondedAtMs() {
-      return store.respondedAtMs;
-    },
-    put: store.put.bind(store),
-    get: store.get.bind(store),
-    delete: store.delete.bind(store),
-    copy: store.copy?.bind(store),
-    async list(prefix, options) {
-      const own: StoredObject[] = [];
-      for (const object of await store.list(prefix, options)) {
-        // S3 consoles create empty objects that stand for folders.
-        if (object.name.endsWith("/") || !isArchiveName(object.name)) continue;
-        if (!dottedPointPattern.test(object.name) || await isPoint(store, object)) own.push(object);
-      }
-      return own;
-    },
+  const view = wrapStore(store, (call) => call());
+  view.copy = store.copy?.bind(store);
+  view.list = async (prefix, options): Promise<StoredObject[]> => {
+    const own: StoredObject[] = [];
+    for (const object of await store.list(prefix, options)) {
+      // S3 consoles create empty objects that stand for folders.
+      if (object.name.endsWith("/") || !isArchiveName(object.name)) continue;
+      if (!dottedPointPattern.test(object.name) || await isPoint(store, object)) own.push(object);
+    }
+    return own;
   };
+  return view;
 }
 
 async function isPoint(store: ObjectStore, { name, sizeBytes }: StoredObject): Promise<boolean> {

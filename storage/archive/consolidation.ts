@@ -16,15 +16,21 @@
  */
 import { type Clock, Slices } from "../env/mod.ts";
 import { listSegments } from "./history.ts";
-import { mergeIdempotencyRecords } from "./idempotency_records.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedSegment, fetchSegment, removeSegments } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { type Segment, segmentName } from "./segment.ts";
-import { entriesPerStep, jobThreadShare, type MergeStep, SegmentMerge } from "./segment_merge.ts";
-import { LogSegmentWriter } from "./log_segment.ts";
+import {
+  entriesPerStep,
+  jobThreadShare,
+  mergeIdempotencyRecords,
+  type MergeStep,
+  SegmentMerge,
+} from "./segment_merge.ts";
+import { buildLogSegment } from "./log_segment.ts";
 import type { Scratch } from "./scratch.ts";
+import type { SstableWriter } from "../sstable/sstable_writer.ts";
 
 /** The size limit of a merged segment. */
 const consolidatedSizeBytesMax = 32 * 1_048_576;
@@ -146,10 +152,10 @@ export class LogConsolidator {
         reached = one.segment.to;
         return { fetched: one, after, to: reached };
       });
-      const scratch = this.#config.scratch;
+      const { scratch, clock } = this.#config;
       const metadata = { ...last.metadata, changes: changesOfSteps(steps) };
-      const writer = new LogSegmentWriter(merged, { scratch, metadata });
-      const bytes = await this.#merge(steps, writer, options.signal);
+      const fill = (writer: SstableWriter) => this.#merge(steps, writer, options.signal);
+      const bytes = await buildLogSegment(merged, { scratch, clock, metadata }, fill);
       await this.#config.store.put(segmentName(merged), bytes);
       return merged;
     } finally {
@@ -159,25 +165,19 @@ export class LogConsolidator {
 
   async #merge(
     steps: readonly MergeStep[],
-    writer: LogSegmentWriter,
-    signal: AbortSignal | undefined,
-  ): Promise<Uint8Array> {
-    const clock = this.#config.clock;
-    try {
-      const options = { scratch: this.#config.scratch, clock, signal, threadShare: jobThreadShare };
-      const slices = new Slices(clock, options);
-      for (const open of [SegmentMerge.open, mergeIdempotencyRecords]) {
-        using merge = await open(steps, { ...options, keeps: "all" });
-        for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
-          const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-          writer.add(key, version, kind, source, valueStart, valueEnd);
-          if (count % entriesPerStep === 0) await slices.next();
-        }
+    writer: SstableWriter,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    const { scratch, clock } = this.#config;
+    const options = { scratch, clock, signal, threadShare: jobThreadShare };
+    const slices = new Slices(clock, options);
+    for (const open of [SegmentMerge.open, mergeIdempotencyRecords]) {
+      using merge = await open(steps, { ...options, keeps: "all" });
+      for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
+        const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+        writer.add(key, version, kind, source, valueStart, valueEnd);
+        if (count % entriesPerStep === 0) await slices.next();
       }
-      return await writer.finish({ pause: () => clock.yield() });
-    } catch (error) {
-      writer.abandon();
-      throw error;
     }
   }
 

@@ -23,6 +23,7 @@ import { CopyPacer } from "./copy_pacer.ts";
 import { isMetadataObject } from "./metadata_object.ts";
 import {
   ArchiveError,
+  corrupt,
   type ListOptions,
   type ObjectStore,
   type StoredObject,
@@ -174,7 +175,7 @@ export class EncryptedStore implements ObjectStore {
         bytes.set(chunk, filled);
         filled += chunk.length;
       } catch (error) {
-        throw corrupt(name, `authentication of the data at offset ${at} failed`, error);
+        throw corrupt(name, `authentication of the data at offset ${at} failed`, { cause: error });
       }
       at = end;
     }
@@ -212,8 +213,4 @@ function headerChecksum(encrypted: Uint8Array): number {
 
 function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-}
-
-function corrupt(name: string, why: string, cause?: unknown): ArchiveError {
-  return new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`, { cause });
 }

@@ -85,17 +85,14 @@ async function inspect(record: ListedTimeline, family: TimelineFamily): Promise<
     objects,
     end,
     inheritedThrough: child === undefined ? 0 : branchVersion ?? Infinity,
-    whyInUse: await whyNotStopped({ name, end, next }, family),
+    whyInUse: await whyNotStopped({ name, end }, next, family),
   };
 }
 
 /** Returns why a timeline's writer may still run. A long overlap with the next one suggests a separate cluster. */
 async function whyNotStopped(
-  { name, end, next }: {
-    readonly name: string;
-    readonly end: number;
-    readonly next: ListedTimeline;
-  },
+  { name, end }: Pick<RelatedTimeline, "name" | "end">,
+  next: ListedTimeline,
   { store, nowMicros }: TimelineFamily,
 ): Promise<string | undefined> {
   const overlapMicros = end - startOf(next);

@@ -16,6 +16,7 @@ import type { Scratch } from "./scratch.ts";
 
 /** An entry to sort. */
 export interface SortedEntry {
+  /** Distinct from that of every other entry. */
   readonly key: string;
   readonly value: Uint8Array;
   readonly version: number;

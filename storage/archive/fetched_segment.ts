@@ -36,7 +36,7 @@ export interface FetchedTable extends LeveledTable {
 }
 
 /** A segment whose tables are in the scratch directory. */
-export interface FetchedSegment {
+export interface FetchedSegment extends Disposable {
   readonly segment: Segment;
   /** The manifest; undefined for a log segment. */
   readonly backup: Backup | undefined;
@@ -44,7 +44,7 @@ export interface FetchedSegment {
   readonly tables: readonly FetchedTable[];
   /** The same tables, grouped into sorted runs. The tables of one run do not overlap. */
   readonly runs: readonly (readonly TableMeta[])[];
-  /** Removes the downloaded files. */
+  /** Removes the downloaded files, as disposal does. */
   remove(): void;
 }
 
@@ -79,23 +79,21 @@ export async function fetchSegment(
   const { scratch } = options;
   const tables: FetchedTable[] = [];
   const remove = () => removeTables(scratch, tables.map(({ meta }) => meta));
+  const download = { ...options, tables };
+  const files = { segment, tables, remove, [Symbol.dispose]: remove };
   const name = segmentName(segment);
   try {
     if (segment.job === undefined) {
-      const metadata = await fetchLog(segment, { ...options, tables });
+      const metadata = await fetchLog(segment, download);
       const runs = tables.map(({ meta }) => [meta]);
-      return { segment, backup: undefined, metadata, tables, runs, remove };
+      return { ...files, backup: undefined, metadata, runs };
     }
     const backup = await fetchManifest(name, options.store);
     const wanted = backup.tables.filter(({ meta }) => overlaps(meta, options.prefix));
-    await inParallel(
-      wanted,
-      downloadCountMax,
-      (table) => fetchTable(name, table, { ...options, tables }),
-    );
+    await inParallel(wanted, downloadCountMax, (table) => fetchTable(name, table, download));
     const { rules, changes } = backup;
     const metadata = { clusterId: backup.cluster.clusterId, rules, ...changes && { changes } };
-    return { segment, backup, metadata, tables, runs: runsOf(tables), remove };
+    return { ...files, backup, metadata, runs: runsOf(tables) };
   } catch (error) {
     remove();
     throw fetchFailure(name, error);
@@ -109,17 +107,15 @@ export async function checkTable(
   options: FetchOptions & { readonly threadShare?: number },
 ): Promise<string> {
   const tables: FetchedTable[] = [];
-  let reader: SstableReader | undefined;
   try {
     await fetchTable(folder, table, { ...options, tables });
-    reader = openTable(options.scratch, tables[0]);
+    using reader = openTable(options.scratch, tables[0]);
     const slices = options.clock && new Slices(options.clock, { threadShare: options.threadShare });
     for (const _ of reader.verifyBlocks()) await slices?.next();
     return reader.keyId;
   } catch (error) {
     throw fetchFailure(folder + table.name, error);
   } finally {
-    reader?.close();
     removeTables(options.scratch, tables.map(({ meta }) => meta));
   }
 }
@@ -277,16 +273,10 @@ function openTable({ disk, directory }: Scratch, table: FetchedTable): SstableRe
 
 /** Groups tables into sorted runs: one for each level of each tree. */
 function runsOf(tables: readonly FetchedTable[]): TableMeta[][] {
-  const runs = new Map<string, TableMeta[]>();
-  for (const { tree, level, meta } of tables) {
-    // The tables of level 0 overlap, so each is a run of its own.
-    const name = level === 0 ? `${tree} 0 ${meta.number}` : `${tree} ${level}`;
-    const run = runs.get(name);
-    if (run === undefined) runs.set(name, [meta]);
-    else run.push(meta);
-  }
-  for (const run of runs.values()) {
-    run.sort((left, right) => left.smallestKey < right.smallestKey ? -1 : 1);
-  }
-  return [...runs.values()];
+  // The tables of level 0 overlap, so each is a run of its own.
+  const runName = ({ tree, level, meta }: FetchedTable): string =>
+    level === 0 ? `${tree} 0 ${meta.number}` : `${tree} ${level}`;
+  return [...Map.groupBy(tables, runName).values()].map((run) =>
+    run.map(({ meta }) => meta).sort((left, right) => left.smallestKey < right.smallestKey ? -1 : 1)
+  );
 }

@@ -175,7 +175,8 @@ export class FolderStore implements ObjectStore {
     for (const { name, isDirectory } of ignoreMissing(() => this.#disk.list(directory)) ?? []) {
       if (isDirectory) await this.#listInto(found, `${folder}${name}/`, isWanted);
       else if (isWanted(folder + name) && !name.endsWith(partSuffix)) {
-        const sizeBytes = ignoreMissing(() => this.#sizeOf(`${directory}/${name}`));
+        const path = `${directory}/${name}`;
+        const sizeBytes = ignoreMissing(() => withFile(this.#disk, path, (one) => one.sizeBytes()));
         if (sizeBytes === undefined) continue;
         const count = found.push({ name: folder + name, sizeBytes });
         if (count % listedCountPerSlice === 0) await this.#options.clock?.yield();
@@ -194,10 +195,6 @@ export class FolderStore implements ObjectStore {
       "invalid_archive",
       `Cannot use ${name}: the path is outside the archive`,
     );
-  }
-
-  #sizeOf(path: string): number {
-    return withFile(this.#disk, path, (file) => file.sizeBytes());
   }
 
   /** Creates a directory and its parents durably, once per process. */

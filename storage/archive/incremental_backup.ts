@@ -14,13 +14,12 @@ import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import { treeOptionsDefault } from "../model/options.ts";
 import { type FetchedRoute, fetchRoute, type FetchRouteOptions } from "./archive_route.ts";
 import { listSegments } from "./history.ts";
-import { mergeIdempotencyRecords } from "./idempotency_records.ts";
 import { fetchManifest, removeTables } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, encodeManifest } from "./manifest.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { findRoute, isBaseBackup, type Segment, segmentName, versionName } from "./segment.ts";
-import { jobThreadShare, SegmentMerge } from "./segment_merge.ts";
+import { jobThreadShare, mergeIdempotencyRecords, SegmentMerge } from "./segment_merge.ts";
 import { archivedTableOptions, readScratchFile } from "./log_segment.ts";
 
 /** The parameters of {@linkcode takeIncrementalBackup}. */

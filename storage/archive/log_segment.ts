@@ -40,6 +40,7 @@ export const catalogMetadataKey = `${archiveSpace}2`;
 /** Options for writing a log segment. */
 export interface LogSegmentOptions {
   readonly scratch: Scratch;
+  readonly clock: Clock;
   readonly metadata: SegmentMetadata;
   /** zstd by default. */
   readonly compression?: Compression;
@@ -63,56 +64,41 @@ export function segmentSeed(segment: Segment): number {
   return seedOf(segmentName({ ...segment, pendingLog: undefined }));
 }
 
-/** Builds a log segment from sorted writes, in a scratch file. The caller must call `finish` or `abandon`. */
-export class LogSegmentWriter {
-  readonly #scratch: Scratch;
-  readonly #path: string;
-  readonly #writer: SstableWriter;
-
-  /** @throws {StorageError} `disk_full` or `io`, as do the methods. */
-  constructor(segment: Segment, { scratch, metadata, compression = "zstd" }: LogSegmentOptions) {
-    const { disk, directory } = scratch;
-    this.#scratch = scratch;
-    this.#path = `${directory}/${tableFileName(scratch.reserve(1))}`;
-    this.#writer = new SstableWriter({
-      disk,
-      isTemporary: true,
-      path: this.#path,
-      tableNumber: segmentSeed(segment),
-      options: { ...archivedTableOptions, compression },
-    });
+/**
+ * Builds a log segment in a scratch file, and returns its content.
+ *
+ * @param fill Adds the writes. Keys must ascend, and the versions of one key descend.
+ * @throws {StorageError} `disk_full`, `io`.
+ */
+export async function buildLogSegment(
+  segment: Segment,
+  { scratch, clock, metadata, compression = "zstd" }: LogSegmentOptions,
+  fill: (writer: SstableWriter) => Promise<void>,
+): Promise<Uint8Array> {
+  const { disk, directory } = scratch;
+  const path = `${directory}/${tableFileName(scratch.reserve(1))}`;
+  const writer = new SstableWriter({
+    disk,
+    isTemporary: true,
+    path,
+    tableNumber: segmentSeed(segment),
+    options: { ...archivedTableOptions, compression },
+  });
+  try {
     const value = new TextEncoder().encode(JSON.stringify(metadata));
     const key = metadata.changes === undefined ? archiveSpace : catalogMetadataKey;
-    this.#writer.add(key, segment.to, EntryKind.value, value, 0, value.length);
+    writer.add(key, segment.to, EntryKind.value, value, 0, value.length);
+    await fill(writer);
+    await writer.finish({ pause: () => clock.yield() });
+  } catch (error) {
+    writer.abandon();
+    throw error;
   }
-
-  /** Adds a write whose value is `source[start, end)`. Keys must ascend, and the versions of one key descend. */
-  add(
-    key: string,
-    version: number,
-    kind: EntryKind,
-    source: Uint8Array,
-    start: number,
-    end: number,
-  ): void {
-    this.#writer.add(key, version, kind, source, start, end);
-  }
-
-  /** Returns the content of the segment, and removes the scratch file. */
-  async finish(options: { pause?: () => Promise<void> } = {}): Promise<Uint8Array> {
-    const { disk } = this.#scratch;
-    await this.#writer.finish(options);
-    return attempt(() => {
-      const bytes = readScratchFile(this.#scratch, this.#path);
-      disk.remove(this.#path);
-      return bytes;
-    });
-  }
-
-  /** Discards the segment after a failure. */
-  abandon(): void {
-    this.#writer.abandon();
-  }
+  return attempt(() => {
+    const bytes = readScratchFile(scratch, path);
+    disk.remove(path);
+    return bytes;
+  });
 }
 
 /**
@@ -122,25 +108,19 @@ export class LogSegmentWriter {
  * @param options `threadShare` is the fraction of the thread's time that it may use; all of it by default.
  * @throws {StorageError} `disk_full`, `io`.
  */
-export async function writeLogSegment(
+export function writeLogSegment(
   segment: Segment,
   writes: readonly SegmentWrite[],
-  options: LogSegmentOptions & { readonly clock: Clock; readonly threadShare?: number },
+  options: LogSegmentOptions & { readonly threadShare?: number },
 ): Promise<Uint8Array> {
-  const { clock } = options;
-  const slices = new Slices(clock, options);
-  const writer = new LogSegmentWriter(segment, options);
-  try {
+  const slices = new Slices(options.clock, options);
+  return buildLogSegment(segment, options, async (writer) => {
     for (const _ of addSorted(writer, writes)) await slices.next();
-    return await writer.finish({ pause: () => clock.yield() });
-  } catch (error) {
-    writer.abandon();
-    throw error;
-  }
+  });
 }
 
 /** Sorts writes in small batches, and merges those into the table. One large sort would block the thread. */
-function* addSorted(writer: LogSegmentWriter, writes: readonly SegmentWrite[]): Generator<void> {
+function* addSorted(writer: SstableWriter, writes: readonly SegmentWrite[]): Generator<void> {
   const runs: SortedWrites[] = [];
   for (let start = 0; start < writes.length; start += sortBatchSize) {
     runs.push(new SortedWrites(writes.slice(start, start + sortBatchSize)));

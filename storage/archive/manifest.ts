@@ -13,7 +13,7 @@
 import type { RetentionRule } from "../model/key_space.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import { type CatalogChanges, isCatalogChanges } from "./catalog_changes.ts";
-import { ArchiveError } from "./object_store.ts";
+import { ArchiveError, corrupt } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
 
 /** A table of a backup. */
@@ -68,14 +68,12 @@ export function encodeManifest(name: string, backup: Backup): Uint8Array {
 
 /** Reads a manifest. @throws {ArchiveError} `object_damaged`, `invalid_archive` for a later format. */
 export function decodeManifest(name: string, bytes: Uint8Array): Backup {
-  const damaged = (why: string) =>
-    new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`);
   let fields: { format?: unknown; checksum?: unknown; backup?: unknown };
   try {
     fields = Object(JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)));
   } catch (error) {
     if (!(error instanceof SyntaxError) && !(error instanceof TypeError)) throw error;
-    throw damaged("it is not JSON");
+    throw corrupt(name, "it is not JSON");
   }
   const { format, checksum, backup } = fields;
   if (typeof format === "number" && format > manifestFormat) {
@@ -83,10 +81,12 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
     throw new ArchiveError("invalid_archive", message);
   }
   const wanted = checksumText(name, JSON.stringify(backup) ?? "");
-  if (format !== formatOf(Object(backup))) throw damaged(`its format is ${String(format)}`);
-  if (checksum !== wanted) throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
+  if (format !== formatOf(Object(backup))) throw corrupt(name, `its format is ${String(format)}`);
+  if (checksum !== wanted) {
+    throw corrupt(name, `its checksum is ${String(checksum)}, want ${wanted}`);
+  }
   // A valid checksum does not prove a valid shape, and one malformed manifest must not break the list of backups.
-  if (!isWellFormed(backup)) throw damaged("it lacks its cluster, its rules or its tables");
+  if (!isWellFormed(backup)) throw corrupt(name, "it lacks its cluster, its rules or its tables");
   return backup;
 }
 

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
+import { corrupt, ifIntact, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
 
 const namePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
@@ -41,21 +41,19 @@ export async function getMetadata<Content>(
 
 /** Verifies the checksum, and returns the other fields unvalidated. @throws {ArchiveError} `object_damaged` */
 export function decodeMetadata<Content>(name: string, bytes: Uint8Array): Content {
-  const damaged = (why: string) =>
-    new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`);
   const text = new TextDecoder().decode(bytes);
   let fields: Record<string, unknown>;
   try {
     fields = JSON.parse(text);
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
-    throw damaged("it is not JSON");
+    throw corrupt(name, "it is not JSON");
   }
-  if (!text.startsWith("{")) throw damaged("it is not a JSON object");
+  if (!text.startsWith("{")) throw corrupt(name, "it is not a JSON object");
   const { checksum, ...content } = fields;
   const wanted = checksumText(name, JSON.stringify(content));
   if (checksum === undefined || checksum === wanted) return content as Content;
-  throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
+  throw corrupt(name, `its checksum is ${String(checksum)}, want ${wanted}`);
 }
 
 /** Like {@linkcode getMetadata}, but treats a corrupt object as missing. */

@@ -86,3 +86,32 @@ export function ifIntact<Result>(read: Promise<Result>): Promise<Result | undefi
     throw error;
   });
 }
+
+/** A `catch` handler for work that can do without the archive. It rethrows all other errors. */
+export function ignoreArchiveError(error: unknown): undefined {
+  if (!(error instanceof ArchiveError)) throw error;
+}
+
+/** Returns the error for an object whose content is corrupt. */
+export function corrupt(name: string, why: string, options?: ErrorOptions): ArchiveError {
+  return new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`, options);
+}
+
+/** Returns a store that passes each call to `intercept`, which makes the call and returns its result. */
+export function wrapStore(
+  store: ObjectStore,
+  intercept: <Result>(call: () => Promise<Result>) => Promise<Result>,
+): ObjectStore {
+  return {
+    put: (name, bytes) => intercept(() => store.put(name, bytes)),
+    get: (name) => intercept(() => store.get(name)),
+    list: (prefix, options) => intercept(() => store.list(prefix, options)),
+    delete: (name) => intercept(() => store.delete(name)),
+    get remarks() {
+      return store.remarks;
+    },
+    get respondedAtMs() {
+      return store.respondedAtMs;
+    },
+  };
+}

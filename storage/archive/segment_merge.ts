@@ -14,7 +14,7 @@ import type { Drop } from "../model/catalog.ts";
 import { RunMerge } from "../merge/run_merge.ts";
 import { type Cursor, versionMax } from "../model/cursor.ts";
 import { type Clock, Slices } from "../env/mod.ts";
-import { carriedKeys, lockSpace } from "../model/key_space.ts";
+import { carriedKeys, lockSpace, requestKeys, requestMemoryMicros } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
 import { SstableReader } from "../reads/sstable_reader.ts";
@@ -187,6 +187,20 @@ export class SegmentMerge {
   [Symbol.dispose](): void {
     this.close();
   }
+}
+
+/**
+ * Opens a merge of the idempotency records along a route that have not expired at its end. They sort after all other
+ * entries, and an ordinary merge leaves them out. A record holds the result of a client's request for ten minutes, and
+ * is archived so that a promoted standby can respond to a retry without applying the request twice.
+ */
+export function mergeIdempotencyRecords(
+  steps: readonly MergeStep[],
+  options: Omit<MergeOptions, "keeps" | "range" | "drops">,
+): Promise<SegmentMerge> {
+  const expired = (steps.at(-1)?.to ?? 0) - requestMemoryMicros - 1;
+  const recent = steps.map((step) => ({ ...step, after: Math.max(step.after, expired) }));
+  return SegmentMerge.open(recent, { ...options, keeps: "all", range: requestKeys });
 }
 
 /** Copies the entries that no drop hides, in time slices. */

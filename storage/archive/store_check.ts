@@ -5,7 +5,7 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, corrupt, ignoreArchiveError, type ObjectStore } from "./object_store.ts";
 import { versionName } from "./segment.ts";
 
 /**
@@ -47,9 +47,7 @@ export async function probeAccess(store: ObjectStore, duty: Duty): Promise<void>
       await probePromotionRead(store);
       await store.put("promoted/check", empty);
       // Fencing itself never deletes, so it works even if this is refused.
-      return await store.delete("promoted/check").catch((error) => {
-        if (!(error instanceof ArchiveError)) throw error;
-      });
+      return await store.delete("promoted/check").catch(ignoreArchiveError);
     case "archive":
       await probePromotionRead(store);
       // `checkStore` in another process removes this directory, which fails the next put into it.
@@ -74,12 +72,7 @@ export async function checkStore(
   const read = await store.get(name);
   await store.delete(name);
   const isSame = read?.length === bytes.length && read.every((byte, at) => byte === bytes[at]);
-  if (!isSame) {
-    throw new ArchiveError(
-      "object_damaged",
-      `Cannot read ${name}: the content differs from what was written`,
-    );
-  }
+  if (!isSame) throw corrupt(name, "the content differs from what was written");
   if (await store.get(name) !== undefined) {
     throw new ArchiveError("store_refused", `Cannot delete ${name}: it is still there`);
   }

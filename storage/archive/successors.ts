@@ -7,7 +7,7 @@
 import { fetchManifest } from "./fetched_segment.ts";
 import { listSegments } from "./history.ts";
 import { oldestVersionOf } from "./manifest.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ignoreArchiveError, type ObjectStore } from "./object_store.ts";
 import { type PromotionRecord, promotionsOf } from "./promotion_records.ts";
 import { isBaseBackup, segmentName } from "./segment.ts";
 import {
@@ -101,10 +101,6 @@ async function isReplacement(
 async function beganEmpty(store: ObjectStore, { name, beganAt }: ListedTimeline): Promise<boolean> {
   const first = (await listSegments(store, `${name}/`)).segments.find(isBaseBackup);
   if (first === undefined) return false;
-  try {
-    return oldestVersionOf([await fetchManifest(segmentName(first), store)]) >= beganAt;
-  } catch (error) {
-    if (error instanceof ArchiveError) return false;
-    throw error;
-  }
+  const manifest = await fetchManifest(segmentName(first), store).catch(ignoreArchiveError);
+  return manifest !== undefined && oldestVersionOf([manifest]) >= beganAt;
 }

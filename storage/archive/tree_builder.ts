@@ -35,7 +35,7 @@ import {
   type RouteRequest,
 } from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
-import { EntrySorter } from "./entry_sorter.ts";
+import { EntrySorter, type SortedEntry } from "./entry_sorter.ts";
 import type { FetchedSegment, FetchedTable } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
@@ -85,11 +85,7 @@ export interface TreeContent {
 }
 
 /** A secondary index entry or a uniqueness claim. Its key sorts between the expiry index and the user keys. */
-export interface DerivedEntry {
-  /** Distinct from that of every other entry. */
-  readonly key: string;
-  readonly value: Uint8Array;
-}
+export type DerivedEntry = Omit<SortedEntry, "version">;
 
 /** Returns the derived entries of a value. The envelope is valid during the call. */
 type DeriveEntries = (treeKey: string, envelope: Uint8Array) => readonly DerivedEntry[];

@@ -291,8 +291,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a restore passes over a table that is missing",
     file: "storage/archive/fetched_segment.ts",
-    find: "(table) => fetchTable(name, table, { ...options, tables }),",
-    replace: "(table) => fetchTable(name, table, { ...options, tables }).catch(() => {}),",
+    find: "(table) => fetchTable(name, table, download)",
+    replace: "(table) => fetchTable(name, table, download).catch(() => {})",
     tests: damages,
   },
   {

@@ -3,17 +3,13 @@
  *
  * @module
  */
+import type { Span } from "../../../storage/mod.ts";
 import type { JobState } from "../../../storage/env/mod.ts";
 import type { ArchiveState } from "../../../sharding/backup/mod.ts";
 import type { JobKind } from "./schedule.ts";
 
 /** The jobs that an operator can request from the archiver. */
 export type ArchiveJobKind = "full" | "incremental" | "differential" | "drill";
-
-/** A deadline on the monotonic clock. */
-export interface Deadline {
-  readonly deadlineMs: number;
-}
 
 export interface JobProgress {
   readonly doneBytes: number;
@@ -31,6 +27,25 @@ export interface JobCounts {
   readonly lastSizeBytes?: number;
 }
 
+/** The report of a drill. On disk since format 1. */
+export interface DrillReport {
+  readonly version: number;
+  /** The time at which the drill ended, in milliseconds since the Unix epoch. */
+  readonly atMs: number;
+  /** True if the restored state equals the cluster's. */
+  readonly isPassed: boolean;
+  /** The time until the version was archived. */
+  readonly rpoMs: number;
+  /** Time that the restore took. */
+  readonly rtoMs: number;
+  /** The number of keys in the cluster at `version`. */
+  readonly keyCount: number;
+  /** Why the drill has failed. */
+  readonly reason?: string;
+  /** The warnings of the restore, if any. */
+  readonly warnings?: readonly string[];
+}
+
 /** The state of the jobs on a timeline. */
 export interface JobStatistics {
   /** The running job. */
@@ -38,22 +53,14 @@ export interface JobStatistics {
   /** The time of the timeline's own last base backup. */
   readonly lastFullAtMs: number | undefined;
   readonly lastBackupAtMs: number | undefined;
-  readonly lastDrill: {
-    readonly atMs: number;
-    readonly isPassed: boolean;
-    readonly rpoMs: number;
-    readonly rtoMs: number;
-    readonly reason?: string;
-  } | undefined;
+  readonly lastDrill: Omit<DrillReport, "version" | "keyCount"> | undefined;
   readonly jobs: Readonly<Record<JobKind, JobCounts>>;
   /** For the job monitor. `survey` is the listing of the archive, and `policy` fails for an unknown window. */
   readonly jobStates?: readonly (readonly [JobKind | "survey" | "policy", JobState])[];
 }
 
 /** A span of versions that the archiver has discarded. */
-export interface ArchiveGap {
-  readonly from: number;
-  readonly to: number;
+export interface ArchiveGap extends Span {
   readonly reason: string;
 }
 

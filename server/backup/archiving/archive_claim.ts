@@ -8,12 +8,13 @@
 import {
   type ArchiveState,
   type EventText,
+  type MetaProposer,
   ShardError,
   unlessAborted,
 } from "../../../sharding/backup/mod.ts";
 import type { ArchivingNode } from "./archive_context.ts";
 
-type Proposer = Pick<ArchivingNode, "control" | "clock">;
+type Proposer = Pick<ArchivingNode, "clock"> & { readonly control: MetaProposer };
 
 /** The time limit for a proposal to the meta group. */
 export const proposalMsMax = 5_000;

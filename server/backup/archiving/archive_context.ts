@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { OffsetSample } from "../../../consensus/mod.ts";
-import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
+import type { OffsetSample, PeerChannel } from "../../../consensus/mod.ts";
+import type { Deadline, Random } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster, Engine, ObjectStore, Scratch } from "../../../storage/mod.ts";
 import type {
   ArchiveState,
+  ClusterFeatures,
   DurableClusterState,
   EventText,
-  FeatureSources,
   HostedFolder,
   LocalReplica,
   MetaGroup,
@@ -20,10 +20,13 @@ import type {
   PolicyHandover,
   RemoteShards,
   ReplicaView,
+  RetryScope,
+  ShardLeader,
   VersionGate,
 } from "../../../sharding/backup/mod.ts";
 import type { NodePolicy } from "../policy/backup_policy.ts";
 import type { Coverage } from "./coverage.ts";
+import type { OpenArchive } from "../abortable_store.ts";
 
 /** A node's settings for an archive. */
 export interface ArchiveSettings extends NodePolicy {
@@ -65,20 +68,41 @@ export interface ArchivedData {
   readonly offsets?: { samples(): readonly OffsetSample[] };
 }
 
-/** The parts of a node that its archivers use. */
-export interface ArchivingNode extends HostedFolder, ArchivedData {
+/** The parts of a node that archiving, fencing, standbys and switchovers all use. */
+export interface ClusterNode extends HostedFolder, Pick<ArchivedData, "replica"> {
   readonly identity: NodeIdentity;
   readonly random: Random;
   readonly machine: DurableClusterState;
   readonly metaGroup: MetaGroup;
-  readonly channel: FeatureSources["channel"];
+  readonly channel: PeerChannel;
   readonly calls: PeerCalls;
-  readonly control: MetaProposer;
+  readonly control: MetaProposer & {
+    readonly features: ClusterFeatures;
+    /** Waits until this node has applied all that the meta group has committed. */
+    refreshAccess(options: Deadline): Promise<void>;
+    nowMicros(): number;
+  };
+}
+
+/** The parts of a node that its archivers and fencing use. */
+export interface ArchivingNode extends ClusterNode, ArchivedData {
+  /** The archives of `--archive`. */
+  readonly targets: readonly ArchiveTarget[];
+  /** This node's settings for an adopted archive. */
+  readonly archiveSettings?: ArchiveSettings;
+  /** Opens a store without contacting it. Absent on a node that holds no data. */
+  readonly openArchive?: OpenArchive;
+  /** The cluster's clock. */
+  readonly time: { wallMicros(): number };
   readonly gate: VersionGate;
   /** Segments are held in memory, so a small node limits the size of new and of consolidated ones. */
   readonly segmentSizeBytesMax: number;
   readonly consolidatedSizeBytesMax: number;
   readonly historyLimits: PolicyHandover["historyLimits"];
+  /** Returns the bytes written to the Raft log since the node started. */
+  writtenBytes(): number;
+  /** Returns the leaders of all shards, wherever they are. */
+  leaders(): readonly ShardLeader[];
   /** Tells whether the cluster's role lets it archive. */
   ownsTimeline(): boolean;
   /** Returns a store that refuses uploads once the timeline has a successor. */
@@ -86,7 +110,8 @@ export interface ArchivingNode extends HostedFolder, ArchivedData {
 }
 
 /** The context of an archiver's work on one timeline. */
-export interface TimelineContext extends ArchivedData {
+export interface TimelineContext
+  extends ArchivedData, Pick<ClusterNode, "clock" | "random" | "logger"> {
   readonly target: string;
   /** The archive's store. Its calls reject once `signal` is aborted, even if they hang. */
   readonly store: ObjectStore;
@@ -97,12 +122,11 @@ export interface TimelineContext extends ArchivedData {
   /** A local directory for this archive, which survives restarts. */
   readonly directory: string;
   readonly scratch: Scratch;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   readonly cluster: Pick<ArchivedCluster, "clusterId" | "partition">;
   /** Aborted when the node stops, another node becomes the archiver, or another timeline begins. */
   readonly signal: AbortSignal;
+  readonly segmentSizeBytesMax?: number;
+  retryScope(): RetryScope;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;
   /** Resolves once all shards have closed a version. @throws {ShardError} */

@@ -17,7 +17,6 @@ import {
   readLog,
   untilStopped,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveStatus } from "./archive_admin.ts";
 import type { ArchivingNode } from "./archive_context.ts";
 import type { Archiver } from "./archiver.ts";
 
@@ -51,7 +50,6 @@ export interface FlushedArchive {
   readonly archiver: Archiver;
   /** Aborted when the node closes. */
   readonly signal: AbortSignal;
-  status(): ArchiveStatus | undefined;
 }
 
 const pollMs = 10;
@@ -70,7 +68,7 @@ export async function flushArchive(
   try {
     version ??= await untilStopped(Promise.resolve(gate.version({ deadlineMs })), signal);
   } catch (error) {
-    if (!isOperational(error)) throw error;
+    ignoreOperational(error);
   }
   /** The archiver run that has been asked for `version`. A new run, as on a new timeline, must be asked again. */
   let askedWork: object | undefined;
@@ -100,28 +98,22 @@ export async function flushArchive(
 /** Tells whether nothing was written in a span. False if that cannot be determined. */
 export async function hasNoWrites(reading: LogReadOptions, span: LogSpan): Promise<boolean> {
   if (span.through <= span.after) return true;
-  try {
-    const part = await readLog({ ...reading, share: probeShare }, span);
-    return part?.through === span.through && isEmptyPart(part);
-  } catch (error) {
-    if (!isOperational(error)) throw error;
-    return false;
-  }
+  const part = await readLog({ ...reading, share: probeShare }, span).catch(ignoreOperational);
+  return part?.through === span.through && isEmptyPart(part);
 }
 
 /** Returns how far the archive is restorable, and why that is short of `version`. */
 function progressOf(
-  { node, archiver, status: statusOf }: FlushedArchive,
+  { node, archiver }: FlushedArchive,
   { target, version }: Pick<FlushRequest, "target" | "version">,
 ): FlushProgress {
-  const status = statusOf();
   const noVersion = version === undefined ? "a shard or the meta group has no leader" : undefined;
   const shipping = archiver.work?.shipping;
-  if (status === undefined || shipping === undefined) {
+  if (shipping === undefined) {
     const archivedVersion = archiveOf(node.machine.state.archives, target)?.position ?? 0;
     return { version, archivedVersion, reason: noVersion ?? "no archiver has confirmed the log" };
   }
-  const { isProtected, rpoMs, phase, waiting } = status;
+  const { isProtected, rpoMs, phase, waiting } = shipping.statistics;
   const failure = phase === "waiting" ? waiting : undefined;
   if (!shipping.coverage.isKnown) {
     const reason = failure ?? noVersion ?? "the store did not respond";
@@ -159,14 +151,10 @@ async function isNothingMissing(
     await gate.reach(span.through, { deadlineMs: clock.monotonicMs() + 10 * pollMs });
     return await hasNoWrites({ replica, placed, clock, owner: target }, span);
   };
-  try {
-    return await untilStopped(check(), signal) === true;
-  } catch (error) {
-    if (!isOperational(error)) throw error;
-    return false;
-  }
+  return await untilStopped(check(), signal).catch(ignoreOperational) === true;
 }
 
-function isOperational(error: unknown): boolean {
-  return hasCode(error) || error instanceof StorageError;
+/** Ignores the failure of a shard, a peer or the disk, and rethrows any other error. */
+function ignoreOperational(error: unknown): undefined {
+  if (!hasCode(error) && !(error instanceof StorageError)) throw error;
 }

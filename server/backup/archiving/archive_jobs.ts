@@ -22,10 +22,10 @@ import { eventOf } from "../archive_event.ts";
 import type { ArchivePolicy } from "./archive_policy.ts";
 import { defaultPolicy } from "../policy/backup_policy.ts";
 import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
-import type { JobStatistics } from "./archive_admin.ts";
+import type { DrillReport, JobStatistics } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
 import { type BackupOutcome, newJobId, takeBaseBackup } from "./base_backup.ts";
-import { drill, type DrillReport, lastDrill } from "./drill.ts";
+import { drill, lastDrill } from "./drill.ts";
 import { JobQueue, type ProgressListener } from "./job_queue.ts";
 import {
   type BackupSchedule,

@@ -7,21 +7,9 @@
  * @module
  */
 import type { ObjectStore } from "../../../storage/mod.ts";
-import type { ClusterState } from "../../../sharding/backup/mod.ts";
 import { lazyStore } from "../abortable_store.ts";
 import { backlogBytesDefault } from "../policy/backup_policy.ts";
-import type { ArchiveSettings, ArchiveTarget } from "./archive_context.ts";
-
-/** Dependencies of {@linkcode ArchiveTargets}. */
-export interface TargetsConfig {
-  readonly machine: ClusterState;
-  /** The archives of `--archive`. */
-  readonly targets: readonly ArchiveTarget[];
-  /** This node's settings for an adopted archive. */
-  readonly archiveSettings?: ArchiveSettings;
-  /** Opens a store without contacting it. Absent on a node that holds no data. */
-  openArchive?(url: string): Promise<Partial<ArchiveLocation> & { readonly store: ObjectStore }>;
-}
+import type { ArchiveSettings, ArchiveTarget, ArchivingNode } from "./archive_context.ts";
 
 /** The value of the setting `adoptedArchive`, as JSON. */
 export type ArchiveLocation = Required<Pick<ArchiveTarget, "target" | "url">>;
@@ -34,13 +22,13 @@ const defaultSettings: ArchiveSettings = {
 
 /** The archives of this node. The list changes with the cluster's settings. */
 export class ArchiveTargets {
-  readonly #config: TargetsConfig;
+  readonly #config: ArchivingNode;
   /** Keeps one store open for as long as the setting is unchanged. */
   #cache: { readonly setting?: string; readonly archives: readonly ArchiveTarget[] } = {
     archives: [],
   };
 
-  constructor(config: TargetsConfig) {
+  constructor(config: ArchivingNode) {
     this.#config = config;
   }
 

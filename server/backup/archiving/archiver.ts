@@ -197,8 +197,6 @@ export class Archiver {
       policy,
       isNew,
       machine: node.machine,
-      segmentSizeBytesMax: node.segmentSizeBytesMax,
-      retryScope: () => retryScopeOf(node),
       onVerified: () => {
         const jobContext = withLogProgress(context, shipping);
         work.jobs = new ArchiveJobs(jobContext, policy, node.consolidatedSizeBytesMax);
@@ -241,6 +239,8 @@ export class Archiver {
       clock,
       cluster: { clusterId, partition },
       signal,
+      segmentSizeBytesMax: node.segmentSizeBytesMax,
+      retryScope: () => retryScopeOf(node),
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {
         const deadlineMs = clock.monotonicMs() + closeMsMax;

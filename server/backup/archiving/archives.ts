@@ -7,16 +7,14 @@
  *
  * @module
  */
-import { PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Deadline, PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
   archiveOf,
   type ArchiveState,
-  type ClusterFeatures,
   type ClusterSettings,
   memberOfId,
-  type MetaProposer,
   pause,
   ShardError,
   sourceTimeline,
@@ -26,7 +24,7 @@ import type { PolicyView } from "./archive_policy.ts";
 import { backlogBytesDefault, type PolicyChange } from "../policy/backup_policy.ts";
 import { storedHandover } from "../policy/inheritance.ts";
 import { promotionWarnings } from "./promotion_warnings.ts";
-import type { ArchiveJobKind, ArchiveStatus, Deadline, JobProgress } from "./archive_admin.ts";
+import type { ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
 import { proposalMsMax } from "./archive_claim.ts";
 import {
   type ArchiveTarget,
@@ -35,7 +33,7 @@ import {
   newestAppliedVersion,
 } from "./archive_context.ts";
 import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
-import { ArchiveTargets, type TargetsConfig } from "./archive_targets.ts";
+import { ArchiveTargets } from "./archive_targets.ts";
 import {
   Archiver,
   type ArchiverConfig,
@@ -45,15 +43,6 @@ import {
 } from "./archiver.ts";
 import { archivingKind, isArchiving } from "./archiver_election.ts";
 import { WrittenBytes } from "./written_bytes.ts";
-
-/** Dependencies of {@linkcode Archives}. */
-export interface ArchivesConfig extends ArchivingNode, Omit<TargetsConfig, "machine"> {
-  readonly control: MetaProposer & { readonly features: Pick<ClusterFeatures, "enable"> };
-  /** The cluster's clock. */
-  readonly time: { wallMicros(): number };
-  /** Returns the bytes written to the Raft log since the node started. */
-  writtenBytes(): number;
-}
 
 const backlogCheckMs = 5_000;
 /** How long a job waits for the archiver, which must watch and compare the archive after a full restart. */
@@ -65,7 +54,7 @@ export type ArchiveAdmin = Omit<Archives, "start" | "stop" | "standings" | "flus
 
 /** The methods that only the archiver can serve throw the `ShardError` `not_archiver` on other nodes. */
 export class Archives {
-  readonly #config: ArchivesConfig;
+  readonly #config: ArchivingNode;
   readonly #targets: ArchiveTargets;
   readonly #shared: Omit<ArchiverConfig, "archive">;
   readonly #archivers = new Map<ArchiveTarget, Archiver>();
@@ -74,7 +63,7 @@ export class Archives {
   /** The removal of archivers and directories that are no longer needed. */
   #cleanup: Promise<unknown> = Promise.resolve();
 
-  constructor(config: ArchivesConfig) {
+  constructor(config: ArchivingNode) {
     const { machine: { state }, placed, clock, time } = config;
     const newestVersion = (): number => newestAppliedVersion(config);
     const totalBytes = (): number =>
@@ -262,8 +251,7 @@ export class Archives {
       throw new ShardError("not_archiver", message);
     }
     const { signal } = this.#stopping;
-    const status = (): ArchiveStatus | undefined => this.status(target);
-    return await flushArchive({ node: this.#config, archiver, signal, status }, request);
+    return await flushArchive({ node: this.#config, archiver, signal }, request);
   }
 
   /** Passes on a change of the meta state, and starts or stops the archiver of an adopted archive. */

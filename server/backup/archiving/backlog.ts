@@ -28,22 +28,14 @@ const rememberedGapCountMax = 16;
 
 /** The backlog of one archiver, and the gaps that it has caused. */
 export class Backlog {
+  /** The latest gaps, oldest first. */
+  gaps: readonly ArchiveGap[] = [];
+  gapCount = 0;
   readonly #config: BacklogConfig;
-  #gaps: readonly ArchiveGap[] = [];
-  #gapCount = 0;
   #discardedAtMs = -Infinity;
 
   constructor(config: BacklogConfig) {
     this.#config = config;
-  }
-
-  /** The latest gaps, oldest first. */
-  get gaps(): readonly ArchiveGap[] {
-    return this.#gaps;
-  }
-
-  get gapCount(): number {
-    return this.#gapCount;
   }
 
   /** Returns why the writes after `position` must be discarded, or undefined if they can stay. */
@@ -69,7 +61,7 @@ export class Backlog {
   recordDiscard(gap: ArchiveGap | undefined): void {
     this.#discardedAtMs = this.#config.context.clock.monotonicMs();
     if (gap === undefined) return;
-    this.#gaps = [...this.#gaps, gap].slice(-rememberedGapCountMax);
-    this.#gapCount++;
+    this.gaps = [...this.gaps, gap].slice(-rememberedGapCountMax);
+    this.gapCount++;
   }
 }

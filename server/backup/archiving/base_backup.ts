@@ -41,12 +41,8 @@ import type { ArchiveContext } from "./archive_context.ts";
 import { listLogAfter } from "./log_comparison.ts";
 
 /** A finished backup. */
-export interface BackupOutcome {
-  readonly kind: "full" | "incremental" | "differential";
-  readonly from: number;
-  readonly to: number;
+export interface BackupOutcome extends Pick<Backup, "kind" | "from" | "to" | "tookMs"> {
   readonly sizeBytes: number;
-  readonly tookMs: number;
 }
 
 export interface BaseBackupOptions {

@@ -18,29 +18,10 @@ import {
   versionName,
 } from "../../../storage/mod.ts";
 import { hashCluster, hashFolder, type StateHash } from "../../../sharding/backup/mod.ts";
-import type { JobProgress } from "./archive_admin.ts";
+import type { DrillReport, JobProgress } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
 import { restoreFolder, type RestoreRequest } from "../restore/restored_folder.ts";
 import { runScratchJob } from "../scratch_job.ts";
-
-/** The report of a drill. On disk since format 1. */
-export interface DrillReport {
-  readonly version: number;
-  /** The time at which the drill ended, in milliseconds since the Unix epoch. */
-  readonly atMs: number;
-  /** True if the restored state equals the cluster's. */
-  readonly isPassed: boolean;
-  /** The time until the version was archived. */
-  readonly rpoMs: number;
-  /** Time that the restore took. */
-  readonly rtoMs: number;
-  /** The number of keys in the cluster at `version`. */
-  readonly keyCount: number;
-  /** Why the drill has failed. */
-  readonly reason?: string;
-  /** The warnings of the restore, if any. */
-  readonly warnings?: readonly string[];
-}
 
 /** The fraction of the thread's time that the restore may use. */
 const restoreThreadShare = 0.25;
@@ -66,11 +47,8 @@ export async function drill(
   // Hashing pins the version. It stops if the backlog was discarded, because the disk may need that space.
   const hashing = hashCluster(context, version, () => isWanted && !signal.aborted);
   const [expected, rpoMs] = await Promise.all([hashing, archiving]);
-  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(context, {
-    version,
-    expected,
-    onProgress,
-  });
+  const target = { version, expected };
+  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(context, target, onProgress);
   const report: DrillReport = {
     version,
     atMs: Math.floor(clock.wallMicros() / 1_000),
@@ -96,11 +74,8 @@ export async function lastDrill(
 /** Restores a version into a scratch directory. The result has a `reason` if that fails or the hash differs. */
 async function restoreAndCompare(
   context: ArchiveContext,
-  { version: to, expected, onProgress }: {
-    readonly version: number;
-    readonly expected: StateHash;
-    onProgress(progress: JobProgress): void;
-  },
+  { version: to, expected }: { readonly version: number; readonly expected: StateHash },
+  onProgress: (progress: JobProgress) => void,
 ): Promise<Pick<DrillReport, "rtoMs" | "reason" | "warnings">> {
   const { store, folder, scratch: { disk, directory }, clock, random, logger, signal } = context;
   const dataDirectory = `${directory}/drill`;

@@ -109,18 +109,14 @@ async function sumOfSegment(
 ): Promise<StateSum> {
   const { scratch, clock } = context;
   const sum = new StateSum();
-  const fetched = await fetchSegment(segment, context);
-  try {
-    addChanges(sum, changesWithin(fetched.metadata.changes, { after, to: segment.to }));
-    const steps = [{ fetched, after, to: segment.to }];
-    using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all" });
-    for (let count = 1; merge.cursor !== undefined; count++) {
-      sum.add(merge.cursor);
-      merge.next();
-      if (count % entriesPerYield === 0) await clock.yield();
-    }
-  } finally {
-    fetched.remove();
+  using fetched = await fetchSegment(segment, context);
+  addChanges(sum, changesWithin(fetched.metadata.changes, { after, to: segment.to }));
+  const steps = [{ fetched, after, to: segment.to }];
+  using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all" });
+  for (let count = 1; merge.cursor !== undefined; count++) {
+    sum.add(merge.cursor);
+    merge.next();
+    if (count % entriesPerYield === 0) await clock.yield();
   }
   return sum;
 }

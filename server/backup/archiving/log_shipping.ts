@@ -57,14 +57,15 @@ import { compareLog, listLogAfter } from "./log_comparison.ts";
 import { hurriedPauseMs, PendingShipping } from "./pending_shipping.ts";
 import {
   clockSkewMicros,
+  closeVersion,
   type EncodedSegment,
-  SegmentSource,
-  type SegmentSourceConfig,
+  encodePart,
+  readPart,
 } from "./segment_source.ts";
 import { isRetryable, ShippingFailures } from "./shipping_failures.ts";
 
 /** Dependencies of {@linkcode LogShipping}. */
-export interface ShippingConfig extends SegmentSourceConfig, BacklogConfig {
+export interface ShippingConfig extends BacklogConfig {
   readonly archive: Pick<ArchiveSettings, "everyMs" | "backlogBytesMax">;
   readonly claim: ArchiveClaim;
   readonly policy: Pick<ArchivePolicy, "isLoaded" | "load" | "handover">;
@@ -111,7 +112,6 @@ export class LogShipping {
   readonly coverage: Coverage;
   readonly #config: ShippingConfig;
   readonly #context: TimelineContext;
-  readonly #source: SegmentSource;
   readonly #failures: ShippingFailures;
   readonly #backlog: Backlog;
   readonly #startupWatch: StartupWatch;
@@ -146,7 +146,6 @@ export class LogShipping {
     this.#config = config;
     this.#context = context;
     this.coverage = new Coverage(context, position);
-    this.#source = new SegmentSource(config);
     this.#failures = new ShippingFailures(context);
     this.#backlog = new Backlog(config);
     this.#startupWatch = new StartupWatch(context, config.startupVersionMax);
@@ -288,7 +287,6 @@ export class LogShipping {
   async #watch(): Promise<Next> {
     const pending = this.#pending ??= new PendingShipping({
       context: this.#context,
-      source: this.#source,
       configuration: this.#configuration,
       position: this.#position,
       everyMs: this.#config.archive.everyMs,
@@ -349,7 +347,7 @@ export class LogShipping {
     const startMs = clock.monotonicMs();
     written.sample();
     await this.#configuration.writeRevocations(store);
-    await this.#offsets.write(store, { folder, samples: offsets?.samples() ?? [] });
+    await this.#offsets.write(store, folder, offsets?.samples());
     if (this.#upload === undefined) {
       const discard = await this.#prepareUpload();
       if (discard !== undefined) return discard;
@@ -383,12 +381,12 @@ export class LogShipping {
     const isDue = wanted > after || clock.monotonicMs() - this.#uploadedAtMs >= heartbeatMs ||
       this.#pending !== undefined || this.#failures.isStoreDown ||
       this.#configuration.has(0, replica.versionNow - clockSkewMicros);
-    const through = await this.#source.closeVersion(isDue ? wanted : undefined);
+    const through = await closeVersion(this.#context, isDue ? wanted : undefined);
     if (through <= after) return undefined;
     const discardReason = this.#backlog.whyDiscard(after, this.#failures);
     if (discardReason !== undefined) return { discardReason };
 
-    let part = await this.#source.read({ after, through });
+    let part = await readPart(this.#context, { after, through });
     if (part === undefined) return { discardReason: "VACUUM had already removed those versions" };
     if (part.through === after) return undefined;
     if (part.through === through) await this.#pending?.stop();
@@ -396,7 +394,7 @@ export class LogShipping {
     if (isEmptyPart(part) && !isDue) {
       this.#idleThrough = part.through;
     } else {
-      const encoded = await this.#source.encode(part, after);
+      const encoded = await encodePart(this.#context, part, after);
       this.#upload = { ...encoded, isCaughtUp: part.through === through };
     }
     return undefined;

@@ -7,27 +7,29 @@
  *
  * @module
  */
-import { ArchiveError, hasTimelineRecord, type ObjectStore } from "../../../storage/mod.ts";
-import { wrapStore } from "../abortable_store.ts";
-
-/** The archive that a store must contain. */
-export interface ExpectedArchive {
-  readonly target: string;
-  /** Returns a timeline of the archive, or undefined if the archive may be new. */
-  knownPast(): string | undefined;
-}
+import {
+  ArchiveError,
+  hasTimelineRecord,
+  type ObjectStore,
+  wrapStore,
+} from "../../../storage/mod.ts";
 
 /**
  * Returns a store whose calls reject with `store_unavailable` while it lacks the archive.
  *
  * A directory can be unmounted without any call failing, so it is checked before every call. Requests to a bucket
  * cost money, so it is checked only before the first call and after a failure.
+ *
+ * @param expected.knownPast Returns a timeline of the archive, or undefined if the archive may be new.
  */
-export function withMountCheck(store: ObjectStore, expected: ExpectedArchive): ObjectStore {
+export function withMountCheck(
+  store: ObjectStore,
+  expected: { readonly target: string; knownPast(): string | undefined },
+): ObjectStore {
   const isDirectory = expected.target.startsWith("file:");
   let needsCheck = true;
   return wrapStore(store, async (call) => {
-    if (needsCheck) await requireArchive(store, expected);
+    if (needsCheck) await requireArchive(store, expected.target, expected.knownPast());
     try {
       const result = await call();
       needsCheck = isDirectory;
@@ -39,12 +41,12 @@ export function withMountCheck(store: ObjectStore, expected: ExpectedArchive): O
   });
 }
 
-/** Checks that a store contains the archive. @throws {ArchiveError} `store_unavailable` if it does not. */
+/** Checks that a store contains a timeline, if one is known. @throws {ArchiveError} `store_unavailable` if it does not. */
 export async function requireArchive(
   store: ObjectStore,
-  { target, knownPast }: ExpectedArchive,
+  target: string,
+  timeline: string | undefined,
 ): Promise<void> {
-  const timeline = knownPast();
   if (timeline === undefined || await containsTimeline(store, timeline)) return;
   const message = `${target} exists, but does not contain the archive of this cluster: ` +
     "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +

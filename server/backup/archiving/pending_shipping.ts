@@ -12,6 +12,7 @@ import {
   changesWithin,
   listPendingLogs,
   type ObjectStore,
+  segmentName,
   versionName,
 } from "../../../storage/mod.ts";
 import {
@@ -27,12 +28,11 @@ import { OffsetLog } from "../restore/archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { abortableStore } from "../abortable_store.ts";
 import { compareLog, listLogAfter } from "./log_comparison.ts";
-import type { SegmentSource } from "./segment_source.ts";
+import { closeVersion, encodePart, readPart } from "./segment_source.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
   readonly context: TimelineContext;
-  readonly source: SegmentSource;
   /** The committed archive position. */
   readonly position: number;
   readonly everyMs: number;
@@ -172,24 +172,25 @@ export class PendingShipping {
 
   /** Writes the next segment, if one is due. Returns true if more is waiting. */
   async #shipNext(folder: string): Promise<boolean> {
-    const { context, configuration, source } = this.#config;
+    const { context, configuration } = this.#config;
     await configuration.writeRevocations(this.#store);
-    await this.#offsets.write(this.#store, { folder, samples: context.offsets?.samples() ?? [] });
+    await this.#offsets.write(this.#store, folder, context.offsets?.samples());
     const after = this.#ends.at(-1) ?? this.#base;
     const isDue = this.#wanted > this.#covered || configuration.has(after, Infinity) ||
       context.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
     const wanted = isDue ? Math.max(after, this.#wanted) : undefined;
-    const through = await unlessAborted(this.#stopping.signal, () => source.closeVersion(wanted));
+    const { signal } = this.#stopping;
+    const through = await unlessAborted(signal, () => closeVersion(context, wanted));
     if (through <= after) return false;
-    const part = await source.read({ after, through });
+    const part = await readPart(context, { after, through });
     if (part === undefined || part.through === after) return false;
     const span = { from: after, to: part.through };
     if (!isEmptyPart(part) || isDue) {
       // Readers treat a pending segment as one of the timeline, so its checksums use the timeline's name for it.
-      const { bytes } = await source.encode(part, after);
+      const { segment, bytes } = await encodePart(context, part, after);
       await configuration.write(this.#store, { ...span, folder });
       this.#attempted = span.to;
-      await this.#store.put(`${folder}${versionName(span.to)}-${versionName(after)}.sst`, bytes);
+      await this.#store.put(segmentName({ ...segment, pendingLog: this.#name }), bytes);
       this.#ends.push(span.to);
       this.#writtenAtMs = context.clock.monotonicMs();
     }

@@ -15,20 +15,17 @@
  *
  * @module
  */
+import type { BackupPolicy } from "../../../sharding/backup/mod.ts";
 
 /** Returns the first scheduled time after another, in milliseconds since the Unix epoch; undefined for never. */
 export type NextTime = (afterMs: number) => number | undefined;
 
 /** A backup policy with parsed schedules. A job without one runs only on request. */
-export interface BackupSchedule {
+export interface BackupSchedule extends Pick<BackupPolicy, "keepMs" | "keepFullCount"> {
   readonly full?: NextTime;
   readonly incremental?: NextTime;
   readonly differential?: NextTime;
   readonly drill?: NextTime;
-  /** The recovery window; null if it is unknown. */
-  readonly keepMs: number | null;
-  /** The minimum number of base backups to keep. */
-  readonly keepFullCount: number;
   /** The read limit of a base backup; 0 for none. */
   readonly bytesPerSecond: number;
 }

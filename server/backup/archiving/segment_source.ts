@@ -13,20 +13,12 @@ import {
   type LogPart,
   type LogSpan,
   readLog,
-  type RetryScope,
   ShardError,
   shareWithin,
   shippingThreadShare,
 } from "../../../sharding/backup/mod.ts";
 import { coverageKey, encodeCoverage } from "../record_coverage.ts";
 import { newestAppliedVersion, type TimelineContext } from "./archive_context.ts";
-
-/** Dependencies of a {@linkcode SegmentSource}. */
-export interface SegmentSourceConfig {
-  readonly context: TimelineContext;
-  readonly segmentSizeBytesMax?: number;
-  retryScope(): RetryScope;
-}
 
 /** A log segment that is ready for upload. */
 export interface EncodedSegment {
@@ -37,61 +29,53 @@ export interface EncodedSegment {
 /** The clock of a shard's leader may be this far behind the archiver's. */
 export const clockSkewMicros = 100_000;
 
-/** Reads and encodes spans of the log. */
-export class SegmentSource {
-  readonly #config: SegmentSourceConfig;
-
-  constructor(config: SegmentSourceConfig) {
-    this.#config = config;
-  }
-
-  /**
-   * Returns the end of the next segment: a _closed_ version, at or below which nothing can commit any more.
-   *
-   * @param wanted If set, the end advances to this version and to about the present, even if nothing was written.
-   */
-  async closeVersion(wanted: number | undefined): Promise<number> {
-    const { context } = this.#config;
-    const { replica } = context;
-    try {
-      if (wanted !== undefined) {
-        await context.awaitClosed(Math.max(wanted, replica.versionNow - clockSkewMicros));
-      } else if (newestAppliedVersion(context) > replica.closedVersion) {
-        await context.currentVersion(); // Closes the versions of all acknowledged writes.
-      }
-    } catch (error) {
-      // While a shard has no leader, the versions that are closed already can still be archived.
-      if (!(error instanceof ShardError)) throw error;
+/**
+ * Returns the end of the next segment: a _closed_ version, at or below which nothing can commit any more.
+ *
+ * @param wanted If set, the end advances to this version and to about the present, even if nothing was written.
+ */
+export async function closeVersion(
+  context: TimelineContext,
+  wanted: number | undefined,
+): Promise<number> {
+  const { replica } = context;
+  try {
+    if (wanted !== undefined) {
+      await context.awaitClosed(Math.max(wanted, replica.versionNow - clockSkewMicros));
+    } else if (newestAppliedVersion(context) > replica.closedVersion) {
+      await context.currentVersion(); // Closes the versions of all acknowledged writes.
     }
-    return replica.closedVersion;
+  } catch (error) {
+    // While a shard has no leader, the versions that are closed already can still be archived.
+    if (!(error instanceof ShardError)) throw error;
   }
+  return replica.closedVersion;
+}
 
-  /** Reads as much of a span as fits into a segment. Returns undefined if VACUUM has passed its start. */
-  read(span: LogSpan): Promise<LogPart | undefined> {
-    const { context, segmentSizeBytesMax } = this.#config;
-    const share = shareWithin(segmentSizeBytesMax);
-    return readLog({ ...context, owner: context.target, share }, span);
-  }
+/** Reads as much of a span as fits into a segment. Returns undefined if VACUUM has passed its start. */
+export function readPart(context: TimelineContext, span: LogSpan): Promise<LogPart | undefined> {
+  const share = shareWithin(context.segmentSizeBytesMax);
+  return readLog({ ...context, owner: context.target, share }, span);
+}
 
-  /** Encodes a part of the log that begins after the version `from`. @throws {StorageError} */
-  async encode(
-    { writes, records, changes, through: to }: LogPart,
-    from: number,
-  ): Promise<EncodedSegment> {
-    const { folder, scratch, clock, replica, cluster: { clusterId } } = this.#config.context;
-    const segment = { folder, from, to, job: undefined };
-    // This entry tells a standby from which version the segment has all idempotency records.
-    const recordsFrom = records === undefined ? to : from;
-    const value = encodeCoverage({ from: recordsFrom, scope: this.#config.retryScope() });
-    const coverage = { key: coverageKey, version: to, kind: EntryKind.value, value };
-    const bytes = await writeLogSegment(segment, writes.concat(coverage, records ?? []), {
-      scratch,
-      clock,
-      metadata: { clusterId, rules: withoutHorizons(replica.horizons.rules), changes },
-      threadShare: shippingThreadShare,
-    });
-    return { segment, bytes };
-  }
+/** Encodes a part of the log that begins after the version `from`. @throws {StorageError} */
+export async function encodePart(
+  { folder, scratch, clock, replica, retryScope, cluster: { clusterId } }: TimelineContext,
+  { writes, records, changes, through: to }: LogPart,
+  from: number,
+): Promise<EncodedSegment> {
+  const segment = { folder, from, to, job: undefined };
+  // This entry tells a standby from which version the segment has all idempotency records.
+  const recordsFrom = records === undefined ? to : from;
+  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() });
+  const coverage = { key: coverageKey, version: to, kind: EntryKind.value, value };
+  const bytes = await writeLogSegment(segment, writes.concat(coverage, records ?? []), {
+    scratch,
+    clock,
+    metadata: { clusterId, rules: withoutHorizons(replica.horizons.rules), changes },
+    threadShare: shippingThreadShare,
+  });
+  return { segment, bytes };
 }
 
 /** Omits the rules' VACUUM horizons, which keep advancing, so that two archivers encode a span identically. */

@@ -27,12 +27,13 @@ export function isRetryable(error: unknown): error is ArchiveError | ShardError 
 
 /** The failures of one archiver. */
 export class ShippingFailures {
+  storeFailureCount = 0;
+  /** The most recent error. A later success does not clear it. */
+  lastError: ArchiveError | ShardError | StorageError | undefined;
   readonly #context: Reporter;
   #failingSinceMs = Infinity;
   #backoffMs = backoffMsMin;
   #outage: { readonly sinceMs: number; isReported: boolean } | undefined;
-  #storeFailureCount = 0;
-  #lastError: ArchiveError | ShardError | StorageError | undefined;
 
   constructor(context: Reporter) {
     this.#context = context;
@@ -47,23 +48,14 @@ export class ShippingFailures {
     return this.#outage !== undefined;
   }
 
-  get storeFailureCount(): number {
-    return this.#storeFailureCount;
-  }
-
-  /** The most recent error. A later success does not clear it. */
-  get lastError(): ArchiveError | ShardError | StorageError | undefined {
-    return this.#lastError;
-  }
-
   /** Records a failed attempt, and returns the time to wait before the next. */
   recordFailure(error: ArchiveError | ShardError | StorageError): number {
     const { target, clock, random, reportEvent } = this.#context;
     const nowMs = clock.monotonicMs();
-    this.#lastError = error;
+    this.lastError = error;
     this.#failingSinceMs = Math.min(this.#failingSinceMs, nowMs);
     if (error instanceof ArchiveError) {
-      this.#storeFailureCount++;
+      this.storeFailureCount++;
       const outage = this.#outage ??= { sinceMs: nowMs, isReported: false };
       if (!outage.isReported && nowMs - outage.sinceMs >= reportedOutageMsMin) {
         outage.isReported = true;

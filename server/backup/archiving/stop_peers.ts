@@ -20,6 +20,7 @@ import type { FlushProgress, FlushRequest } from "./archive_flush.ts";
 import type { ArchivingNode } from "./archive_context.ts";
 import type { ArchiverReadiness } from "./archiver.ts";
 import type { PauseRequest, WritePause } from "./write_pause.ts";
+import type { Archives } from "./archives.ts";
 
 /** What a stopping node tells the others. On the wire. */
 export interface StopNotice {
@@ -55,12 +56,8 @@ export interface Peer {
 /** Dependencies of {@linkcode StopPeers}. */
 export interface StopPeersConfig {
   readonly node: ArchivingNode;
-  readonly channel: { heardAtMs(nodeId: NodeId): number };
   readonly writes: WritePause;
-  readonly archives: {
-    standings(): PeerState["standings"];
-    flush(request: FlushRequest): Promise<FlushProgress>;
-  };
+  readonly archives: Pick<Archives, "standings" | "flush">;
 }
 
 const noticeKind = jsonKind<StopNotice, PeerState>("stop_notice", { isForMembers: true });
@@ -116,7 +113,7 @@ export class StopPeers {
         return { member, state, isOlder: false, isSilent: false, isStaying: false };
       }
       const isOlder = !peerSupports(channel, nodeId, "cleanStop");
-      const isSilent = clock.monotonicMs() - this.#config.channel.heardAtMs(nodeId) > silentMs;
+      const isSilent = clock.monotonicMs() - channel.heardAtMs(nodeId) > silentMs;
       const state = isOlder
         ? undefined
         : await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(noResponse);

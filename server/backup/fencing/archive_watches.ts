@@ -7,15 +7,10 @@
  * @module
  */
 import type { JobState } from "../../../storage/env/mod.ts";
-import type { GroupView } from "../../../sharding/backup/mod.ts";
-import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { PromotionWatch, type WatchingNode } from "./promotion_watch.ts";
 
 /** Dependencies of {@linkcode ArchiveWatches}. */
-export interface ArchiveWatchesConfig extends Omit<WatchingNode, "wasSuspended"> {
-  readonly archives: Pick<ArchiveAdmin, "status" | "targets">;
-  readonly metaGroup: GroupView;
-}
+type ArchiveWatchesConfig = Omit<WatchingNode, "wasSuspended">;
 
 /** The interval at which {@linkcode ArchiveWatches.tick} must be called. */
 export const tickMs = 1_000;

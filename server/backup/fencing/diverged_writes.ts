@@ -24,9 +24,7 @@ import {
 } from "../../../storage/mod.ts";
 import {
   archiveOf,
-  decodeValue,
   type Failover,
-  isPlainWriter,
   type LogPart,
   type LogReadOptions,
   type LogSpan,
@@ -34,10 +32,10 @@ import {
   type StoredEntry,
   treeRange,
   userKeyOf,
-  valueWriter,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchivingNode } from "../archiving/archive_context.ts";
 import { runScratchJob } from "../scratch_job.ts";
+import type { FencingContext } from "./fencing_record.ts";
+import { archivedValue } from "../restore/archived_keys.ts";
 
 /** A write that the successor lacks. The key of a drop is its prefix. */
 export type DivergedWrite =
@@ -74,9 +72,9 @@ const userKeys = treeRange({});
 export class DivergedExport {
   /** Resolves when the pages requested so far are done. */
   idle: Promise<unknown> = Promise.resolve();
-  readonly #node: ArchivingNode & { storeOf(url: string): ObjectStore };
+  readonly #node: FencingContext;
 
-  constructor(node: ArchivingNode & { storeOf(url: string): ObjectStore }) {
+  constructor(node: FencingContext) {
     this.#node = node;
   }
 
@@ -121,35 +119,31 @@ async function readSegment(
   { segment, after }: { readonly segment: Segment; readonly after: number },
 ): Promise<LogPart> {
   const scratch = newScratch();
-  const fetched = await fetchSegment(segment, { store, scratch, clock });
-  try {
-    let [through, sizeBytes, limitBytes] = [segment.to, 0, pageSizeBytesMax];
-    let writes: SegmentWrite[] = [];
-    const options = { scratch, clock, keeps: "all", range: userKeys } as const;
-    using merge = await SegmentMerge.open([{ fetched, after, to: through }], options);
-    const slices = new Slices(clock);
-    for (; merge.cursor !== undefined; merge.next()) {
-      if (slices.isOver) await slices.pause();
-      const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-      if (version > through) continue;
-      const write = { key, version, kind, value: source.slice(valueStart, valueEnd) };
-      writes.push(write);
-      sizeBytes += sizeOf(write);
-      if (sizeBytes <= limitBytes) continue;
-      // Keep the older half. A single commit cannot be divided, so the limit may have to grow.
-      through = writes.sort(byVersion)[(writes.length - 1) >> 1].version;
-      writes = writes.filter(({ version }) => version <= through);
-      sizeBytes = writes.reduce((total, write) => total + sizeOf(write), 0);
-      limitBytes = Math.max(pageSizeBytesMax, 1.5 * sizeBytes);
-    }
-    return {
-      writes,
-      through,
-      changes: changesWithin(fetched.metadata.changes, { after, to: through }),
-    };
-  } finally {
-    fetched.remove();
+  using fetched = await fetchSegment(segment, { store, scratch, clock });
+  let [through, sizeBytes, limitBytes] = [segment.to, 0, pageSizeBytesMax];
+  let writes: SegmentWrite[] = [];
+  const options = { scratch, clock, keeps: "all", range: userKeys } as const;
+  using merge = await SegmentMerge.open([{ fetched, after, to: through }], options);
+  const slices = new Slices(clock);
+  for (; merge.cursor !== undefined; merge.next()) {
+    if (slices.isOver) await slices.pause();
+    const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+    if (version > through) continue;
+    const write = { key, version, kind, value: source.slice(valueStart, valueEnd) };
+    writes.push(write);
+    sizeBytes += sizeOf(write);
+    if (sizeBytes <= limitBytes) continue;
+    // Keep the older half. A single commit cannot be divided, so the limit may have to grow.
+    through = writes.sort(byVersion)[(writes.length - 1) >> 1].version;
+    writes = writes.filter(({ version }) => version <= through);
+    sizeBytes = writes.reduce((total, write) => total + sizeOf(write), 0);
+    limitBytes = Math.max(pageSizeBytesMax, 1.5 * sizeBytes);
   }
+  return {
+    writes,
+    through,
+    changes: changesWithin(fetched.metadata.changes, { after, to: through }),
+  };
 }
 
 function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedPage {
@@ -158,7 +152,7 @@ function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedP
     .map(({ key, version, kind, value }): DivergedWrite =>
       kind === EntryKind.tombstone
         ? { op: "delete", key: userKeyOf(key), version }
-        : { op: "put", key: userKeyOf(key), version, value: valueOf(value, version) }
+        : { op: "put", key: userKeyOf(key), version, value: archivedValue(value, version) }
     );
   const dropped = (changes?.drops ?? []).filter(({ prefix }) => isUserKey(prefix))
     .map(({ prefix, version }): DivergedWrite => ({ op: "drop", key: userKeyOf(prefix), version }));
@@ -168,11 +162,6 @@ function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedP
     gap: undefined,
     next: through < span.through ? through : undefined,
   };
-}
-
-function valueOf(envelope: Uint8Array, version: number): Omit<StoredEntry, "key"> {
-  const isPlain = isPlainWriter(valueWriter(envelope, 0, envelope.length));
-  return { ...decodeValue(envelope, version), ...isPlain && { isPlain } };
 }
 
 function sizeOf({ key, value }: SegmentWrite): number {

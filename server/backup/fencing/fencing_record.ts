@@ -6,42 +6,37 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import type { ObjectStore } from "../../../storage/mod.ts";
+import type { Deadline } from "../../../storage/env/mod.ts";
 import {
   applyMeta,
-  type ClusterFeatures,
   type ClusterRole,
-  type ClusterState,
   commitWriteFence,
   type FencingChange,
-  type MetaProposer,
   type MetaState,
   roleOf,
   type RoleState,
-  type ShardLeader,
 } from "../../../sharding/backup/mod.ts";
-import type { Deadline } from "../archiving/archive_admin.ts";
+import type { ArchivingNode } from "../archiving/archive_context.ts";
+import type { ArchiveAdmin } from "../archiving/archives.ts";
 
-/** Dependencies of a {@linkcode FencingRecord}. */
-export interface FencingRecordConfig {
-  readonly machine: ClusterState;
-  readonly control: MetaProposer & {
-    readonly features: Pick<ClusterFeatures, "isAvailable" | "enable">;
-    refreshAccess(options: Deadline): Promise<void>;
-  };
-  readonly clock: Clock;
-  /** Returns the leaders of all shards, wherever they are. */
-  leaders(): readonly ShardLeader[];
+/** What the parts of fencing share: the node, and its record. */
+export interface FencingContext extends ArchivingNode {
+  readonly record: FencingRecord;
+  readonly archives: ArchiveAdmin;
+  /** Aborted when the node stops. */
+  readonly signal: AbortSignal;
+  storeOf(url: string): ObjectStore;
 }
 
 /** The fencing state as one node knows it. */
 export class FencingRecord {
-  readonly #config: FencingRecordConfig;
+  readonly #config: ArchivingNode;
   #uncommitted: readonly FencingChange[] = [];
   /** Caches the result of applying `#uncommitted` to the replicated state `base`. */
   #view: { readonly base: MetaState; readonly state: MetaState } | undefined;
 
-  constructor(config: FencingRecordConfig) {
+  constructor(config: ArchivingNode) {
     this.#config = config;
   }
 

@@ -7,12 +7,13 @@
  *
  * @module
  */
-import { type Clock, errorText, withTimeLimit } from "../../../storage/env/mod.ts";
+import { errorText, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   getPromotion,
   listSegments,
   type ObjectStore,
+  wrapStore,
 } from "../../../storage/mod.ts";
 import {
   archiveOf,
@@ -21,16 +22,12 @@ import {
   pause,
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
-import { abortableStore, wrapStore } from "../abortable_store.ts";
-import type { FencingRecord } from "./fencing_record.ts";
+import { abortableStore } from "../abortable_store.ts";
+import type { FencingContext } from "./fencing_record.ts";
 import { WatchHistory } from "./watch_history.ts";
 
 /** Dependencies of a {@linkcode PromotionWatch}. */
-export interface WatchingNode {
-  readonly record: FencingRecord;
-  readonly replica: { readonly versionNow: number };
-  readonly clock: Clock;
-  readonly signal: AbortSignal;
+export interface WatchingNode extends FencingContext {
   /** Tells whether the process has just resumed after a suspension. */
   wasSuspended(): boolean;
   /** Called when a promotion is ready for a decision. */
@@ -222,7 +219,7 @@ export class PromotionWatch {
       if (record !== undefined) return await this.#investigate({ ...record, target, number });
     }
     // An unmounted directory has no records either.
-    await requireArchive(store, { target, knownPast: () => knownPast });
+    await requireArchive(store, target, knownPast);
     // A read that an outage has delayed does not count as a check, or the history would hide that outage.
     const isCurrent = clock.monotonicMs() - startMs < checkMsMax || this.#isSlow;
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs());

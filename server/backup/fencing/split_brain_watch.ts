@@ -4,9 +4,14 @@
  *
  * @module
  */
-import { listTimelineRecords, type ObjectStore } from "../../../storage/mod.ts";
+import {
+  listTimelineRecords,
+  type ObjectStore,
+  type TimelineParent,
+} from "../../../storage/mod.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
-import { timelinesOf, type WatchingNode } from "./promotion_watch.ts";
+import { timelinesOf } from "./promotion_watch.ts";
+import type { FencingContext } from "./fencing_record.ts";
 
 /** Another cluster that accepts writes. */
 export interface OtherPrimary {
@@ -16,10 +21,7 @@ export interface OtherPrimary {
 }
 
 /** A timeline with a promotion, in which this cluster was the standby or the primary. */
-export interface BranchPoint {
-  readonly timeline: string;
-  readonly promotedAt: number;
-}
+export type BranchPoint = Pick<TimelineParent, "timeline" | "promotedAt">;
 
 /** The cluster that writes a timeline. */
 export interface TimelineWriter extends OtherPrimary {
@@ -32,10 +34,10 @@ const silenceMsMax = 150_000;
 
 /** Remembers when each timeline last grew. */
 export class SplitBrainWatch {
-  readonly #config: Pick<WatchingNode, "clock" | "replica" | "record">;
+  readonly #config: FencingContext;
   readonly #ends = new Map<string, { readonly end: number; readonly grownAtMs: number }>();
 
-  constructor(config: Pick<WatchingNode, "clock" | "replica" | "record">) {
+  constructor(config: FencingContext) {
     this.#config = config;
   }
 

@@ -7,16 +7,13 @@
 import { peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
-import type { ArchivingNode } from "../archiving/archive_context.ts";
-import type { FencingRecordConfig } from "./fencing_record.ts";
+import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
 import { checkMsMax } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
-export interface StartupCheckConfig extends ArchivingNode {
-  readonly control: FencingRecordConfig["control"];
+export interface StartupCheckConfig extends FencingContext {
   readonly watches: ArchiveWatches;
-  readonly signal: AbortSignal;
 }
 
 /** Asks a node to check some archives. The response is true if it awaits a fence. Since peer protocol 17. */

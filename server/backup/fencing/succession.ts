@@ -11,7 +11,6 @@ import { errorText, type JobState, withTimeLimit } from "../../../storage/env/mo
 import {
   ArchiveError,
   getPromotion,
-  type ObjectStore,
   type PromotionRecord,
   putPromotion,
   type TimelineParent,
@@ -19,8 +18,7 @@ import {
 import { type Failover, memberOfId } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
-import type { ArchivingNode } from "../archiving/archive_context.ts";
-import type { FencingRecord } from "./fencing_record.ts";
+import type { FencingContext } from "./fencing_record.ts";
 import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
 import {
   type BranchPoint,
@@ -29,13 +27,6 @@ import {
   type TimelineWriter,
 } from "./split_brain_watch.ts";
 
-/** Dependencies of a {@linkcode Succession}. */
-export interface SuccessionConfig
-  extends Pick<ArchivingNode, "clock" | "logger" | "identity" | "machine" | "replica" | "shards"> {
-  readonly record: FencingRecord;
-  storeOf(url: string): ObjectStore;
-}
-
 /** An old primary is most likely to show itself soon after the promotion, so polls are more frequent then. */
 const recentMicros = 300_000_000;
 const recentPeriodMs = 2_000;
@@ -43,7 +34,7 @@ const periodMs = 30_000;
 
 /** Records a promotion, and looks for other primaries. */
 export class Succession {
-  readonly #config: SuccessionConfig;
+  readonly #config: FencingContext;
   readonly #watch: SplitBrainWatch;
   /** The promotion that this node carried out. A cluster with an older member has no replicated record of it. */
   #announced: TimelineParent | undefined;
@@ -56,7 +47,7 @@ export class Succession {
   /** The names in the last `split_brain` log line. */
   #reported = "";
 
-  constructor(config: SuccessionConfig) {
+  constructor(config: FencingContext) {
     this.#config = config;
     this.#watch = new SplitBrainWatch(config);
   }
@@ -195,7 +186,7 @@ export class Succession {
     const { timeline, version, promotedAt, cause, switchoverId = 0 } = parent;
     const target = this.#followedUrl;
     const store = withCallTimeout(storeOf(target), clock);
-    await requireArchive(store, { target, knownPast: () => timeline }).catch(async (error) => {
+    await requireArchive(store, target, timeline).catch(async (error) => {
       // Records outlive their timeline, and prove just as well that the archive is mounted.
       if (await getPromotion(store, { timeline, number: 1 }) === undefined) throw error;
     });

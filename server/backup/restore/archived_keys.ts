@@ -9,10 +9,10 @@ import {
   checkReached,
   EntryKind,
   fetchRoute,
-  type ObjectStore,
   openScratch,
   type PlannedRoute,
   planRoute,
+  type RouteRequest,
   SegmentMerge,
 } from "../../../storage/mod.ts";
 import {
@@ -27,10 +27,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 
 /** The history to read, and a directory for the downloads. */
-export interface ArchiveReadOptions {
-  readonly store: ObjectStore;
-  /** The timeline or long-term backup, with a trailing "/". */
-  readonly folder: string;
+export interface ArchiveReadOptions extends Pick<RouteRequest, "store" | "folder"> {
   readonly disk: Disk;
   /** It is emptied first and removed at the end, so it must not be shared. */
   readonly scratchDirectory: string;
@@ -41,6 +38,7 @@ export interface ArchiveReadOptions {
 
 /** The version and the keys to read. */
 export interface KeySelection {
+  /** The target version, inclusive. */
   readonly to: number;
   /** Only keys with this prefix, given as one character per byte. */
   readonly prefix?: string;
@@ -85,12 +83,17 @@ export async function* archivedKeys(
     for (; merge.cursor !== undefined; merge.next()) {
       const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
       if (kind === EntryKind.tombstone || merge.isDropped) continue;
-      const value = decodeValue(source.slice(valueStart, valueEnd), version);
+      const value = archivedValue(source.slice(valueStart, valueEnd), version);
       if ((value.expiresAt ?? Infinity) <= to) continue;
-      const isPlain = isPlainWriter(valueWriter(source, valueStart, valueEnd));
-      yield { key: userKeyOf(key), ...value, ...isPlain && { isPlain } };
+      yield { key: userKeyOf(key), ...value };
     }
   } finally {
     disk.removeDirectory(directory);
   }
+}
+
+/** Decodes the value of an archived write. */
+export function archivedValue(envelope: Uint8Array, version: number): Omit<StoredEntry, "key"> {
+  const isPlain = isPlainWriter(valueWriter(envelope, 0, envelope.length));
+  return { ...decodeValue(envelope, version), ...isPlain && { isPlain } };
 }

@@ -51,10 +51,8 @@ export class OffsetLog {
   /** @throws {ArchiveError} */
   async write(
     store: ObjectStore,
-    { folder, samples: all }: {
-      readonly folder: string;
-      readonly samples: readonly OffsetSample[];
-    },
+    folder: string,
+    all: readonly OffsetSample[] = [],
   ): Promise<void> {
     const samples = all.filter(({ version }) => version > this.#writtenVersion);
     const last = samples.at(-1);

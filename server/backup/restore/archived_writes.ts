@@ -5,6 +5,7 @@
  *
  * @module
  */
+import type { Clock } from "../../../storage/env/mod.ts";
 import {
   changesWithin,
   EntryKind,
@@ -15,6 +16,7 @@ import {
   listHistory,
   newestEndOf,
   openScratch,
+  type Scratch,
   type Segment,
   segmentEnd,
   SegmentMerge,
@@ -77,7 +79,7 @@ export async function findWrites(
   reading: ArchiveReadOptions,
   search: WriteSearch,
 ): Promise<FoundWrites> {
-  const { store, folder, disk, scratchDirectory: directory, signal, onProgress } = reading;
+  const { store, folder, disk, scratchDirectory: directory, clock, signal, onProgress } = reading;
   const { after, through = Infinity, pendingLog } = search;
   const { segments } = await listHistory(store, [{ folder, through, pendingLog }], {
     above: after,
@@ -96,7 +98,7 @@ export async function findWrites(
         return segment && { ...step, fetched: segment };
       }));
       const intact = fetched.filter((step) => step !== undefined);
-      writes.push(...await writesIn(intact, { scratch, reading, search }));
+      writes.push(...await writesIn(intact, search, { scratch, clock }));
       for (const step of intact) step.fetched.remove();
       searchedAfter = batch[batch.length - 1].after;
       onProgress?.({ readBytes: start, totalBytes: steps.length });
@@ -137,13 +139,9 @@ function routeThroughLog(
 /** Returns the newest matching writes and drops in some segments, newest first. */
 async function writesIn(
   steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
-  { scratch, reading, search }: {
-    readonly scratch: ReturnType<typeof openScratch>;
-    readonly reading: ArchiveReadOptions;
-    readonly search: WriteSearch;
-  },
+  search: WriteSearch,
+  { scratch, clock }: { readonly scratch: Scratch; readonly clock: Clock },
 ): Promise<ArchivedWrite[]> {
-  const { clock } = reading;
   const { limit, kind: wanted } = search;
   const range = treeRange(search.range);
   using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });

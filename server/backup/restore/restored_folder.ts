@@ -70,16 +70,10 @@ import {
   writeIdentity,
   writeText,
 } from "../../../sharding/backup/mod.ts";
-import type { ArchiveReadOptions } from "./archived_keys.ts";
+import type { ArchiveReadOptions, KeySelection } from "./archived_keys.ts";
 
-/** A restore into a folder. */
-export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirectory"> {
-  /** The target version, inclusive. */
-  readonly to: number;
-  /** Restores only keys with this prefix, given as one character per byte. Keys attached to leases are left out. */
-  readonly prefix?: string;
-  /** Restores only the key that equals `prefix`. */
-  readonly isExactKey?: boolean;
+/** A restore into a folder. With a prefix, keys that are attached to leases are left out. */
+export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirectory">, KeySelection {
   /** Number of shards and partition rule; those of the archived cluster by default. */
   readonly layout?: Partial<ShardLayout>;
   /** Gives each key the time to live again that it had left at `to`. */

@@ -84,7 +84,7 @@ export class Registration implements JobState {
     const store = this.#open(from);
     const atMs = clock.monotonicMs();
     if (summary !== this.#published?.summary || atMs - this.#published.atMs >= renewalMs) {
-      await requireArchive(store, { target: from, knownPast: () => timeline });
+      await requireArchive(store, from, timeline);
       this.#names ??= await registrationNames(store, clusterId);
       const entry = { clusterId, timeline, position, isHeld, protocol, url };
       const name = await putStandbyPosition(store, { ...entry, publishedAt: replica.versionNow });

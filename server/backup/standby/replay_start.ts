@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import type { Feature } from "../../../consensus/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import {
@@ -15,7 +16,7 @@ import {
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
 import { noRootToken } from "./configuration_import.ts";
 import { catchUp } from "./shard_imports.ts";
-import type { Deadline, StandbyNode } from "./standby_node.ts";
+import type { StandbyNode } from "./standby_node.ts";
 import { findSource, type ReplayRequest } from "./standby_source.ts";
 
 /** Stores the request, or refuses it. @throws {ShardError} */

@@ -11,7 +11,7 @@ import {
   segmentName,
   versionMax,
 } from "../../../storage/mod.ts";
-import { replayTermsOf, type StandbyState } from "../../../sharding/backup/mod.ts";
+import { replayTermsOf, type StandbyState, type StepSpan } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
 import { runScratchJob } from "../scratch_job.ts";
 import type { ReplayContext } from "./replay_context.ts";
@@ -98,10 +98,7 @@ export class ReplaySteps {
     }
   }
 
-  #fetch(
-    { from, to }: { readonly from: number; readonly to: number },
-    { replayed, listing }: StepRequest,
-  ): Promise<FetchedRoute> {
+  #fetch({ from, to }: StepSpan, { replayed, listing }: StepRequest): Promise<FetchedRoute> {
     const { store, source, scratch, clock, signal, status, historyBytesMax } = this.#context;
     const dueBytes = listing?.segments.filter((segment) => segment.to > from && segment.from < to)
       .filter(({ job }) => job === undefined)

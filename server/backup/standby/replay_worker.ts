@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { errorText } from "../../../storage/env/mod.ts";
+import { type Deadline, errorText } from "../../../storage/env/mod.ts";
 import { ArchiveError, openScratch, removeFolder, withPendingLog } from "../../../storage/mod.ts";
 import {
   type GroupView,
@@ -19,7 +19,7 @@ import { ArchiveFollower } from "./archive_follower.ts";
 import { hurryMs, ReplayPace, Sleeper } from "./replay_pace.ts";
 import { startReplay } from "./replay_start.ts";
 import { ReplayStatus, type WorkerReport } from "./replay_status.ts";
-import type { Deadline, StandbyNode } from "./standby_node.ts";
+import type { StandbyNode } from "./standby_node.ts";
 
 const reportKind = jsonKind<null, WorkerReport>("standby");
 /** Since peer protocol 16. */

@@ -14,6 +14,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog, EntryKind } from "../../../storage/mod.ts";
 import {
   type ImportedWrite,
@@ -27,7 +28,6 @@ import {
   valueBodyStart,
 } from "../../../sharding/backup/mod.ts";
 import type { ReplayContext } from "./replay_context.ts";
-import type { Deadline } from "./standby_node.ts";
 
 /** How far the shards have replayed. */
 export interface ReplayPosition {

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import { ArchiveError, type Catalog, hasLinks } from "../../../storage/mod.ts";
+import { type Catalog, hasLinks, ignoreArchiveError } from "../../../storage/mod.ts";
 import {
   catalogOf,
   enforcedIndexes,
@@ -117,11 +117,9 @@ export class ShardRelease {
       await this.#imports.advanceVersionsPast(last);
       return last;
     }
-    const newest = await newestVersion(withCallTimeout(store, clock)).catch((error) => {
-      // A forced promotion must work without the archive.
-      if (error instanceof ArchiveError) return 0;
-      throw error;
-    });
+    // A forced promotion must work without the archive.
+    const archive = withCallTimeout(store, clock);
+    const newest = await newestVersion(archive).catch(ignoreArchiveError) ?? 0;
     // An election must not restart the wait below, or frequent elections would prevent the promotion.
     if (node.firstRelease?.position !== position) node.firstRelease = { position, startedAt: now };
     const waited = newest <= now ? Math.max(0, now - node.firstRelease.startedAt) : 0;

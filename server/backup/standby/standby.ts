@@ -9,10 +9,12 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import {
   type AdminOutcome,
   type PromotionRefusal,
   ShardError,
+  type StandbyState,
 } from "../../../sharding/backup/mod.ts";
 import { notImported } from "./configuration_import.ts";
 import { Registration } from "./registration.ts";
@@ -29,26 +31,16 @@ import {
   type PromotionPlan,
   requestPromotion,
 } from "./standby_commands.ts";
-import { type Deadline, type StandbyConfig, StandbyNode } from "./standby_node.ts";
+import { type StandbyConfig, StandbyNode } from "./standby_node.ts";
 import type { ReplayRequest } from "./standby_source.ts";
 import { storeStartupDelay } from "./startup_delay.ts";
 
-export type { FollowedArchive, OpenArchive } from "./standby_node.ts";
-
 /** The state of the current or last replay, as one node knows it. */
-export interface LocalStandbyView {
-  /** The URL of the archive. */
-  readonly from: string;
+export interface LocalStandbyView
+  extends Pick<StandbyState, "from" | "delayMs" | "until" | "end" | "notRestored"> {
   /** The followed timeline; empty until the standby has found one. */
   readonly past: string;
-  readonly delayMs: number;
   readonly isPaused: boolean;
-  /** The recovery target of a restore; undefined for a standby. */
-  readonly until: number | undefined;
-  /** Why the replay has ended; undefined while it runs. */
-  readonly end: string | undefined;
-  /** Set with `end`: what was not restored, each item with its reason. */
-  readonly notRestored?: readonly string[];
   /** The version that readers see, or at which the replay has ended; 0 while there is no data. */
   readonly position: number;
   /** The age of that version. */
@@ -156,7 +148,7 @@ export class Standby {
 
   /** Requests a promotion, unless it would lose archived writes. The worker may still refuse: see {@linkcode ended}. */
   promote(request: PromotionOptions & Deadline): Promise<PromotionOutcome> {
-    return requestPromotion(this.node, request, this);
+    return requestPromotion(this.node, request, this.reach.bind(this));
   }
 
   /** Pauses the replay, and waits for a step in progress to end, as far as the deadline allows. */

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import { ArchiveError, openScratch, removeFolder, withSelectedLogs } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
@@ -25,7 +26,7 @@ import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import { type Assessment, assessPromotion, exactTime, refusalOf } from "./promotion_check.ts";
 import { describeEffects, noNotices, type Notices, watchPrimary } from "./promotion_notices.ts";
 import { replayPosition } from "./shard_imports.ts";
-import type { Deadline, StandbyNode } from "./standby_node.ts";
+import type { StandbyNode } from "./standby_node.ts";
 
 /** The options of a promotion. */
 export interface PromotionOptions {
@@ -61,9 +62,7 @@ export type PromotionOutcome = AdminOutcome & {
 };
 
 /** Waits until the replay has reached a version or the deadline, and returns its position. */
-interface ReplayWaiter {
-  reach(version: number, options: Deadline): Promise<number>;
-}
+type Reach = (version: number, options: Deadline) => Promise<number>;
 
 /** The directory for a promotion check. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "drill";
@@ -106,7 +105,7 @@ export async function planPromotion(
 export async function requestPromotion(
   node: StandbyNode,
   request: PromotionOptions & Deadline,
-  waiter: ReplayWaiter,
+  reach: Reach,
 ): Promise<PromotionOutcome> {
   const { to, force: isForced = false, rehearsal, serveEtcd, deadlineMs } = request;
   await node.config.control.refreshAccess({ deadlineMs });
@@ -122,7 +121,7 @@ export async function requestPromotion(
     // Older members know only a promotion that the worker cannot refuse, so the replay must succeed first.
     const goal = plan.pendingLog?.base ?? reaches;
     const halfTime = { deadlineMs: (node.config.clock.monotonicMs() + deadlineMs) / 2 };
-    if (!isForced && await waiter.reach(goal, halfTime) < goal) {
+    if (!isForced && await reach(goal, halfTime) < goal) {
       const reason = `The standby has not yet replayed up to ${exactTime(goal)}`;
       return refused("changing", `${reason}: try again, or use --force`);
     }

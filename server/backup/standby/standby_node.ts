@@ -5,21 +5,15 @@
  * @module
  */
 import type { Feature } from "../../../consensus/mod.ts";
-import type { Clock, Disk, Logger, Random } from "../../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore, type TimelineParent } from "../../../storage/mod.ts";
+import type { Deadline } from "../../../storage/env/mod.ts";
+import type { ObjectStore, TimelineParent } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
   type ClusterRole,
-  type ClusterState,
   FeatureGate,
-  type GateSources,
   type GroupView,
   type MetaCommand,
-  type MetaProposer,
-  type NodeIdentity,
-  type PeerCalls,
   type ReplayedData,
-  type ReplicaView,
   roleOf,
   type ShardMap,
   type StandbyShard,
@@ -28,22 +22,10 @@ import {
   unlessAborted,
   type VersionOracle,
 } from "../../../sharding/backup/mod.ts";
-import { abortableStore, lazyStore } from "../abortable_store.ts";
-import type { Deadline } from "../archiving/archive_admin.ts";
+import { abortableStore, type OpenArchive, storeAt } from "../abortable_store.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import type { PromotionReadiness } from "../readiness.ts";
-
-/** An archive that was opened by its URL. */
-export interface OpenedArchive {
-  readonly store: ObjectStore;
-  /** The URL in its normal form, without a timeline or parameters. */
-  readonly target?: string;
-  /** The timeline, if the URL names one. */
-  readonly past?: string;
-}
-
-/** @throws {ArchiveError} */
-export type OpenArchive = (url: string) => Promise<OpenedArchive>;
+import type { ClusterNode } from "../archiving/archive_context.ts";
 
 /** A node's `--follow` and `--delay`. */
 export interface FollowedArchive {
@@ -51,24 +33,14 @@ export interface FollowedArchive {
   readonly delayMs: number;
 }
 
-export type { Deadline };
-
 /** The parts of a data node that a standby uses. */
-export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"> {
-  readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
-  readonly machine: ClusterState;
-  /** `refreshAccess` waits until this node has applied all that the meta group has committed. */
-  readonly control: MetaProposer & { refreshAccess(options: Deadline): Promise<void> };
-  readonly calls: PeerCalls;
-
+export interface StandbyConfig extends ClusterNode {
   /** All shards, in order. This and the next three fields may change while the cluster is a primary. */
   readonly shards: readonly StandbyShard[];
   readonly map: ShardMap;
   readonly data: ReplayedData;
   /** Undefined with a single shard, which issues its own versions. */
   readonly oracle: VersionOracle | undefined;
-  /** The combined view of all shards. */
-  readonly replica: ReplicaView;
   /** Returns the Raft group of the first shard, if it has a replica on this node. */
   firstGroup(): GroupView & { readonly term: number } | undefined;
   /** Tells whether some shards of a former primary have not begun to replay yet. */
@@ -78,20 +50,13 @@ export interface StandbyConfig extends Pick<GateSources, "channel" | "metaGroup"
 
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;
-  readonly archives: Pick<
-    ArchiveAdmin,
-    "targets" | "targetsAfterPromotion" | "prepareForPromotion"
-  >;
+  readonly archives: ArchiveAdmin;
   readonly readiness: Pick<PromotionReadiness, "check">;
   /** `announce` writes the record that fences the old primary, and returns warnings. */
   readonly succession: { announce(parent: TimelineParent): Promise<readonly string[]> };
   /** True if the node has a token from a flag or a file. Only then are API tokens imported. */
   readonly hasRootToken?: boolean;
 
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly disk: Disk;
   /** The scratch directory for downloaded segments. */
   readonly directory: string;
   onFatal(error: unknown): void;
@@ -162,12 +127,7 @@ export class StandbyNode {
 
   /** Returns the store of an archive. It opens lazily, so that a forced promotion can do without the archive. */
   storeOf(url: string, signal: AbortSignal = this.stopping): ObjectStore {
-    const { open } = this.config;
-    const store = lazyStore(async () => {
-      if (open !== undefined) return (await open(url)).store;
-      throw new ArchiveError("store_refused", "This node cannot open archives");
-    });
-    return abortableStore(store, signal);
+    return abortableStore(storeAt(url, this.config.open), signal);
   }
 
   /** Proposes an idempotent command, and repeats it across elections. @throws {ShardError} */

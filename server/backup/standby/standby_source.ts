@@ -18,7 +18,7 @@ import {
 import type { FollowRequest } from "../../../sharding/backup/mod.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import { RecoveryTargets } from "../restore/recovery_target.ts";
-import type { OpenedArchive } from "./standby_node.ts";
+import type { OpenedArchive } from "../abortable_store.ts";
 
 /** A standby to create, or with `until` a restore. */
 export interface ReplayRequest {

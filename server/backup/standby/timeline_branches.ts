@@ -11,9 +11,9 @@
  * @module
  */
 import {
-  ArchiveError,
   getTimelineRecord,
   hasWrites,
+  ignoreArchiveError,
   type ObjectStore,
   type Successor,
   successorsOf,
@@ -152,13 +152,9 @@ export class TimelineBranches {
     if (this.#alternative === undefined) return [];
     const { url, store } = this.#alternative;
     const timeline = this.#context.source.past;
-    try {
-      return this.#childrenAmong(await successorsOf(store, { timeline, end }), url);
-    } catch (error) {
-      // An outdated `--follow` must not stop the replay.
-      if (error instanceof ArchiveError) return [];
-      throw error;
-    }
+    // An outdated `--follow` must not stop the replay.
+    const successors = await successorsOf(store, { timeline, end }).catch(ignoreArchiveError);
+    return this.#childrenAmong(successors ?? [], url);
   }
 
   #childrenAmong(successors: readonly Successor[], url: string): Pick<Branch, "next" | "parent">[] {

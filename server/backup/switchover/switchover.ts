@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Deadline, withTimeLimit } from "../../../storage/env/mod.ts";
 import { hasLinks } from "../../../storage/mod.ts";
 import {
   answerMsMax,
@@ -15,24 +15,20 @@ import {
   endWarningsOf,
   featureRefusal,
   type GateSources,
-  type GroupView,
   isInUse,
   jsonKind,
   lastSwitchoverId,
   type MetaCommand,
   type MetaState,
-  type PeerCalls,
   replayOf,
   roleOf,
   ShardError,
-  type ShardLeader,
   type SwitchoverChange,
   switchoverObstacle,
   type SwitchoverState,
   unbuiltIndexes,
   type WriteFence,
 } from "../../../sharding/backup/mod.ts";
-import type { Deadline } from "../archiving/archive_admin.ts";
 import type { ArchiveAdmin } from "../archiving/archives.ts";
 import { enableTimelines } from "../standby/role_changes.ts";
 import { catchUp } from "../standby/shard_imports.ts";
@@ -47,26 +43,17 @@ import {
   type SwitchoverStatus,
   type SwitchoverStep,
 } from "./switchover_steps.ts";
+import type { ArchivingNode } from "../archiving/archive_context.ts";
+
+type NodeParts = Pick<ArchivingNode, "metaGroup" | "control" | "calls" | "clock" | "leaders">;
 
 /** Dependencies of a {@linkcode Switchover}. */
-export type SwitchoverConfig = GateSources & {
-  readonly metaGroup: GroupView;
-  readonly control: {
-    refreshAccess(options: Deadline): Promise<void>;
-    nowMicros(): number;
-  };
-  readonly calls: PeerCalls;
-  readonly clock: Clock;
+export type SwitchoverConfig = GateSources & NodeParts & {
   /** True if this node has an `--archive`. */
   readonly hasOwnArchive: boolean;
-  readonly archives: Pick<
-    ArchiveAdmin,
-    "archived" | "status" | "targets" | "targetsAfterPromotion"
-  >;
+  readonly archives: ArchiveAdmin;
   readonly readiness: PromotionReadiness;
   readonly standby: Pick<Standby, "here" | "reach" | "node">;
-  /** Returns the leaders of all shards, wherever they are. */
-  leaders(): readonly ShardLeader[];
   /** Returns a version at or above all that the cluster has issued. */
   versionCeiling(options: Deadline): Promise<number>;
 };

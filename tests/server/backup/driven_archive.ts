@@ -209,6 +209,7 @@ export class DrivenArchive {
         await store.put(segmentName(segment), bytes);
         this.position = to;
       },
+      retryScope: () => ({ id: "0123456789abcdef" }),
       coverage: this.#coverage ??= new Coverage({ clock, reportEvent }, this.position),
       reportEvent,
     };

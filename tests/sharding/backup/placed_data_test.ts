@@ -1,5 +1,4 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { DrillReport } from "../../../server/backup/archiving/drill.ts";
 import { readLog } from "../../../sharding/backup/log_reader.ts";
 import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
@@ -10,6 +9,7 @@ import { all, keys, servingAt, setAll } from "../resharding/resharded_cluster.ts
 import { commit, moveTo, place, settle, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { type ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
+import type { DrillReport } from "../../../server/backup/archiving/archive_admin.ts";
 
 /** Opens a cluster that is protected. @returns It, its archiver, and the names of the other nodes. */
 async function protectedCluster(): Promise<[ArchivedCluster, SimMember, string[]]> {

@@ -1,7 +1,6 @@
 import { deepEqual, equal, notDeepEqual, ok } from "node:assert/strict";
 import { archivedKeys } from "../../../server/backup/restore/archived_keys.ts";
 import { findWrites } from "../../../server/backup/restore/archived_writes.ts";
-import type { DrillReport } from "../../../server/backup/archiving/drill.ts";
 import { pausedRuleWarning } from "../../../sharding/backup/restored_catalog.ts";
 import {
   restoreFolder,
@@ -34,6 +33,7 @@ import {
   treesOf,
 } from "../../server/backup/linked_history.ts";
 import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
+import type { DrillReport } from "../../../server/backup/archiving/archive_admin.ts";
 
 const clock = new SystemClock();
 

@@ -1,5 +1,4 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { DrillReport } from "../../../server/backup/archiving/drill.ts";
 import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import { joinedHorizons } from "../../../sharding/resharding/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/api/database.ts";
@@ -15,6 +14,7 @@ import { identity, putText, transaction } from "../../support/sharding/entry_bui
 import { keysIn, settle, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { all, keys, reshard, run, servingAt, setAll, text, textsAt } from "./resharded_cluster.ts";
+import type { DrillReport } from "../../../server/backup/archiving/archive_admin.ts";
 
 const split = { kind: "split", shard: 1 } as const;
 const merge = { kind: "merge", shards: [2, 3] } as const;

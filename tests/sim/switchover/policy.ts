@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Deadline } from "../../../server/backup/archiving/archive_admin.ts";
+import type { Deadline } from "../../../storage/env/mod.ts";
 import type { ArchiveAdmin } from "../../../server/backup/archiving/archives.ts";
 import type { PolicyView } from "../../../server/backup/archiving/archive_policy.ts";
 import type { BackupPolicy } from "../../../sharding/backup/mod.ts";

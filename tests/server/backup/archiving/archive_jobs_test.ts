@@ -6,11 +6,11 @@ import { readInventory } from "../../../../storage/archive/inventory.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
 import { brokenInvariant, onBrokenInvariant } from "../../../../storage/env/mod.ts";
 import { segmentName } from "../../../../storage/archive/segment.ts";
-import type { DrillReport } from "../../../../server/backup/archiving/drill.ts";
 import type { DiskImage } from "../../../sim/disk_image.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";
 import { allowInvariants } from "../../../support/invariants.ts";
+import type { DrillReport } from "../../../../server/backup/archiving/archive_admin.ts";
 
 const hourMs = 3_600_000;
 const every = (periodMs: number) => (afterMs: number) =>

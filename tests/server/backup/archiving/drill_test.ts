@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { drill, type DrillReport, lastDrill } from "../../../../server/backup/archiving/drill.ts";
+import { drill, lastDrill } from "../../../../server/backup/archiving/drill.ts";
 import { takeBaseBackup } from "../../../../server/backup/archiving/base_backup.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
@@ -9,6 +9,7 @@ import { numbersTo, withShare } from "../../../support/share.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";
+import type { DrillReport } from "../../../../server/backup/archiving/archive_admin.ts";
 
 /** An archive with a full backup and a log behind it. */
 async function archived(): Promise<DrivenArchive> {

@@ -404,7 +404,6 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
   }, state);
   const end = { abort: (reason?: Error) => claim.end(reason) };
   const shipping = new LogShipping({
-    retryScope: () => ({ id: "0123456789abcdef" }),
     archive: { everyMs: 1_000, backlogBytesMax: 1_000 },
     context: {
       target,
@@ -419,6 +418,7 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
       shards: () => [{ groupId: 2, group: { isLeader: true }, engine, replica }],
       cluster: { clusterId: "c", partition: { kind: "tag" } },
       signal: claim.signal,
+      retryScope: () => ({ id: "0123456789abcdef" }),
       currentVersion: () => Promise.resolve(settled),
       awaitClosed: () => Promise.resolve(),
       reportEvent: () => {},

@@ -212,7 +212,7 @@ Deno.test("A precise target that is both a commit time and a wall time is ambigu
     onProgress: () => {},
   });
   const samples = [{ version: first - 1, offsetMicros }];
-  await new OffsetLog().write(driven.store, { folder: `${past}/`, samples });
+  await new OffsetLog().write(driven.store, `${past}/`, samples);
   await driven.clock.sleep(20_000);
   driven.write("b");
   await driven.work.archived(driven.replicas[0].lastVersion);
