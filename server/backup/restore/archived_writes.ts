@@ -20,6 +20,7 @@ import {
   type Segment,
   segmentEnd,
   SegmentMerge,
+  segmentName,
   type Span,
   touchesPrefix,
 } from "../../../storage/mod.ts";
@@ -81,10 +82,14 @@ export async function findWrites(
 ): Promise<FoundWrites> {
   const { store, folder, disk, scratchDirectory: directory, clock, signal, onProgress } = reading;
   const { after, through = Infinity, pendingLog } = search;
-  const { segments } = await listHistory(store, [{ folder, through, pendingLog }], {
+  const { segments, sizes } = await listHistory(store, [{ folder, through, pendingLog }], {
     above: after,
   });
   const { steps, gaps } = routeThroughLog(segments.filter(({ job }) => job === undefined), after);
+  const sizeOf = (some: readonly SearchStep[]): number =>
+    some.reduce((total, { segment }) => total + (sizes.get(segmentName(segment)) ?? 0), 0);
+  const totalBytes = sizeOf(steps);
+  let readBytes = 0;
   const scratch = openScratch({ disk, directory });
   const writes: ArchivedWrite[] = [];
   let searchedAfter = steps.at(0)?.to ?? search.after;
@@ -101,7 +106,8 @@ export async function findWrites(
       writes.push(...await writesIn(intact, search, { scratch, clock }));
       for (const step of intact) step.fetched.remove();
       searchedAfter = batch[batch.length - 1].after;
-      onProgress?.({ readBytes: start, totalBytes: steps.length });
+      readBytes += sizeOf(batch);
+      onProgress?.({ readBytes, totalBytes });
     }
   } finally {
     disk.removeDirectory(directory);

@@ -8,10 +8,14 @@ import { folder, HandArchive, write } from "../hand_archive.ts";
 
 const start = 1_760_000_000_000_000;
 
-function find({ store }: HandArchive, search: Partial<WriteSearch> = {}) {
+function find(
+  { store }: HandArchive,
+  search: Partial<WriteSearch> = {},
+  onProgress?: (done: object) => void,
+) {
   const clock = new SystemClock();
   const reading = { store, folder, disk: new MemoryDisk(), clock, scratchDirectory: "/pieces" };
-  return findWrites(reading, { range: {}, after: 0, limit: 1_000, ...search });
+  return findWrites({ ...reading, onProgress }, { range: {}, after: 0, limit: 1_000, ...search });
 }
 
 Deno.test("findWrites() finds each write once, newest first, however pieces overlap", async () => {
@@ -52,4 +56,17 @@ Deno.test("findWrites() names versions of which there is no readable log", async
   const { writes: found, gaps } = await find(archive);
   deepEqual(found.map(({ version }) => version - start), [31, 1]);
   deepEqual(gaps.map(({ from, to }) => [from - start, to - start]), [[20, 30], [10, 20]]);
+});
+
+Deno.test("findWrites() reports its progress in bytes", async () => {
+  const archive = new HandArchive();
+  for (let at = start; at < start + 20; at++) await archive.log([], at, at + 1);
+  const sizes = (await archive.store.list(`${folder}log/`)).map(({ sizeBytes }) => sizeBytes);
+  const sum = (some: number[]): number => some.reduce((total, size) => total + size);
+  const reports: object[] = [];
+  await find(archive, {}, (done) => reports.push(done));
+  deepEqual(reports, [
+    { readBytes: sum(sizes.slice(-16)), totalBytes: sum(sizes) },
+    { readBytes: sum(sizes), totalBytes: sum(sizes) },
+  ]);
 });
