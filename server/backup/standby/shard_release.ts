@@ -121,8 +121,10 @@ export class ShardRelease {
     const archive = withCallTimeout(store, clock);
     const newest = await newestVersion(archive).catch(ignoreArchiveError) ?? 0;
     // An election must not restart the wait below, or frequent elections would prevent the promotion.
-    if (node.firstRelease?.position !== position) node.firstRelease = { position, startedAt: now };
-    const waited = newest <= now ? Math.max(0, now - node.firstRelease.startedAt) : 0;
+    // Only the time since the clock has passed the archive's end counts.
+    if (newest > now || node.firstRelease?.position !== position) node.firstRelease = undefined;
+    if (newest <= now) node.firstRelease ??= { position, startedAt: now };
+    const waited = Math.max(0, now - (node.firstRelease?.startedAt ?? now));
     const last = Math.max(now, firstVersionAfter(newest, now) - 1 - waited);
     // Waiting for a short margin keeps the versions in step with the clock.
     if (newest <= now) await pause((last - now) / 1_000, { clock, signal });

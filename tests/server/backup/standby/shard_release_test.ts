@@ -1,0 +1,36 @@
+import { equal, rejects } from "node:assert/strict";
+import type { ReplayContext } from "../../../../server/backup/standby/replay_context.ts";
+import type { ShardImports } from "../../../../server/backup/standby/shard_imports.ts";
+import { ShardRelease } from "../../../../server/backup/standby/shard_release.ts";
+import { emptyCatalog } from "../../../../storage/mod.ts";
+import { Scheduler } from "../../../sim/scheduler.ts";
+import { SimClock } from "../../../sim/sim_clock.ts";
+import { HandArchive } from "../hand_archive.ts";
+
+Deno.test("time spent behind the archive's end does not shorten a promotion's margin", async () => {
+  const start = 1_760_000_000_000_000;
+  const end = start + 4_000_000;
+  const archive = new HandArchive();
+  await archive.log([], start, end);
+  const scheduler = new Scheduler();
+  let abandonedThrough = 0;
+  const imports = {
+    versionNow: start + 1,
+    catalogs: [emptyCatalog],
+    advanceVersionsPast: () => Promise.reject(new Error("election")),
+    beginStep: ({ to }: { to: number }) => abandonedThrough = to,
+    release() {},
+  };
+  const context = {
+    store: archive.store,
+    clock: new SimClock(scheduler),
+    signal: new AbortController().signal,
+    source: {},
+    node: { config: { identity: {} }, features: { isInUse: () => false }, tryEnable: () => false },
+  } as unknown as ReplayContext;
+  const release = new ShardRelease(context, imports as unknown as ShardImports);
+  await rejects(release.run(start), /election/);
+  imports.versionNow = end + 1;
+  await scheduler.until(release.run(start));
+  equal(abandonedThrough, end + 1_000_000);
+});
