@@ -58,7 +58,7 @@ Deno.test("drill() finds an archive that gives back nothing", async () => {
   }
   const { isPassed, reason } = await drill(driven.work);
   equal(isPassed, false);
-  match(reason ?? "", /archive/);
+  match(reason ?? "", /nothing before it is restorable/);
 });
 
 Deno.test("drill() says nothing about the archive if the store is away", async () => {
