@@ -62,6 +62,7 @@ Deno.test("vacuum() goes through all shards, and tells of its progress as one", 
       tableSizeBytes: 100,
       statistics: () => ({ droppedCount, droppedBytes: 0 }),
       flush: () => Promise.resolve(void told.push(`flush ${place}`)),
+      rewriteManifest: () => Promise.resolve(),
       vacuum: ({ onProgress }: VacuumRequest) => {
         droppedCount += 3;
         onProgress?.({ doneBytes: 100, totalBytes: 100 });
