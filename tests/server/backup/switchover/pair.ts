@@ -120,6 +120,9 @@ export async function assertFollow(
   for (const standby of standbys) {
     await sites.until(async () => (await standby.contents()).has(key), limitMs);
     deepEqual(await standby.contents(), await primary.contents());
-    match(await write(standby), /^(standby|read_only)$/);
+    // Each attempt goes to a random node, which may be down.
+    let code = await write(standby);
+    for (let left = 20; code === "no_leader" && left > 0; left--) code = await write(standby);
+    match(code, /^(standby|read_only)$/);
   }
 }
