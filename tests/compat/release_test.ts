@@ -168,6 +168,7 @@ for (const { name } of Deno.readDirSync(releases)) {
                 "promote-standby",
                 "--force",
                 "--rehearsal",
+                "--serve-etcd",
                 "--url",
                 server.url,
               ]);
