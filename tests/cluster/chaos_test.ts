@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { isLongRun, isSweep, numbersTo, withShare } from "../support/share.ts";
+import { isSweep, numbersTo, withShare } from "../support/share.ts";
 import { runChaos } from "./chaos.ts";
 import { failureText } from "./chaos_report.ts";
 
@@ -19,7 +19,7 @@ const allFeatures = {
 // Guarantee: DUR-2, CON-1, REQ-2
 Deno.test({
   name: "nodes lose nothing and answer in one order, whatever happens to them",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(28))) {
       const report = await runChaos({

@@ -15,7 +15,7 @@ import { Gateway } from "../server/etcd/gateway_client.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 
 const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
 
@@ -80,7 +80,7 @@ for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5
 
   Deno.test({
     name: `a command printed by ${release} runs data threads and writes a backup`,
-    ignore: !isLongRun,
+    ignore: !(release === "ca9cb042" ? isLongRun : isSweep),
     fn: () =>
       withSavedCommand(`${release}_data_threads`, async (url) => {
         const output = async (...args: string[]) =>

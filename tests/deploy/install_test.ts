@@ -1,5 +1,5 @@
 /**
- * Installs the npm packages as a user does, and uses them outside the checkout. The gate builds them once.
+ * Installs the npm packages as a user does, and uses them outside the checkout.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { buildFiles } from "../../deploy/release/files.ts";
 import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isLongRun, isSweep } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { useCommonJs, useJest } from "./runtimes/common_js.ts";
 import { useWorkerd } from "./runtimes/workerd.ts";
 import { pasteExamples } from "./pasted_examples.ts";
@@ -22,7 +22,7 @@ import { freePorts } from "../support/free_ports.ts";
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;
 
-Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) => {
+Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
   try {
     const programs = new Programs({ cwd: root, env: Deno.env.toObject(), report: () => {} });
@@ -62,13 +62,12 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const command = "node node_modules/ankylo/bin/ankylo";
       match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
       equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
-      await inSweep(
-        t,
+      await t.step(
         "with types for CommonJS",
         () => checkCommonJsTypes(cwd, "ankylo", "ankylo/client"),
       );
-      await inSweep(t, "under Jest", () => useJest(cwd));
-      await inSweep(t, "with the manual's examples", () => pasteExamples(cwd));
+      await t.step("under Jest", () => useJest(cwd));
+      await t.step("with the manual's examples", () => pasteExamples(cwd));
     });
     await t.step("the client alone, with types", async (t) => {
       const cwd = await install(packages["ankylo-client"], { home });
@@ -82,7 +81,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const errors = await sh(`${tsc} typed.ts wrong.cts wrong.ts || true`, { cwd });
       match(errors, /^wrong\.cts.* TS2345: .*\nwrong\.ts.* TS2345: .*\n$/);
       await t.step("from CommonJS", () => useCommonJs(cwd));
-      await inSweep(t, "in workerd", () => useWorkerd(cwd));
+      await t.step("in workerd", () => useWorkerd(cwd));
     });
   } finally {
     Deno.removeSync(home, { recursive: true });
@@ -128,11 +127,6 @@ Deno.test("an installation from a Git URL builds once", { ignore: !isSweep }, as
     Deno.removeSync(home, { recursive: true });
   }
 });
-
-/** Declares a step that downloads and starts another toolchain, for which the gate has no time. */
-function inSweep(t: Deno.TestContext, name: string, fn: () => Promise<void>): Promise<boolean> {
-  return t.step({ name, ignore: !isSweep, fn });
-}
 
 /** Installs a package in a new project. @returns The project's directory. */
 async function install(
