@@ -16,6 +16,16 @@ export interface KnownFailure {
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    kind: "internals",
+    reason: "It compares the table of commands with a fixed list, which lacks the later upgrade.",
+    releases: ["0.4.0"],
+    tests: {
+      "tests/server/cli/help_test.ts": [
+        "a bare command group prints its help, unless it has a default subcommand",
+      ],
+    },
+  },
+  {
     kind: "wrong_result",
     reason:
       "A successor without --archive ended all backups. It now archives, so the old primary follows it.",
