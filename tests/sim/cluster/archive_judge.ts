@@ -76,7 +76,9 @@ async function endOfLog(
     if (!status.isProtected) {
       // The first backup of a past is made by itself.
       const { past } = status.state;
-      if (backedUp !== past && await runJob(stage, "full")) backedUp = past;
+      // A request joins a running backup, of which a lossy store may already have dropped tables.
+      const mayLackTables = archive.isLossy && status.job?.kind === "full";
+      if (backedUp !== past && await runJob(stage, "full") && !mayLackTables) backedUp = past;
       continue;
     }
     const last = await readState(stage, archive, member);
