@@ -35,12 +35,12 @@ import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { oracleOver, SetClock } from "../../support/sharding/driven_replica.ts";
 import { buildEntry, putText } from "../../support/sharding/entry_building.ts";
 
-/** A clock whose timers fire at once: time passes by as much as they wait for. */
+/** A clock whose timers fire at once. Time advances only by their delays, whatever the speed of the machine. */
 export class HastyClock extends SetClock implements Clock {
   #passedMs = 0;
 
   override monotonicMs(): number {
-    return super.monotonicMs() + this.#passedMs;
+    return this.#passedMs;
   }
 
   pass(ms: number): void {

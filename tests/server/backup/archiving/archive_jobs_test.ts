@@ -126,7 +126,7 @@ Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later whi
     const [before, startedMs] = [fullCount(), clock.monotonicMs()];
     driven.work.coverage.recordGap({ from: driven.position, to: driven.position = driven.close() });
     await until(driven, () => fullCount() > before);
-    return Math.floor((clock.monotonicMs() - startedMs) / 60_000);
+    return Math.round((clock.monotonicMs() - startedMs) / 60_000);
   };
   await until(driven, () => fullCount() === 1);
   const minutes = [];
