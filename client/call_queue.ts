@@ -309,21 +309,17 @@ export class CallQueue {
       failed: (failure, isInDoubt) => {
         const { open } = results;
         const { kind, scope } = failureOf(failure);
-        // The next attempt may reach a cluster without the records of the settled writes.
-        const mayLeave = isWrite && !isInDoubt && (kind === "wrongScope" || kind === "notPrimary");
-        if (mayLeave && open.length < calls.length) {
-          // None of them was applied, so they continue as a new request.
-          this.#send(open, hasPlace);
-          held.clear();
-          throw failure;
-        }
-        if (scope !== "shard") return;
         // Without any leader, each call would come to have a connection of its own.
-        if (this.#openCount + (isWrite ? 0 : held.size) > openCountMax) return;
-        leavePlace();
-        // Gets of a batch read one version, so they fail together.
-        if (isWrite || held.size < 2) return;
-        for (const key of held) this.#send(calls.filter((call) => call.key === key), false);
+        const waitsAside = scope === "shard" &&
+          this.#openCount + (isWrite ? 0 : held.size) <= openCountMax;
+        if (waitsAside) leavePlace();
+        // Writes keep their request, unless the next cluster may lack the records of the settled ones.
+        const mayLeave = !isWrite || !isInDoubt && (kind === "wrongScope" || kind === "notPrimary");
+        if (waitsAside && !isWrite && held.size > 1) {
+          // Gets of a batch read one version, so they fail together.
+          for (const key of held) this.#send(open.filter((call) => call.key === key), false);
+        } else if (mayLeave && open.length < calls.length) this.#send(open, hasPlace);
+        else return;
         held.clear();
         throw failure;
       },

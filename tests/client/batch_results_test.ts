@@ -1,9 +1,9 @@
 /**
- * A model of a server that gives the writes of a batch every sequence of results, against the real client.
+ * A model of a server that gives the operations of a batch every sequence of results, against the real client.
  *
  * @module
  */
-import { equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { type AnkyloError, connect } from "../../client/mod.ts";
 import { host } from "../../client/host.ts";
 
@@ -88,18 +88,101 @@ async function check(keys: string, attemptCount: number, choose: <T>(among: read
   if (!/unseen|lost/.test(message)) ok(!outcomes.includes("unknown"), `needless doubt: ${message}`);
 }
 
+/** Pauses between attempts take no time, and nothing times out. */
+function withoutPauses(): Disposable {
+  const original = { ...host };
+  Object.assign(host, {
+    setTimeout: (fire: () => void, delayMs: number) => void (delayMs === 0 && queueMicrotask(fire)),
+    monotonicMs: () => 0,
+    random: () => 0,
+  });
+  return { [Symbol.dispose]: () => void Object.assign(host, original) };
+}
+
 for (
   const [keys, attemptCount] of [["ab", 2], ["aa", 2], ["abc", 1], ["aba", 1], ["a", 4]] as const
 ) {
   Deno.test(`writes to ${[...keys]} report what was applied, for all results of ${attemptCount} attempts`, async () => {
-    const original = { ...host };
-    using _ = { [Symbol.dispose]: () => void Object.assign(host, original) };
-    // Pauses between attempts take no time, and nothing times out.
-    Object.assign(host, {
-      setTimeout: (fire: () => void, delayMs: number) =>
-        void (delayMs === 0 && queueMicrotask(fire)),
-      random: () => 0,
-    });
+    using _ = withoutPauses();
     ok(await explore((choose) => check(keys, attemptCount, choose)) > 100);
   });
 }
+
+/** How servers refuse a get that does not fit into the response, below 64 MiB and above. */
+const cutOff = [
+  { status: 429, code: "overloaded", retryable: true },
+  { status: 413, code: "request_too_large" },
+] as const;
+
+for (const keys of ["abc", "aba"]) {
+  Deno.test(`gets of ${[...keys]} are sent until they have a result and never after, for all results of 2 attempts`, async () => {
+    using _ = withoutPauses();
+    const runCount = await explore(async (choose) => {
+      const answered: string[] = [];
+      let attempt = 0;
+      const respond = (init?: RequestInit) => {
+        const isFaulty = ++attempt <= 2;
+        if (isFaulty && choose([false, true])) throw new TypeError("reset");
+        const operations: { key: string }[] = JSON.parse(`${init?.body}`).operations;
+        const results = operations.map(({ key }, at) => {
+          const refusal = isFaulty &&
+            choose([undefined, steps.refused, ...cutOff.slice(0, at + 1)]);
+          if (refusal) return refusal;
+          answered.push(key);
+          return { status: 200, value: key };
+        });
+        return Response.json({ results });
+      };
+      const db = connect("http://test", {
+        routing: false,
+        fetch: (_, init) => Promise.try(respond, init),
+      });
+      deepEqual(await Promise.all([...keys].map((key) => db.get(key))), [...keys]);
+      deepEqual(answered.sort(), [...keys].sort());
+    });
+    ok(runCount > 100);
+  });
+}
+
+Deno.test("gets finish without a pause if each response holds only one value", async () => {
+  using _ = withoutPauses();
+  for (const refusal of cutOff) {
+    const sizes: number[] = [];
+    const respond = (init?: RequestInit) => {
+      const [{ key }, ...rest]: { key: string }[] = JSON.parse(`${init?.body}`).operations;
+      sizes.push(1 + rest.length);
+      const first = key === "x" ? cutOff[1] : { status: 200, value: key };
+      return Response.json({
+        results: [first, ...rest.map(() => ({ ...refusal, retryAfter: 60 }))],
+      });
+    };
+    const db = connect("http://test", {
+      routing: false,
+      fetch: (_, init) => Promise.try(respond, init),
+    });
+    const gets = [..."abxc"].map((key) => db.get(key).catch(({ code }: AnkyloError) => code));
+    deepEqual([await Promise.all(gets), sizes], [["a", "b", "invalid", "c"], [4, 3, 2, 1]]);
+  }
+});
+
+Deno.test("each write applies once if a proxy repeats a batch, and the copy is partly refused", async () => {
+  using _ = withoutPauses();
+  for (const refusal of [steps.refused, cutOff[0]]) {
+    const applied = new Map<string, string>();
+    const respond = (init?: RequestInit) => {
+      const isCopy = applied.size === 0;
+      const request = new Headers(init?.headers).get("idempotency-key");
+      const operations: { key: string }[] = JSON.parse(`${init?.body}`).operations;
+      operations.forEach(({ key }, at) => applied.set(`${request} ${at}`, key));
+      return Response.json({
+        results: operations.map((_, at) => isCopy && at > 0 ? refusal : steps.applied),
+      });
+    };
+    const db = connect("http://test", {
+      routing: false,
+      fetch: (_, init) => Promise.try(respond, init),
+    });
+    await Promise.all([db.set("a", 1), db.set("b", 1)]);
+    deepEqual([...applied.values()], ["a", "b"]);
+  }
+});

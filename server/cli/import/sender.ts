@@ -91,7 +91,11 @@ export class ImportSender {
       }
       if (!(outcome instanceof CliError)) {
         left.forEach((index, position) => batch.results[index] = outcome[position]);
-        const again = left.filter((index) => passingCodes.has(batch.results[index].code ?? ""));
+        const again = left.filter((index, position) =>
+          passingCodes.has(outcome[position].code ?? "") ||
+          // The operations before it may have filled the response.
+          (position > 0 && batch.results[index].code === "request_too_large")
+        );
         if (again.length < left.length) [attempt, failedCount] = [1, 0];
         left = again;
         if (left.length === 0) break;

@@ -94,11 +94,8 @@ async function readReasons(
   client: ServerCalls,
   keys: readonly string[],
 ): Promise<ReadonlyMap<string, string | undefined>> {
-  if (keys.length === 0) return new Map();
-  const operations = keys.map((key) => ({ op: "get", keyBase64: latin1Bytes(key).toBase64() }));
-  const request = { method: "POST", json: { operations }, isReadOnly: true } as const;
-  const { results } = await client.json("/v1/batch", request);
-  const records = (results as EntryFields[]).flatMap((entry) => parseRecord(valueOf(entry)) ?? []);
+  const entries = await client.getMany<EntryFields>(keys);
+  const records = entries.flatMap((entry) => (entry && parseRecord(valueOf(entry))) ?? []);
   return new Map(records.map(({ id, reason }) => [id, reason]));
 }
 

@@ -47,9 +47,6 @@ export interface FoundCompanion {
 
 /** The result of a batch's `get`. */
 interface Found extends Partial<EncodedValue> {
-  readonly status: number;
-  readonly code?: string;
-  readonly detail?: string;
   readonly versionstamp?: string;
 }
 
@@ -105,7 +102,7 @@ export class JobCopier {
     const named = [...records].flatMap(([job, { record }]) =>
       record === undefined ? [] : { job, key: job.prefix + record.id }
     );
-    const items = await this.#get(named.map(({ key }) => key));
+    const items = await this.#client.getMany<Found>(named.map(({ key }) => key));
     named.forEach(({ job }, at) => items[at] !== undefined && absent.delete(job));
     return jobs.map((job) => absent.has(job) ? this.#copyOf(job, records.get(job)) : undefined);
   }
@@ -123,7 +120,7 @@ export class JobCopier {
 
   /** Reads records and markers. */
   async readCompanions(keys: readonly string[]): Promise<(FoundCompanion | undefined)[]> {
-    return (await this.#get(keys)).map((found) => {
+    return (await this.#client.getMany<Found>(keys)).map((found) => {
       if (found === undefined) return undefined;
       const { versionstamp = "", valueBase64 = "", contentType = "" } = found;
       return { versionstamp, record: recordIn({ valueBase64, contentType }) };
@@ -154,20 +151,6 @@ export class JobCopier {
     const tracked = jobs.filter(({ jobId }) => jobId !== undefined);
     const found = await this.readCompanions(tracked.map(recordKeyOf));
     return new Map(found.flatMap((record, at) => record ? [[tracked[at], record] as const] : []));
-  }
-
-  async #get(keys: readonly string[]): Promise<(Found | undefined)[]> {
-    if (keys.length === 0) return [];
-    const { results } = await this.#client.json("/v1/batch", {
-      method: "POST",
-      isReadOnly: true,
-      json: { operations: keys.map((key) => ({ op: "get", keyBase64: btoa(key) })) },
-    });
-    return (results as Found[]).map((found) => {
-      if (found.status === 200) return found;
-      if (found.code === "key_not_found") return undefined;
-      throw new CliError(String(found.code), `Cannot read a job: ${found.detail}`);
-    });
   }
 
   async #readQueue(queue: string): Promise<void> {

@@ -205,6 +205,21 @@ export class ServerCalls {
     return this.#call(path, { ...request, headers, read });
   }
 
+  /** Reads Latin-1 keys in batches. An absent key yields undefined. @throws {CliError} as `send`. */
+  async getMany<Entry>(keys: readonly string[]): Promise<(Entry | undefined)[]> {
+    if (keys.length === 0) return [];
+    const operations = keys.map((key) => ({ op: "get", keyBase64: btoa(key) }));
+    const request = { method: "POST", json: { operations }, isReadOnly: true } as const;
+    const { results } = await this.json<{ results: (Entry & Problem)[] }>("/v1/batch", request);
+    const entries = results.map((result) => result.status === 200 ? result : undefined);
+    // A node refuses the gets that do not fit into its response.
+    const end = results.findIndex(({ status, code }) => status !== 200 && code !== "key_not_found");
+    if (end === 0) throw new CliError(`${results[0].code}`, `${results[0].detail}`);
+    return end < 0
+      ? entries
+      : [...entries.slice(0, end), ...await this.getMany<Entry>(keys.slice(end))];
+  }
+
   /**
    * Yields the entries of a streamed list.
    *
