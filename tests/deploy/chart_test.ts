@@ -117,6 +117,10 @@ Deno.test("the chart's features reach the settings, probes and other objects", w
   for (const probe of ["startupProbe", "livenessProbe", "readinessProbe"]) {
     equal(containerOf(objects)[probe].httpGet.scheme, "HTTPS");
   }
+  deepEqual(containerOf(objects).resizePolicy, [
+    { resourceName: "cpu", restartPolicy: "NotRequired" },
+    { resourceName: "memory", restartPolicy: "RestartContainer" },
+  ]);
   const { terminationGracePeriodSeconds } = objects["StatefulSet/shop-ankylo"].spec.template.spec;
   ok(
     config.number("stopQuorumWait") + config.number("stopTimeout") <

@@ -44,7 +44,7 @@ spec:
         claimName: data-{{ include "ankylo.name" . }}-0
   containers:
     - name: restore
-      {{- $patch := omit (.Values.container | default dict) "startupProbe" "livenessProbe" "readinessProbe" "lifecycle" "ports" }}
+      {{- $patch := omit (.Values.container | default dict) "startupProbe" "livenessProbe" "readinessProbe" "lifecycle" "resizePolicy" "ports" }}
       {{- include "ankylo.patched" (list (include "ankylo.restoreContainer" .) $patch) | nindent 6 }}
 {{- end }}
 

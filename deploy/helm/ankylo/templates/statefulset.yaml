@@ -85,6 +85,7 @@ spec:
 command: [sh, -euc]
 args:
   - |
+    trap 'exit 0' TERM # The first process of a container would ignore it.
     # Pods have no zone label before Kubernetes 1.35. On an unlisted machine, keep the volume's last zone.
     for file in "/etc/zones/$MACHINE" /data/zone; do
       [ -n "$ANKYLO_ZONE" ] || [ ! -f "$file" ] || read -r ANKYLO_ZONE <"$file" || true
@@ -113,6 +114,10 @@ ports:
   - name: etcd
     containerPort: 2379
   {{- end }}
+# ANKYLO_MEMORY_LIMIT changes only when the container starts.
+resizePolicy:
+  - { resourceName: cpu, restartPolicy: NotRequired }
+  - { resourceName: memory, restartPolicy: RestartContainer }
 # A pod that is short of CPU has ten minutes to open its port.
 startupProbe:
   httpGet: { path: /livez, port: api, scheme: {{ upper $scheme }} }
