@@ -3,6 +3,12 @@
 #
 # Passes the memory limits of this cgroup and its ancestors to a node, because Deno opens /proc and /sys only with
 # --allow-all. server/config/cgroup_memory.ts visits the same files, and picks the smallest limit.
+
+# A reload must not end a node that does not listen for signals yet. On a terminal, SIGHUP may mean that it was closed.
+case "$* " in
+  *"/main.ts serve "* | *"/main.mjs serve "*) [ -t 0 ] || trap '' HUP ;;
+esac
+
 limits=
 [ -r /proc/self/cgroup ] && while IFS=: read -r _ controllers path; do
   case ,$controllers, in

@@ -6,7 +6,9 @@
 import { exemptLoopback } from "../wire/proxy.ts";
 import { processIo } from "./cli_io.ts";
 import { runCli } from "./run.ts";
+import { listenWhileLoading } from "./support/signals.ts";
 
+if (Deno.args[0] === "serve") listenWhileLoading();
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
 Deno.exit(await runCli(Deno.args, processIo()));

@@ -25,7 +25,7 @@ import { createServer, type HostParts, type Server } from "../../mod.ts";
 import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type OutputForm, printJson, printTable } from "../support/output.ts";
-import { StopPatience } from "../support/signals.ts";
+import { nodeSignals, StopPatience } from "../support/signals.ts";
 
 /** Options of `runServer`. */
 export interface RunOptions {
@@ -128,6 +128,7 @@ export async function runServer(options: RunOptions): Promise<number> {
   const listeners = [["SIGTERM", onSignal], ["SIGINT", onSignal], ["SIGHUP", onHangUp]] as const;
   try {
     for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
+    nodeSignals.areHandled = true;
     const started = startServer(server);
     // A founder may wait long for the others.
     const isStarted = await Promise.race([

@@ -19,6 +19,21 @@ export function onSignals(signals: readonly Deno.Signal[], listener: () => void)
   };
 }
 
+/** `runServer` sets the flag when its own listeners take over from those of `listenWhileLoading`. */
+export const nodeSignals = { areHandled: false };
+
+/** Covers a node's start, when SIGHUP would kill it, and the first process of a container would miss SIGTERM. */
+export function listenWhileLoading(): void {
+  const hadTerminal = Deno.stdin.isTerminal();
+  for (const signal of ["SIGHUP", "SIGTERM", "SIGINT"] as const) {
+    Deno.addSignalListener(signal, () => {
+      // The node has yet to read its credentials, so a reload has nothing to do.
+      const isReload = signal === "SIGHUP" && hadTerminal === Deno.stdin.isTerminal();
+      if (!isReload && !nodeSignals.areHandled) Deno.exit(0);
+    });
+  }
+}
+
 /**
  * Tells a user who does not want to wait from one Ctrl-C that comes twice: the terminal sends it to all its
  * processes, and `deno task` passes it on.
