@@ -5,41 +5,13 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cli } from "../server/cli/harness.ts";
+import { CpuCgroup } from "../support/cpu_cgroup.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { launchServer, ServerProcess } from "../support/server_process.ts";
 import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import type { ClusterPicture } from "./cluster_processes.ts";
-
-/** Microseconds in each period of 100 ms. */
-const quota = "20000";
-
-/** Returns the path of a new cgroup with the quota. */
-function createCgroup(): string {
-  const own = Deno.readTextFileSync("/proc/self/cgroup");
-  const v1Path = /^\d+:cpu(?:,cpuacct)?:(.*)$/m.exec(own)?.[1];
-  const [parent, file] = v1Path === undefined
-    ? [/^0::(.*)$/m.exec(own)?.[1], "cpu.max"]
-    : [`/cpu${v1Path}`, "cpu.cfs_quota_us"];
-  const path = Deno.makeTempDirSync({ dir: `/sys/fs/cgroup${parent}`, prefix: "ankylo_" });
-  try {
-    Deno.writeTextFileSync(`${path}/${file}`, quota, { create: false });
-    return path;
-  } catch (error) {
-    Deno.removeSync(path);
-    throw error;
-  }
-}
-
-function canCreateCgroup(): boolean {
-  try {
-    Deno.removeSync(createCgroup());
-    return true;
-  } catch {
-    return false;
-  }
-}
 
 /** Scans cost only the node, so that the limit is the bottleneck even if the machine delays clients and followers. */
 async function scanUntil(signal: AbortSignal, url: string): Promise<void> {
@@ -64,11 +36,11 @@ async function fill(url: string): Promise<void> {
 }
 
 Deno.test("Leaders spread from a node under a CPU limit, and status says why", {
-  ignore: !isSweep || !canCreateCgroup(),
+  ignore: !isSweep || !CpuCgroup.isAvailable(),
 }, () =>
   withFolder(async (folder) => {
     await using stack = new AsyncDisposableStack();
-    const cgroup = stack.adopt(createCgroup(), (path) => Deno.removeSync(path));
+    const cgroup = stack.use(new CpuCgroup(0.2));
     const names = ["a", "b", "c"];
     const peers = freePorts(3).map((port) => `127.0.0.1:${port}`);
     const nodes = await Promise.all(names.map((name, index) =>
@@ -108,7 +80,7 @@ Deno.test("Leaders spread from a node under a CPU limit, and status says why", {
       name = first;
     });
     const { url, pid } = nodes[names.indexOf(name)];
-    Deno.writeTextFileSync(`${cgroup}/cgroup.procs`, String(pid));
+    cgroup.add(pid);
     const stopping = new AbortController();
     const clients = Array.from({ length: 64 }, () => scanUntil(stopping.signal, url));
     stack.defer(async () => {

@@ -3,24 +3,22 @@
  *
  * @module
  */
-import { deepEqual, doesNotMatch, match, ok } from "node:assert/strict";
-import { certificates, hasOpenssl } from "../support/certificates.ts";
+import { match, ok } from "node:assert/strict";
+import { hasOpenssl } from "../support/certificates.ts";
 import { MemoryCgroup } from "../support/memory_cgroup.ts";
 import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
-import { ClusterProcesses } from "./cluster_processes.ts";
-import { memoryLoads, runLoad } from "./memory_loads.ts";
+import { LimitedCluster, type LimitedOptions } from "./limited_cluster.ts";
+import { etcdLoads, floodsOf, memoryLoads } from "./memory_loads.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
-/** A busy machine adds timeouts to the refusals. */
-const statuses = ["200", "204", "404", "408", "429", "503", "504"];
-/** The status of those requests of a load that are too large for the node. */
-const tooLarge: Record<string, string> = { transactionReads: "400", keyedReads: "400" };
+/** Selects loads by name, to examine a failure. */
+const selected = new RegExp(Deno.env.get("ANKYLO_TEST_LOADS") ?? "");
 
-for (const limitMebibytes of [256, 512]) {
-  for (const isSecured of [false, true]) {
-    const setup = isSecured ? "TLS and an archive" : "plain HTTP";
+for (const hasAllFeatures of [true, false]) {
+  for (const limitMebibytes of hasAllFeatures ? [256, 512, 1_024, 2_048] : [256, 512]) {
+    const setup = hasAllFeatures ? "TLS, an archive and an etcd port" : "plain HTTP";
     Deno.test({
       name:
         `nodes of ${limitMebibytes} MiB with ${setup} survive large values, and answer every request`,
@@ -29,19 +27,27 @@ for (const limitMebibytes of [256, 512]) {
       sanitizeResources: false,
       async fn() {
         await using stack = new AsyncDisposableStack();
-        const cluster = await start(stack, { limitMebibytes, isSecured });
-        const leader = await cluster.leader();
-        const [late, follower] = cluster.nodes.filter((node) => node !== leader);
+        const cluster = await start(stack, { limitMebibytes, hasAllFeatures });
+        const leader = await cluster.processes.leader();
+        const [late, follower] = cluster.processes.nodes.filter((node) => node !== leader);
         await until("a write", () => follower.takesWrite());
         const watches = await Promise.all(
           [leader, follower].map((node) => node.ask("/v1/watch?key=last")),
         );
         await late.kill();
-        await check(cluster, "puts");
+        await cluster.run("puts", memoryLoads.puts);
         late.start();
         await late.whenReady();
-        for (const name of Object.keys(memoryLoads)) {
-          await check(cluster, name as keyof typeof memoryLoads);
+        const floods = hasAllFeatures ? floodsOf(limitMebibytes) : {};
+        const loads = Object.entries({ ...memoryLoads, ...hasAllFeatures && etcdLoads, ...floods })
+          .filter(([name]) => selected.test(name));
+        ok(loads.length > 0, `No load matches ${selected}`);
+        for (const [name, load] of loads) {
+          await cluster.run(
+            name,
+            load,
+            name in floods ? [await cluster.processes.leader()] : undefined,
+          );
         }
         await until(
           "the last write",
@@ -55,7 +61,7 @@ for (const limitMebibytes of [256, 512]) {
         for (const watch of watches) {
           match(await readUntil(watch, '"last"'), /"last"/);
         }
-        doesNotMatch(cluster.nodes.flatMap(({ lines }) => lines).join("\n"), /connections_dropped/);
+        cluster.verify();
       },
     });
   }
@@ -68,15 +74,26 @@ Deno.test({
   sanitizeResources: false,
   async fn() {
     await using stack = new AsyncDisposableStack();
-    const cluster = await start(stack, { limitMebibytes: 256, isSecured: false, nodeCount: 5 });
-    const small = cluster.running;
+    const cluster = await start(stack, {
+      limitMebibytes: 256,
+      hasAllFeatures: false,
+      nodeCount: 5,
+    });
+    const small = cluster.processes.running;
     // A router forwards over HTTP, and a learner over the peer protocol.
-    const router = await cluster.join(small[0], ["--role", "router"]);
-    const learner = await cluster.join(small[0], ["--role", "learner"]);
+    const router = await cluster.processes.join(small[0], ["--role", "router"]);
+    const learner = await cluster.processes.join(small[0], ["--role", "learner"]);
     for (const node of [router, learner]) await until("a write", () => node.takesWrite());
-    await check(cluster, "puts", [learner]);
-    await check(cluster, "keyedReads", [...small, router]);
-    await check(cluster, "batchedSets", [...small, router, learner, learner, learner]);
+    await cluster.run("puts", memoryLoads.puts, [learner]);
+    await cluster.run("keyedReads", memoryLoads.keyedReads, [...small, router]);
+    await cluster.run("batchedSets", memoryLoads.batchedSets, [
+      ...small,
+      router,
+      learner,
+      learner,
+      learner,
+    ]);
+    cluster.verify();
   },
 });
 
@@ -87,66 +104,24 @@ Deno.test({
   sanitizeResources: false,
   async fn() {
     await using stack = new AsyncDisposableStack();
-    const isSmall = (index: number) => index === 3;
-    const cluster = await start(stack, { limitMebibytes: 256, isSecured: true, isSmall });
-    const large = cluster.running;
-    const small = await cluster.join(large[0], ["--role", "learner"]);
+    const isLimited = (index: number) => index === 3;
+    const cluster = await start(stack, { limitMebibytes: 256, hasAllFeatures: true, isLimited });
+    const large = cluster.processes.running;
+    const small = await cluster.processes.join(large[0], ["--role", "learner"]);
     await until("a write", () => small.takesWrite());
-    await check(cluster, "puts", large);
+    await cluster.run("puts", memoryLoads.puts, large);
     await small.kill();
-    await check(cluster, "puts", large);
+    await cluster.run("puts", memoryLoads.puts, large);
     small.start();
     await small.whenReady();
-    await check(cluster, "batchedSets", large);
+    await cluster.run("batchedSets", memoryLoads.batchedSets, large);
     await until("the follower to catch up", () => succeeds(small, "/v1/kv?keys_only"));
-    deepEqual(small.crashCodes, []);
+    cluster.verify();
   },
 });
 
-async function check(
-  cluster: ClusterProcesses,
-  name: keyof typeof memoryLoads,
-  through: readonly NodeProcess[] = cluster.running,
-): Promise<void> {
-  const outcomes = await runLoad(through, memoryLoads[name]);
-  const report = `${name}: ${JSON.stringify(outcomes)}`;
-  deepEqual(cluster.nodes.flatMap(({ crashCodes }) => crashCodes), [], report);
-  const allowed = [...statuses, tooLarge[name]];
-  ok(outcomes[200] > 0 && Object.keys(outcomes).every((one) => allowed.includes(one)), report);
-}
-
-/** By default, nodes that join later have no limit. */
-async function start(
-  stack: AsyncDisposableStack,
-  { limitMebibytes, isSecured, nodeCount = 3, isSmall = (index) => index < nodeCount }: {
-    limitMebibytes: number;
-    isSecured: boolean;
-    nodeCount?: number;
-    isSmall?: (index: number) => boolean;
-  },
-): Promise<ClusterProcesses> {
-  const directory = Deno.makeTempDirSync({ prefix: "ankylo_memory_" });
-  const flags = ["--election-timeout", "2s"];
-  const tls = isSecured ? await certificates("memory", "IP:127.0.0.1") : undefined;
-  for (const [name, text] of Object.entries(tls ?? {})) {
-    Deno.writeTextFileSync(`${directory}/${name}`, text);
-    flags.push(`--peer-tls-${name}`, `${directory}/${name}`);
-    if (name !== "ca") flags.push(`--tls-${name}`, `${directory}/${name}`);
-  }
-  if (isSecured) flags.push("--archive", `file://${directory}/archive`);
-  // Removed after the cluster, also those of nodes that join later.
-  const cgroups = stack.use(new DisposableStack());
-  const cluster = await ClusterProcesses.start({
-    directory,
-    nodeCount,
-    shardCount: isSecured ? 4 : 1,
-    isDirect: true,
-    arguments: flags,
-    tlsClient: tls && stack.use(Deno.createHttpClient({ caCerts: [tls.ca] })),
-    wrapperOf: (index) =>
-      isSmall(index) ? cgroups.use(new MemoryCgroup(limitMebibytes * 2 ** 20)).wrapper : [],
-  });
-  return stack.adopt(cluster, () => cluster.remove());
+function start(stack: AsyncDisposableStack, options: LimitedOptions): Promise<LimitedCluster> {
+  return LimitedCluster.start(stack, { ...options, arguments: ["--election-timeout", "2s"] });
 }
 
 async function succeeds(node: NodeProcess, path: string, init?: RequestInit): Promise<boolean> {

@@ -1,19 +1,34 @@
 /**
- * Loads of large values, for nodes with a small memory limit.
+ * Loads of large values, for nodes with a memory limit.
  *
  * @module
  */
 import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { framed, frameSizeOf } from "../../server/etcd/call.ts";
+import { encodeMessage } from "../../server/etcd/messages.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 /** Concurrent requests of one kind. */
 export interface MemoryLoad {
   readonly count: number;
   readonly clientCount?: number;
+  /** No request starts after this time. */
+  readonly durationMs?: number;
+  /** The default is long, because a busy machine would otherwise shed the load before it fills the memory. */
+  readonly timeoutSeconds?: number;
+  /** The clients read no response body during this time from the start of the load. */
+  readonly stallMs?: number;
+  /** Set if some of the requests need more memory than a node may have. */
+  readonly mayBeTooLarge?: boolean;
   request(index: number): readonly [path: string, init?: RequestInit];
 }
 
 const keyCount = 120;
+/** Far below the limit of HTTP/2 streams, so that no request waits in the client. */
+const clientsPerConnection = 32;
+const etcdService = "/etcdserverpb.KV/";
+const encoder = new TextEncoder();
 const value = new Uint8Array(randomBytes(1_000_000));
 const text = value.toBase64().slice(0, 500_000);
 
@@ -37,6 +52,7 @@ export const memoryLoads = {
       post("/v1/batch", { operations: keysFrom(index, 60).map((key) => ({ op: "get", key })) }),
   },
   transactionReads: {
+    mayBeTooLarge: true,
     count: 32,
     request: (index) =>
       post("/v1/txn", {
@@ -45,6 +61,7 @@ export const memoryLoads = {
       }),
   },
   keyedReads: {
+    mayBeTooLarge: true,
     count: 24,
     request: (index) =>
       post("/v1/txn", {
@@ -73,36 +90,115 @@ export const memoryLoads = {
   },
 } as const satisfies Record<string, MemoryLoad>;
 
+/** The loads for the etcd port. */
+export const etcdLoads = {
+  etcdPuts: {
+    count: 32,
+    request: (index) => etcdCall("Put", { key: encoder.encode(keyOf(index)), value }),
+  },
+  etcdRanges: {
+    count: 32,
+    request: (index) =>
+      etcdCall("Range", {
+        key: encoder.encode("k"),
+        rangeEnd: encoder.encode("l"),
+        limit: index % 2 === 0 ? 2 : 14,
+      }),
+  },
+} as const satisfies Record<string, MemoryLoad>;
+
+/** Requests of every kind, until its `durationMs` ends. */
+export const mixedLoad: MemoryLoad = {
+  count: Infinity,
+  clientCount: 12,
+  timeoutSeconds: 10,
+  mayBeTooLarge: true,
+  request(index) {
+    const kinds: MemoryLoad[] = Object.values({ ...memoryLoads, ...etcdLoads });
+    // Each round is rotated, so that every node gets every kind.
+    const round = Math.floor(index / kinds.length);
+    return kinds[(index + round) % kinds.length].request(round);
+  },
+};
+
+/**
+ * Returns loads whose requests all start at once, and together carry a quarter more than a node's memory limit. A short
+ * timeout bounds their cost.
+ */
+export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
+  const flood = (valuesPerRequest: number, request: MemoryLoad["request"]): MemoryLoad => {
+    const count = Math.ceil(1.25 * limitMebibytes * 2 ** 20 / (valuesPerRequest * value.length));
+    return { count, clientCount: count, timeoutSeconds: 5, stallMs: 3_000, request };
+  };
+  return {
+    readFlood: flood(
+      4,
+      (index) =>
+        post("/v1/batch", { operations: keysFrom(index, 4).map((key) => ({ op: "get", key })) }),
+    ),
+    etcdFlood: flood(8, etcdLoads.etcdRanges.request),
+    writeFlood: flood(1, memoryLoads.puts.request),
+  };
+}
+
 /** Sends a load to the nodes in turn. Counts the complete responses by status, and the other requests by error. */
 export async function runLoad(
   nodes: readonly NodeProcess[],
-  { count, clientCount = 32, request }: MemoryLoad,
+  load: MemoryLoad,
+  caCerts: string[],
 ): Promise<Record<string, number>> {
+  const { count, clientCount = 32, durationMs = Infinity, timeoutSeconds = 30, stallMs = 0 } = load;
+  using stack = new DisposableStack();
+  const connections = Array.from(
+    { length: Math.ceil(clientCount / clientsPerConnection) },
+    () => stack.use(Deno.createHttpClient({ caCerts })),
+  );
   const outcomes: Record<string, number> = {};
-  const indexes = new Array(count).keys();
-  await Promise.all(Array.from({ length: clientCount }, async () => {
-    for (const index of indexes) {
-      const outcome = await outcomeOf(nodes[index % nodes.length], ...request(index));
+  const endMs = performance.now() + durationMs;
+  const stall = sleep(stallMs);
+  let sentCount = 0;
+  await Promise.all(Array.from({ length: clientCount }, async (_, at) => {
+    while (sentCount < count && performance.now() < endMs) {
+      const { url, etcdUrl } = nodes[sentCount % nodes.length];
+      const [path, init] = load.request(sentCount++);
+      const outcome = await fetch((path.startsWith(etcdService) ? etcdUrl : url) + path, {
+        ...init,
+        client: connections[at % connections.length],
+        headers: {
+          "ankylo-timeout": `${timeoutSeconds}s`,
+          "grpc-timeout": `${timeoutSeconds}S`,
+          "accept-encoding": "identity",
+          ...init?.headers,
+        },
+        signal: AbortSignal.timeout(120_000),
+      })
+        .then((response) => stall.then(() => statusOf(response)))
+        .catch((error) => String(error.cause ?? error).replace(/.*\): /, ""));
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;
     }
   }));
   return outcomes;
 }
 
-async function outcomeOf(node: NodeProcess, path: string, init: RequestInit = {}): Promise<string> {
-  try {
-    // On a busy machine, the default timeout would shed the load before it fills the memory.
-    const headers = { "ankylo-timeout": "30s", "accept-encoding": "identity", ...init.headers };
-    const response = await node.ask(path, {
-      ...init,
-      headers,
-      signal: AbortSignal.timeout(120_000),
-    });
+/** Reads a response to its end. */
+async function statusOf(response: Response): Promise<string> {
+  if (!response.url.includes(etcdService)) {
     await response.body?.pipeTo(new WritableStream());
     return String(response.status);
-  } catch (error) {
-    return String((error as Error).cause ?? error).replace(/.*\): /, "");
   }
+  const bytes = await response.bytes();
+  // `fetch` hides the trailers, so only a complete message shows that a call has succeeded.
+  const code = response.headers.get("grpc-status") ??
+    (frameSizeOf(bytes) === bytes.length ? 0 : "message cut short");
+  return `gRPC ${code}`;
+}
+
+function etcdCall(method: "Put" | "Range", fields: object): [string, RequestInit] {
+  return [etcdService + method, {
+    method: "POST",
+    headers: { "content-type": "application/grpc" },
+    body: framed([encodeMessage(`${method}Request`, fields)]),
+  }];
 }
 
 function keyOf(index: number): string {

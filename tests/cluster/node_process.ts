@@ -68,7 +68,7 @@ export class NodeProcess {
 
   /** The base of the URLs of etcd's API, if it has an `etcdPort`. */
   get etcdUrl(): string {
-    return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.etcdPort}`;
+    return this.url.replace(/\d+$/, String(this.setting.etcdPort));
   }
 
   /** Sends a request, with the node's token unless it has another. */

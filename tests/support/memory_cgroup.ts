@@ -40,6 +40,12 @@ export class MemoryCgroup implements Disposable {
     return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', `${this.path}/cgroup.procs`];
   }
 
+  /** The memory of its processes without the page cache, which the kernel reclaims before it kills one. */
+  get anonymousBytes(): number {
+    const text = Deno.readTextFileSync(`${this.path}/memory.stat`);
+    return Number(/^(?:rss|anon) (\d+)$/m.exec(text)?.[1]);
+  }
+
   [Symbol.dispose](): void {
     Deno.removeSync(this.path);
   }
