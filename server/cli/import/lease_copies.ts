@@ -185,7 +185,7 @@ export class LeaseCopies implements LeaseTarget, Disposable {
     const renewAtMs = nextRenewalMs(copy);
     try {
       // An older server reports the first field that it rejects.
-      const json = { etcdId: copy.etcdId, ttl: copy.ttlSeconds };
+      const json = { etcdId: copy.etcdId, ttl: `${copy.ttlSeconds}s` };
       await this.#send("/v1/leases", { method: "POST", json, signal: this.#closed.signal });
       copy.renewAtMs = renewAtMs;
       return true;

@@ -56,6 +56,9 @@ export async function runImport(
   options: ImportOptions,
 ): Promise<void> {
   const client = clientOf(io, options).retryOverload(io);
+  // This warning is about the responses that `--verify` reads. Older servers lack `exact`, which avoids it.
+  const { onWarning } = client;
+  client.onWarning = (text) => text.startsWith("unportable_json") || onWarning?.(text);
   const sender = new ImportSender(client);
   const report = new ImportReport();
   const run = { io, options, report, stop: new AbortController() };

@@ -8,8 +8,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { LeaseCopies } from "../../../../server/cli/import/lease_copies.ts";
 import type { ImportReport } from "../../../../server/cli/import/report.ts";
 import { CliError } from "../../../../server/cli/support/cli_error.ts";
-import type { ServerCalls } from "../../../../server/cli/support/server_calls.ts";
+import { ServerCalls } from "../../../../server/cli/support/server_calls.ts";
 import { leaseIdOfEtcd } from "../../../../server/node/mod.ts";
+import { withNode } from "../harness.ts";
 
 /** `answer` gets the etcd ID of a renewal, or "grant". */
 function copiesWith(answer: (call: string) => Promise<unknown> | void): LeaseCopies {
@@ -55,3 +56,15 @@ Deno.test("a lease counts as lost even if the outcome of its new grant is unknow
   await copies.renewAll();
   deepEqual(copies.takeLost(), ["1"]);
 });
+
+Deno.test("copying and renewing a lease causes no warning", () =>
+  withNode(async (_run, { url }) => {
+    const client = new ServerCalls({ url, token: undefined, ca: undefined });
+    const warnings: string[] = [];
+    client.onWarning = (text) => warnings.push(text);
+    using copies = new LeaseCopies(client, { note() {}, explain() {} } as unknown as ImportReport);
+    // The second is etcd's longest TTL.
+    const ids = [await copies.hold("1", 600), await copies.hold("2", 9_000_000_000)];
+    await copies.renew("1");
+    deepEqual([ids, warnings], [[leaseIdOfEtcd(1n), leaseIdOfEtcd(2n)], []]);
+  }));

@@ -36,6 +36,8 @@ export async function expectOutcome(
   equal(exitCode, code, output);
   for (const pattern of patterns) match(output, pattern);
   ok(!output.includes("s3cret"), output);
+  // Only the server's warnings have a code.
+  ok(!/^warning: \w+_\w+: /m.test(output), output);
 }
 
 /** Reads a percent-encoded key from the node. */

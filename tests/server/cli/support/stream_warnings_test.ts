@@ -20,6 +20,8 @@ Deno.test("lists and watches report unportable JSON within their streams", () =>
     equal((await run(["export", "d/"])).stdout.includes("warning"), false);
     const { stdout: stdin } = await run(["list", "d/", "--all"]);
     equal((await run(["import", "-"], { stdin })).stdout, "imported 2 entries\n");
+    const verified = await run(["import", "-", "--verify"], { stdin });
+    deepEqual([verified.exitCode, verified.stderr.includes("warning")], [0, false]);
     for await (const change of db.watch({ key: "d/2" }, { initial: true })) {
       deepEqual([change.type === "set" && change.value, codes], [value, ["unportable_json"]]);
       break;
