@@ -45,7 +45,7 @@ export class Authenticator {
   readonly #context: AuthenticatorContext;
   readonly #onEnded: () => void;
   readonly #byHeader = new Map<string, Caller>();
-  /** By the common name of a certificate. */
+  /** By the name of the token. */
   readonly #byName = new Map<string, Caller>();
   /** By digest. */
   #given = new Map<string, Holder>();
@@ -123,26 +123,26 @@ export class Authenticator {
    * Returns the holder of the token in an `Authorization` header.
    *
    * @param nowMs On the monotonic clock.
-   * @param certifiedName The name in the client's certificate, which counts if there is no header.
+   * @param tokenName Selects the token if there is no header: a certificate's common name, or a default.
    * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
    */
   callerOf(
     authorization: string | null,
     nowMs = this.#context.clock.monotonicMs(),
-    certifiedName?: string,
+    tokenName?: string,
   ): Caller {
     if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
     if (this.#anybody !== undefined) return this.#anybody;
-    return authorization === null && certifiedName !== undefined
-      ? this.#byName.get(certifiedName) ?? this.#findNamed(certifiedName)
+    return authorization === null && tokenName !== undefined
+      ? this.#byName.get(tokenName) ?? this.#findNamed(tokenName)
       : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
   }
 
   /** Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short. */
-  whenKnown(authorization: string | null, certifiedName?: string): Promise<void> | undefined {
+  whenKnown(authorization: string | null, tokenName?: string): Promise<void> | undefined {
     const { clock, closing, cluster } = this.#context;
-    const isUnknown = authorization === null && certifiedName !== undefined
-      ? this.#isBehind && this.#givenNamed(certifiedName) === undefined
+    const isUnknown = authorization === null && tokenName !== undefined
+      ? this.#isBehind && this.#givenNamed(tokenName) === undefined
       : this.#isUnknown(authorization);
     if (closing.aborted || cluster.removal !== undefined || !isUnknown) return undefined;
     this.#waiting ??= {
@@ -150,6 +150,19 @@ export class Authenticator {
       timer: clock.setTimer(waitMsMax, () => this.#endWait()),
     };
     return this.#waiting.promise;
+  }
+
+  /** Tells whether a token has a name, or may have it while the node is behind. An expired token counts. */
+  mayHave(name: string): boolean {
+    const { isAccessBehind, access } = this.#context.cluster;
+    return isAccessBehind || this.#givenNamed(name) !== undefined ||
+      access.tokens.some((token) => token.name === name);
+  }
+
+  /** Returns the holder of the valid token of a name, without recording a use. */
+  named(name: string): Caller | undefined {
+    const made = this.#access?.tokens.find((token) => token.name === name);
+    return this.#givenNamed(name) ?? (made && this.#made.get(made.digest));
   }
 
   /** Follows the state of the cluster and its time. */
@@ -201,15 +214,11 @@ export class Authenticator {
   }
 
   #findNamed(name: string): Caller {
-    let caller = this.#givenNamed(name);
+    if (this.#isBehind && this.#givenNamed(name) === undefined) throw this.#behindError();
+    const caller = this.named(name);
     if (caller === undefined) {
-      if (this.#isBehind) throw this.#behindError();
-      const made = this.#access?.tokens.find((token) => token.name === name);
-      caller = made && this.#made.get(made.digest);
-    }
-    if (caller === undefined) {
-      const message = "Authentication failed: the common name of the client certificate names no " +
-        "access token, or one that has expired or was revoked";
+      const message = "Authentication failed: the certificate's common name or " +
+        "--etcd-default-token names no access token, or one that has expired or was revoked";
       throw new RequestError("unauthorized", message);
     }
     if (caller.made !== undefined) this.uses.note(caller.id);

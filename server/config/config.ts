@@ -456,6 +456,9 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["etcdAdvertise", "etcdListen"],
     ["etcdClientCa", "etcdListen"],
     ["etcdClientCa", "tlsCert"],
+    ["etcdDefaultToken", "etcdListen"],
+    // Without a root token, every client would have all permissions.
+    ["etcdDefaultToken", config.text("accessToken") ? "accessToken" : "accessTokenFile"],
   ] as const;
   for (const [given, missing] of pairs) {
     const isGiven = config.text(given) !== (given === "peerTlsMode" ? "auto" : undefined);

@@ -650,6 +650,15 @@ const etcdFields = [
       "reloaded when it changes",
   },
   {
+    name: "etcdDefaultToken",
+    kind: "text",
+    shape: "NAME",
+    description: "name of the access token for etcd clients that have no password and no " +
+      "certificate that names a token. Whoever can connect to the etcd port gets its permissions",
+    pattern: /^(?!ank_)[\w.-]{1,64}$/,
+    format: { rule: "a token's name (not its secret)", example: "patroni" },
+  },
+  {
     name: "etcdConnectionsMax",
     kind: "integer",
     description: "maximum number of connections to the etcd port; further ones are closed",

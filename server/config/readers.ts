@@ -43,6 +43,7 @@ export const apiSettings = {
   readPolicy: "readPolicy",
   /** Failure domain of the node; empty for none. */
   zone: "zone",
+  etcdDefaultToken: "etcdDefaultToken",
 } as const satisfies Record<
   string,
   Extract<DeclaredField, { default: unknown } | { kind: "text" }>["name"]

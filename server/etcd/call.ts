@@ -11,13 +11,14 @@ import type { HeaderList } from "../wire/deno_internals.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { RequestHeaders } from "../wire/fast_request.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
+import { isTooComplex } from "./complexity.ts";
 import { etcdError, gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
 import {
   decodeMessage,
   encodeMessage,
-  isTooComplexRequest,
   messageJson,
   type MessageName,
+  schemaOf,
 } from "./messages.ts";
 
 /** The shards whose leaders a method needs. */
@@ -107,6 +108,8 @@ export class Call {
   /** Set once `read` has returned. */
   message: object | undefined;
   messageSizeBytes = 0;
+  /** Set if a transaction that needs a leader should go to another node instead of waiting here. */
+  refusesWrites = false;
 
   constructor(exchange: MainExchange, headers: HeaderSource) {
     this.exchange = exchange;
@@ -156,7 +159,7 @@ export class Call {
   /** Decodes a message without its frame. @throws {RequestError} */
   decode<Message>(name: MessageName, bytes: Uint8Array): Message {
     try {
-      if (!isTooComplexRequest(name, bytes, this.isJson)) {
+      if (!isTooComplex(schemaOf(name), bytes, this.isJson)) {
         return decodeMessage(name, bytes, this.isJson);
       }
     } catch (error) {
@@ -205,6 +208,11 @@ export function authorizationOf(request: Request): string | null {
   return /^bearer /i.test(token) ? token : `Bearer ${token}`;
 }
 
+/** Tells whether a certificate or `--etcd-default-token` may select the token of a call. */
+export function needsNoPassword({ connection, context }: Exchange): boolean {
+  return connection?.certifiedName !== undefined || context.config.etcdDefaultToken !== "";
+}
+
 /** Tells whether a client prefers an error, and another node, to waiting for a leader. */
 export function requiresLeader(headers: Pick<Headers, "get">): boolean {
   return (headers.get("hasleader") ?? headers.get("grpc-metadata-hasleader")) === "true";
@@ -219,10 +227,10 @@ export function unimplemented(what: string, advice: string): RequestError {
 export function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
   const hasNoToken = problem.code === "unauthorized" && problem.grpcStatus === undefined &&
     authorizationOf(exchange.request) === null;
-  // A client with only a certificate would retry "invalid auth token" until its deadline.
-  const tokenless: Status = exchange.connection?.certifiedName === undefined
-    ? noUser
-    : [Grpc.permissionDenied, problem.detail];
+  // A client without a password would retry "invalid auth token" until its deadline.
+  const tokenless: Status = needsNoPassword(exchange)
+    ? [Grpc.permissionDenied, problem.detail]
+    : noUser;
   const status = hasNoToken ? tokenless : statusOf(problem);
   const response = exchange.response.empty(problem.status);
   for (const field of statusFields(status, problem.detail)) response.headers.set(...field);

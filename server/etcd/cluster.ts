@@ -3,18 +3,19 @@
  *
  * @module
  */
+import { vacuumMachine } from "../http/machine.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
-import { outcomeOf, roleRefusal } from "../node/mod.ts";
+import { outcomeOf, pause, roleRefusal } from "../node/mod.ts";
 import { type Method, unimplemented } from "./call.ts";
 import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
 import { currentRevision } from "./snapshot.ts";
 
-/** From this version on, Kubernetes serves lists from its cache and relies on progress requests. */
-export const etcdVersion = "3.5.13";
+/** kubeadm requires a recent release. From 3.5.13 on, Kubernetes relies on progress requests. */
+export const versions = { etcdserver: "3.6.9", etcdcluster: "3.6.0", storage: "3.6.0" } as const;
 
 const probeMs = 2_000;
 /** The time that a member gets to announce its etcd URL. It tries once a second. */
@@ -24,6 +25,7 @@ const announcePollMs = 50;
 /** Returns the methods of the Cluster, Maintenance and Auth services. */
 export function clusterMethods({ authenticator }: RequestServer): readonly Method[] {
   const awaitedUntilMs = new Map<number, number>();
+  let vacuum: Promise<object> | undefined;
   return [{
     name: "Cluster/MemberList",
     paths: ["cluster/member/list"],
@@ -51,12 +53,17 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       await call.read("Empty");
       const { cluster, node } = call.exchange.context;
       const { revision, failure } = await probe(call.exchange);
-      const { liveBytes = 0, historyBytes = 0 } = diskFigures(node.statistics()) ?? {};
+      const { liveBytes = 0, historyBytes = 0, freeBytes } = diskFigures(node.statistics()) ?? {};
+      // etcdctl divides by the size.
+      const usedBytes = Math.max(1, liveBytes);
       return call.answer("StatusResponse", {
         header: call.headers.of(revision),
-        version: etcdVersion,
-        dbSize: BigInt(Math.round(liveBytes + historyBytes)),
-        dbSizeInUse: BigInt(Math.round(liveBytes)),
+        version: versions.etcdserver,
+        storageVersion: versions.storage,
+        downgradeInfo: {},
+        dbSize: BigInt(Math.round(usedBytes + historyBytes)),
+        dbSizeInUse: BigInt(Math.round(usedBytes)),
+        dbSizeQuota: BigInt(Math.round(usedBytes + historyBytes + (freeBytes ?? 0))),
         leader: BigInt(cluster.leader.leaderId ?? 0),
         raftTerm: 1n,
         raftIndex: BigInt(revision ?? 0),
@@ -74,6 +81,30 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       return call.answer("HeaderResponse", { header: call.headers.of() });
     },
   }, {
+    name: "Maintenance/Defragment",
+    paths: ["maintenance/defragment"],
+    traits: traits.localAdmin,
+    async handle(call) {
+      await call.read("Empty");
+      const { caller, context, deadlineMs, startedAtMs } = call.exchange;
+      caller.rights.checkPrefix("admin", "");
+      vacuum ??= vacuumMachine(context, {}).finally(() => vacuum = undefined);
+      // A long vacuum continues after the response. Unlike etcd's defragmentation, it blocks no requests.
+      const { clock, closing: signal } = context;
+      await Promise.race([vacuum, pause((deadlineMs - startedAtMs) / 2, { clock, signal })]);
+      return call.answer("HeaderResponse", { header: call.headers.of() });
+    },
+  }, {
+    name: "Auth/AuthStatus",
+    paths: ["auth/status"],
+    traits: traits.localRead,
+    isOpen: true,
+    async handle(call) {
+      await call.read("Empty");
+      const enabled = !authenticator.isOpen;
+      return call.answer("AuthStatusResponse", { header: call.headers.of(), enabled });
+    },
+  }, {
     name: "Auth/Authenticate",
     paths: ["auth/authenticate"],
     traits: traits.localRead,
@@ -81,7 +112,9 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
     async handle(call) {
       const { password: token } = await call.read<{ password: string }>("AuthenticateRequest");
       await authenticator.whenKnown(`Bearer ${token}`);
-      if (authenticator.isOpen) throw etcdError("authNotEnabled");
+      // After this error, clients continue without a token.
+      const isDefault = token === "" && call.exchange.context.config.etcdDefaultToken !== "";
+      if (authenticator.isOpen || isDefault) throw etcdError("authNotEnabled");
       // Its resources are charged to the anonymous caller, whom the token replaces for the audit log.
       call.exchange.resources.release(200, call.exchange.context.clock.monotonicMs());
       try {

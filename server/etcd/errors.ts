@@ -5,7 +5,7 @@
  * Go's client (`retry.go`, `watch.go` and `lease.go` in `client/v3`) decides as follows:
  *
  * - It repeats a read or a lease call only after UNAVAILABLE. A text that it knows overrides the code.
- * - It repeats no write of the KV service that has reached a server, except as in `roles.ts`.
+ * - It repeats no Put, DeleteRange or Txn that has reached a server, except after the text of `notSent`.
  * - It resumes watches only after UNAVAILABLE or INTERNAL, and never after "etcdserver: no leader". That text also ends
  *   the keep-alives that require a leader.
  * - It logs in again before each stream. There, any text that it knows ends its watches.
@@ -39,6 +39,8 @@ const compacted: Status = [
 ];
 const noLeader: Status = [Grpc.unavailable, "etcdserver: no leader"];
 const timedOut: Status = [Grpc.unavailable, "etcdserver: request timed out"];
+/** Makes Go's client send a write to its next endpoint. */
+export const notSent: Status = [Grpc.unavailable, "there is no connection available"];
 const noSpace: Status = [Grpc.resourceExhausted, "etcdserver: mvcc: database space exceeded"];
 
 /** The errors that have no equivalent in Ankylo's own API. */

@@ -8,7 +8,7 @@ import { compactionField } from "../node/mod.ts";
 import { runCommand } from "../routes/keys/commands.ts";
 import { transactionSizeBytesMax } from "../wire/limits.ts";
 import type { Call, Method } from "./call.ts";
-import { etcdError } from "./errors.ts";
+import { etcdError, noLeaderError } from "./errors.ts";
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -135,7 +135,7 @@ async function runAlone(call: Call, operation: RequestOp): Promise<Response> {
 }
 
 async function run(
-  { exchange, headers }: Call,
+  { exchange, headers, refusesWrites }: Call,
   txn: TxnRequest,
   store: RequestStore,
 ): Promise<TxnResponse> {
@@ -148,6 +148,7 @@ async function run(
   };
   if (!isSerializable(txn)) {
     checkRole(exchange, "etcdCall");
+    if (refusesWrites) throw noLeaderError();
     const response = await runTxn(txn, store, headerOf);
     exchange.hasOnlyRead = store.committedAt === undefined;
     return response;

@@ -51,6 +51,8 @@ type Client = Pick<Http2Connection, "tick" | "shutdown" | "destroy">;
 /** Serves a handler on a port until it is shut down. */
 export class EtcdListener {
   readonly memory: MemoryBudget = new MemoryBudget(initialBudgetBytes);
+  /** While set, connections wait without a response, except those of probes. gRPC clients then use other nodes. */
+  isHolding = false;
   readonly #options: ListenerOptions;
   readonly #timeouts: typeof timeoutsDefault;
   readonly #acceptor: Acceptor;
@@ -82,6 +84,12 @@ export class EtcdListener {
     if (!mayConnect(address.host, address.port)) throw new Error("--allow-net does not cover it");
     await this.#acceptor.listen(address);
     this.#timer = setInterval(() => this.#tick(), this.#timeouts.tickMs);
+  }
+
+  /** Ends `isHolding`, and serves the connections that wait. */
+  release(): void {
+    this.isHolding = false;
+    for (const socket of this.#clients.keys()) socket.resume();
   }
 
   /** Uses other certificates for new connections. Open connections continue. */
@@ -122,6 +130,9 @@ export class EtcdListener {
     const detect = (first: Buffer): void => {
       const start = first.toString("latin1", 0, http2Start.length);
       if (socket.destroyed) return;
+      if (this.isHolding && start !== "GET " && start !== "HEAD") {
+        return socket.pause().once("data", detect).unshift(first);
+      }
       const isHttp2 = http2Start.startsWith(start);
       if (isHttp2 && start !== http2Start) {
         return void socket.once("data", (next: Buffer) => detect(Buffer.concat([first, next])));

@@ -55,8 +55,8 @@ const retryMs = 200;
 
 const writing = { traits: traits.dataWrite, workload: "transaction", needs: "all" } as const;
 
-/** Returns the methods of the Lock service. */
-export function lockMethods(monitor: LeaderMonitor): readonly Method[] {
+/** Returns the methods of both services. */
+export function lockMethods(monitor: LeaderMonitor, limits: StreamLimits): readonly Method[] {
   return [{
     ...writing,
     name: "v3lockpb.Lock/Lock",
@@ -77,12 +77,7 @@ export function lockMethods(monitor: LeaderMonitor): readonly Method[] {
       const { version } = await runCommand(call.exchange, { kind: "delete", key });
       return call.answer("HeaderResponse", { header: call.headers.of(version) });
     },
-  }];
-}
-
-/** Returns the methods of the Election service. */
-export function electionMethods(monitor: LeaderMonitor, limits: StreamLimits): readonly Method[] {
-  return [{
+  }, {
     ...writing,
     name: "v3electionpb.Election/Campaign",
     paths: ["election/campaign"],

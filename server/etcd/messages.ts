@@ -4,7 +4,7 @@
  * The descriptors are built from a table of field numbers, so no generated code is needed. A `oneof` is declared as
  * separate fields, which has the same encoding.
  *
- * Source: `rpc.proto`, `kv.proto`, `v3lock.proto` and `v3election.proto` of etcd 3.5, and gRPC's `health.proto`.
+ * Source: `rpc.proto`, `kv.proto`, `v3lock.proto` and `v3election.proto` of etcd 3.6, and gRPC's `health.proto`.
  *
  * @module
  */
@@ -21,7 +21,6 @@ import {
 } from "npm:@bufbuild/protobuf@2.17.0";
 import { FileDescriptorProtoSchema } from "npm:@bufbuild/protobuf@2.17.0/wkt";
 import { invariant } from "../../storage/env/mod.ts";
-import { isTooComplex } from "./complexity.ts";
 
 /** The values of each enumeration, numbered from 0. */
 const enumerations = {
@@ -80,8 +79,10 @@ const messages = {
   Member: "ID uint64, name string, peerURLs string[], clientURLs string[], isLearner bool",
   MemberListResponse: `${header}, members Member[]`,
   StatusResponse: `${header}, version string, dbSize int64, leader uint64, raftIndex uint64, ` +
-    "raftTerm uint64, raftAppliedIndex uint64, errors string[], dbSizeInUse int64",
+    "raftTerm uint64, raftAppliedIndex uint64, errors string[], dbSizeInUse int64, " +
+    "storageVersion string 11, dbSizeQuota int64, downgradeInfo Empty",
   AlarmRequest: "action AlarmAction",
+  AuthStatusResponse: `${header}, enabled bool`,
   AuthenticateRequest: "name string, password string",
   AuthenticateResponse: `${header}, token string`,
   LockRequest: "name bytes, lease int64",
@@ -144,15 +145,6 @@ export const registry = createFileRegistry(
   () => undefined,
 );
 
-/** Tells whether a request would take too long to decode. @throws if it is malformed. */
-export function isTooComplexRequest(
-  name: MessageName,
-  bytes: Uint8Array,
-  isJson: boolean,
-): boolean {
-  return isTooComplex(schemaOf(name), bytes, isJson);
-}
-
 /** Decodes a message. Its bytes are views, and its 64-bit numbers are bigints. @throws if it is malformed. */
 export function decodeMessage<Message>(
   name: MessageName,
@@ -178,7 +170,8 @@ export function messageJson(name: MessageName, fields: object): string {
   return toJsonString(schema, create(schema, { ...fields }), { useProtoFieldName: true });
 }
 
-function schemaOf(name: MessageName): DescMessage {
+/** Returns the descriptor of a message. */
+export function schemaOf(name: MessageName): DescMessage {
   const schema = registry.getMessage(name);
   invariant(schema !== undefined, "Every message has a descriptor");
   return schema;

@@ -5,7 +5,9 @@
  */
 import type { ServerConfig } from "../config/config.ts";
 import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
+import type { AppContext } from "../http/context.ts";
 import type { Handler } from "../middleware/page_access.ts";
+import { ShardError } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
@@ -13,12 +15,13 @@ import { etcdHandler } from "./service.ts";
 /** The part of the node's memory for requests that connections may take, and its upper bound. */
 const memoryRatio = 0.25;
 const memoryBytesMax = 2 ** 31;
+const catchUpMs = 2_000;
 const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([["0.0.0.0", "127.0.0.1"], [
   "::",
   "::1",
 ]]);
 
-/** A bound port. It answers 503 until `open` is called. */
+/** A bound port. Its clients wait until it is open and the node has caught up. */
 export interface EtcdPort {
   /** The URL that is advertised to clients. */
   readonly url: string;
@@ -35,13 +38,15 @@ export async function listenForEtcd(
   const listen = config.word("etcdListen");
   const address = parseHostPort(listen);
   if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
-  let handle: Handler = answerStarting;
+  const headers = { "retry-after": "1", connection: "close" };
+  let handle: Handler = () => new Response(null, { status: 503, headers });
   const listener = new EtcdListener({
     ...parts,
     connectionCountMax: config.number("etcdConnectionsMax"),
     streamCountMax: config.number("watchesMax") + config.number("requestsMax"),
     handle: (request, connection) => handle(request, connection),
   });
+  listener.isHolding = true;
   await listener.listen(address).catch((error: NodeJS.ErrnoException) => {
     const reason = error.code === "EADDRINUSE" ? "the port is in use" : error.message;
     throw new Error(`Cannot listen for etcd clients on ${listen}: ${reason}`, { cause: error });
@@ -59,11 +64,26 @@ export async function listenForEtcd(
       );
       listener.memory.onChange = (addedBytes) => server.memory.countConnections(addedBytes);
       handle = etcdHandler(server);
+      whenCaughtUp(server.context).then(() => listener.release(), server.context.onFatal);
       if (url === given) return;
       const advice = "set --etcd-advertise to the address at which clients reach this node";
       parts.logger()?.log("warn", "etcd_url_guessed", { url, advice });
     },
   };
+}
+
+/** Waits while the node lags behind its leaders. Without leaders it must still serve serializable reads. */
+export async function whenCaughtUp(context: AppContext): Promise<void> {
+  const { database, cluster, clock, closing } = context;
+  for (; !closing.aborted; await clock.sleep(catchUpMs / 20)) {
+    try {
+      return void await database.fresh({ deadlineMs: clock.monotonicMs() + catchUpMs, range: {} });
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+      const isLate = error.code === "no_leader" || error.code === "deadline_exceeded";
+      if (!isLate || cluster.leaderless !== undefined) return;
+    }
+  }
 }
 
 /** Replaces a wildcard host with the node's host in another setting, or else with loopback. */
@@ -86,14 +106,4 @@ export function withoutWildcard(url: string, config: ServerConfig): string {
 function hostOf(address: string): string {
   const url = URL.parse(address.includes("://") ? address : `http://${address}`);
   return url?.hostname.replace(/^\[|\]$/g, "") ?? "";
-}
-
-/** gRPC clients read this as UNAVAILABLE, by the HTTP status or by the header. */
-function answerStarting(): Response {
-  const headers = {
-    "grpc-status": "14",
-    "grpc-message": "the node is starting",
-    "retry-after": "1",
-  };
-  return new Response(null, { status: 503, headers });
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { MainExchange } from "../middleware/exchange.ts";
+import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
@@ -24,26 +24,26 @@ import {
   toWireError,
   unimplemented,
 } from "./call.ts";
-import { clusterMethods, etcdVersion, probe } from "./cluster.ts";
-import { asRetryable } from "./errors.ts";
+import { clusterMethods, probe, versions } from "./cluster.ts";
+import { asRetryable, noLeaderError, notSent } from "./errors.ts";
 import { healthMethods } from "./health.ts";
 import { kvMethods } from "./kv.ts";
 import { LeaderMonitor } from "./leader_monitor.ts";
 import { keepAliveMethod, leaseMethods } from "./leases.ts";
-import { electionMethods, lockMethods } from "./locks.ts";
+import { lockMethods } from "./locks.ts";
 import { checkRole } from "../wire/roles.ts";
-import { asRedirect } from "./roles.ts";
 import { StreamLimits } from "./stream_limits.ts";
 import { watchMethod } from "./watch.ts";
 
 const gatewayPrefixes = ["/v3/", "/v3beta/", "/v3alpha/"];
-/** Go's client opens a refused stream again without a pause. */
+/** Go's client repeats a refused stream or write almost without a pause, and gives up a write after 100 attempts. */
 const refusalDelayMs = 100;
+/** Each guarantees that nothing was applied. A failure after a commit is `outcome_unknown`. */
+const redirectedCodes: readonly string[] = ["standby", "read_only", "stopping", "removed"];
 
 /** What to use instead of the methods that are missing, by a pattern of their paths. */
 const equivalents: readonly (readonly [RegExp, string])[] = [
   [/snapshot/i, "use `ankylo backup`"],
-  [/defragment/i, "use `ankylo vacuum`"],
   [/hash/i, "use `ankylo check`"],
   [/moveleader|transfer-leadership/i, "use `ankylo transfer`"],
   [/member/i, "use `ankylo members`"],
@@ -61,6 +61,7 @@ const plain = {
   forms: ["bytes"],
   traits: traits.localRead,
   authorizationOf,
+  hasDefaultToken: true,
   answerProblem,
 } as const;
 
@@ -74,8 +75,7 @@ export function etcdHandler(server: RequestServer): Handler {
     watchMethod(monitor, limits),
     ...leaseMethods,
     keepAliveMethod(monitor, limits),
-    ...lockMethods(monitor),
-    ...electionMethods(monitor, limits),
+    ...lockMethods(monitor, limits),
     ...clusterMethods(server),
     ...healthMethods(monitor, limits),
   ];
@@ -106,7 +106,8 @@ export function etcdHandler(server: RequestServer): Handler {
     // Without a leader, the current tokens will not arrive either.
     const isImpatient = monitor.lacks("some") && requiresLeader(new RequestHeaders(request));
     let response = server.serve(route, request, connection, isImpatient);
-    if (found?.isStream === true) response = delayRefusal(response, server);
+    const isRepeated = found?.isStream === true || (monitor.lacks("some") && !isImpatient);
+    if (isRepeated) response = delayRefusal(response, server);
     return response instanceof Promise
       ? response.then((ready) => toWireError(ready, path))
       : toWireError(response, path);
@@ -136,6 +137,8 @@ function routeOf(
       const call = new Call(exchange, headers);
       if (!isLocal) checkRole(exchange, mayBeSerializable ? "etcdStaleRead" : "etcdCall");
       monitor.admit(call, needs);
+      call.refusesWrites = isKvWrite && monitor.lacks("some") && redirects(exchange, "no_leader");
+      if (call.refusesWrites && !mayBeSerializable) throw noLeaderError();
       const response = method.handle(call);
       return response instanceof Promise && lifetime === undefined && !isLocal
         ? monitor.limit(call, needs, response)
@@ -144,12 +147,20 @@ function routeOf(
     answerProblem(exchange, problem) {
       // HTTP clients know 429 as transient.
       if (isKvWrite || (problem.code === "overloaded" && isGatewayPath(exchange.path))) {
-        return answerProblem(exchange, asRedirect(exchange, problem));
+        const grpcStatus = redirects(exchange, problem.code) ? notSent : problem.grpcStatus;
+        return answerProblem(exchange, { ...problem, grpcStatus });
       }
       const isResumed = opensStream && !requiresLeader(exchange.headers);
       return answerProblem(exchange, asRetryable(problem, isResumed));
     },
   };
+}
+
+/** Tells whether a write that fails with a code goes to another node. A call with `hasleader` expects etcd's error. */
+function redirects({ headers }: Exchange, code: string): boolean {
+  const applies = code === "no_leader" ? !requiresLeader(headers) : redirectedCodes.includes(code);
+  // Only Go's client sends this header.
+  return applies && headers.get("client-api-version") !== null;
 }
 
 async function delayRefusal(
@@ -176,12 +187,7 @@ const healthRoute: Route = {
 const versionRoute: Route = {
   ...probing,
   operation: "etcdVersion",
-  handle: (exchange) =>
-    exchange.response.build(
-      200,
-      "application/json",
-      JSON.stringify({ etcdserver: etcdVersion, etcdcluster: "3.5.0" }),
-    ),
+  handle: ({ response }) => response.build(200, "application/json", JSON.stringify(versions)),
 };
 
 const probeRoutes: ReadonlyMap<string, Route> = new Map([

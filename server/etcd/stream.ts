@@ -18,6 +18,7 @@ import {
   framed,
   frameHeadSizeBytes,
   frameSizeOf,
+  needsNoPassword,
   smallRequestSizeBytesMax,
 } from "./call.ts";
 import { asRetryable, gatewayStatusOf, Grpc, statusError, statusOf } from "./errors.ts";
@@ -314,9 +315,8 @@ function isLarge(message: Uint8Array | LargeMessage): message is LargeMessage {
 function timeoutError(reason: TimeoutReason, { exchange }: Call): Error {
   if (reason === "closing") return new RequestError("stopping", "The server is stopping");
   if (reason === "expired") return interruption("the client does not read it");
-  // A certificate may still name a token, which only a new call can tell.
-  const isCertified = exchange.connection?.certifiedName !== undefined;
-  return isCertified ? interruption("its token has changed") : tokenEnded();
+  // The name may still have a token, which only a new call can tell.
+  return needsNoPassword(exchange) ? interruption("its token has changed") : tokenEnded();
 }
 
 /** Returns an error after which clients open the stream again. */

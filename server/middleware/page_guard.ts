@@ -16,7 +16,7 @@
  */
 import { isLoopback } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
-import type { Connection } from "./exchange.ts";
+import type { Connection, Exchange } from "./exchange.ts";
 
 /** Refuses the requests of web pages. */
 export class PageGuard {
@@ -46,15 +46,6 @@ export class PageGuard {
       this.#checkHost(hostOf(origin));
       this.#knownOrigin = origin;
     }
-    this.#checkSite(origin, headers, "this node has no access tokens");
-  }
-
-  /** Checks a request that is authenticated by a client certificate, which a browser presents for any page. */
-  checkCertified(origin: string, headers: Pick<Headers, "get">): void {
-    this.#checkSite(origin, headers, "they have no access token");
-  }
-
-  #checkSite(origin: string, headers: Pick<Headers, "get">, reason: string): void {
     const site = headers.get("sec-fetch-site");
     const page = headers.get("origin");
     const isOwn = site === null
@@ -63,8 +54,16 @@ export class PageGuard {
     if (isOwn || (page !== "" && page === this.#pageOrigin)) return;
     throw new RequestError(
       "forbidden",
-      `Cross-site requests and links are rejected because ${reason}`,
+      "Cross-site requests and links are rejected because this node has no access tokens",
     );
+  }
+
+  /** Checks an etcd call without a secret. A browser's POST has an `Origin`, which only TLS protects from rebinding. */
+  checkSecretless({ origin, headers, connection }: Exchange): void {
+    const page = headers.get("origin");
+    if (page === null || page === this.#pageOrigin) return;
+    if (connection?.certifiedName !== undefined && isSameHost(page, origin)) return;
+    throw new RequestError("forbidden", "Requests of web pages must have an access token");
   }
 
   #checkHost(host: string): void {

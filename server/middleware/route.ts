@@ -68,6 +68,8 @@ export interface RouteDescription {
   readonly problems?: readonly ProblemCode[];
   /** Returns what replaces the `Authorization` header: `Bearer SECRET`, or null for none. Must not throw. */
   authorizationOf?(request: Request): string | null;
+  /** Set if `--etcd-default-token` applies. */
+  readonly hasDefaultToken?: boolean;
   /** Answers a problem in the form of another protocol. */
   answerProblem?(exchange: Exchange, problem: ProblemBody): Response;
 }

@@ -102,6 +102,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       encryption: found?.encryption ?? null,
       admission: found?.admission ?? null,
       advice: found?.advice ?? null,
+      etcdDefaultToken: found?.etcdDefaultToken,
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
@@ -167,11 +168,16 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   );
   if (leaders) await io.write(`${visible(`leaders are ${leaders.layout}: ${leaders.reason}`)}\n`);
   for (const thread of status.threads ?? []) await io.write(`${threadText(thread)}\n`);
-  for (const { name, advice, admission } of nodes) {
+  for (const { name, advice, admission, etcdDefaultToken } of nodes) {
     if (admission !== null && (name === status.node || hasMetOverload(admission))) {
       await io.write(`admission on ${name}: ${admissionText(admission)}\n`);
     }
     if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
+    if (etcdDefaultToken === undefined) continue;
+    const access = etcdDefaultToken === null
+      ? "are refused, because --etcd-default-token names no valid token"
+      : `use the token ${visible(etcdDefaultToken)} (--etcd-default-token)`;
+    await io.write(`${name}: etcd clients without credentials ${access}\n`);
   }
   if (standbys === null) await io.write("standbys: unknown, because no node could list them\n");
   for (const one of standbys ?? []) await io.write(`${visible(standbyText(one))}\n`);

@@ -103,6 +103,7 @@ export const statusSchema = objectSchema("Status", {
     memoryPressure: described("boolean", "True while the process is near that limit"),
   }),
   advice: described("string|null", "Which thread is saturated, and the suggested remedy"),
+  "etcdDefaultToken?": described("string|null", "That setting; null if it names no valid token"),
   stopping: "boolean",
   removed: described("string|null", "Why the responding node was removed from the cluster"),
   startedAt: "string",
@@ -130,7 +131,9 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges) {
       isAboutNode: true,
       answer: statusSchema,
       async handle(exchange) {
-        const { config: { nodeName }, node, cluster } = exchange.context;
+        const { config: { nodeName, etcdDefaultToken }, node, cluster } = exchange.context;
+        // An unknown name could be a secret that was given by mistake.
+        const tokenName = server.authenticator.named(etcdDefaultToken) ? etcdDefaultToken : null;
         const [{ lagMs, encryption }, load] = await Promise.all([
           machineState(exchange.context),
           machineLoad(server),
@@ -158,6 +161,7 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges) {
           cores: load.cores,
           admission: server.admissionStatus(),
           advice: await machineAdvice(server, load) ?? null,
+          etcdDefaultToken: etcdDefaultToken === "" ? undefined : tokenName,
           stopping: closing.aborted,
           removed: cluster.removal ?? null,
           startedAt,

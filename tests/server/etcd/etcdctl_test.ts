@@ -151,8 +151,8 @@ Deno.test(
     deepEqual(members.map(({ clientURLs }: Json) => clientURLs), [[url]]);
     match(await run("endpoint health"), /is healthy/);
     const [{ Status: status }] = await json("endpoint status --cluster");
-    deepEqual([status.version, status.leader], ["3.5.13", members[0].ID]);
-    await rejects(run("defrag"), /Unimplemented.*use `ankylo vacuum`/);
+    deepEqual([status.version, status.leader], ["3.6.9", members[0].ID]);
+    match(await run("defrag"), /Finished defragmenting/);
     await rejects(run("user list"), /Unimplemented.*use `ankylo token`/);
   }),
 );
@@ -184,18 +184,23 @@ Deno.test(
       return { cert: `${folder}/cert`, key: `${folder}/key`, ca: `${folder}/ca` };
     };
     const { cert: tlsCert, key: tlsKey, ca } = await certify("server");
-    const { etcdUrl } = await nodes.start({ ...plain.flags, tlsCert, tlsKey, etcdClientCa: ca });
+    let node = await nodes.start({ ...plain.flags, tlsCert, tlsKey, etcdClientCa: ca });
     const clientNamed = async (name: string) => {
       const { cert, key } = await certify(name);
-      return etcdctl(etcdUrl, `--cacert=${ca}`, `--cert=${cert}`, `--key=${key}`);
+      return etcdctl(node.etcdUrl, `--cacert=${ca}`, `--cert=${cert}`, `--key=${key}`);
     };
     const app = await clientNamed("app");
     equal(await app.run("put app/a 1"), "OK");
     await rejects(app.run("put other 1"), /permission denied/);
     await rejects((await clientNamed("unknown")).run("get app/a"), /names no access token/);
     // The client retries a failed handshake until its timeout.
-    const uncertified = etcdctl(etcdUrl, `--cacert=${ca}`, "--command-timeout=500ms");
-    await rejects(uncertified.run("get app/a"), /deadline exceeded/);
+    const uncertified = () => etcdctl(node.etcdUrl, `--cacert=${ca}`, "--command-timeout=500ms");
+    await rejects(uncertified().run("get app/a"), /deadline exceeded/);
     equal(await app.run("get app/a"), "app/a 1");
+
+    await node.stop();
+    node = await nodes.start({ ...node.flags, etcdDefaultToken: "app" });
+    equal(await (await clientNamed("unknown")).run("get app/a"), "app/a 1");
+    await rejects(uncertified().run("get app/a"), /deadline exceeded/);
   },
 );

@@ -27,7 +27,9 @@ import { grant } from "../access/made_tokens.ts";
 import { smallNode, withNode } from "../cli/harness.ts";
 import { printed } from "../cli/printed_command.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
-import { call, RawClient } from "../raw_http2.ts";
+import { call, preface, RawClient } from "../raw_http2.ts";
+import { Gateway } from "./gateway_client.ts";
+import { bytesOf, GrpcClient } from "./grpc_calls.ts";
 
 const etcdListen = "127.0.0.1:0";
 const configOf = (flags: Record<string, unknown>) => readConfig({ flags });
@@ -54,6 +56,9 @@ Deno.test("the etcd settings are completed, and rejected where they cannot work"
   throws(() => configOf({ etcdAdvertise: "db:1" }), /etcdListen is missing/);
   throws(() => configOf({ etcdClientCa: "ca" }), /etcdListen is missing/);
   throws(() => configOf({ etcdListen, etcdClientCa: "ca" }), /tlsCert is missing/);
+  throws(() => configOf({ etcdDefaultToken: "app" }), /etcdListen is missing/);
+  throws(() => configOf({ etcdListen, etcdDefaultToken: "app" }), /accessTokenFile is missing/);
+  throws(() => configOf({ etcdListen, etcdDefaultToken: "ank_a_b" }), /not its secret/);
   for (const role of ["witness", "router"]) {
     const config = configOf({ etcdListen, role, join: "127.0.0.1:1" });
     throws(() => readClusterSetup(config), new RegExp(`etcdListen.*a ${role} holds no data`));
@@ -139,18 +144,45 @@ Deno.test("a taken etcd port fails the start before the data directory is create
   });
 });
 
-Deno.test("the etcd port answers 503 until the node is open", async () => {
-  await withFolder(async (dataDir) => {
-    const [own, other, etcd] = freePorts(3).map((port) => `127.0.0.1:${port}`);
-    const flags = { dataDir, listen: "127.0.0.1:0", peerListen: own, etcdListen: etcd };
-    const config = configOf({ ...flags, cluster: `node1=${own},node2=${other}` });
-    const server = createServer({ config, parts: { logger: silentLogger } });
-    const starting = server.start().catch(() => {});
-    await untilPasses(async () => {
-      const { status, headers } = await fetch(`http://${etcd}/health`, { method: "HEAD" });
-      deepEqual([status, headers.get("grpc-status")], [503, "14"]);
-    });
-    await Promise.all([server.stop(), starting]);
+Deno.test("a starting node fails probes, and keeps calls waiting until it can serve them", async () => {
+  await withFolder(async (folder) => {
+    const ports = freePorts(3);
+    const [own, other, etcd] = ports.map((port) => `127.0.0.1:${port}`);
+    await using servers = new AsyncDisposableStack();
+    const start = (name: string, flags: object) => {
+      const common = { ...smallNode, listen: "127.0.0.1:0", cluster: `a=${own},b=${other}` };
+      const config = configOf({
+        ...common,
+        name,
+        dataDir: `${folder}/${name}`,
+        stopQuorumWait: "0s",
+        ...flags,
+      });
+      const server = createServer({ config, parts: { logger: silentLogger } });
+      servers.defer(() => server.stop());
+      return server.start();
+    };
+    const failsProbe = async () =>
+      equal((await fetch(`http://${etcd}/health`, { method: "HEAD" })).status, 503);
+    const starting = start("a", { peerListen: own, etcdListen: etcd });
+    await untilPasses(failsProbe);
+    using grpc = new GrpcClient(`http://${etcd}`);
+    // On a slow machine the node closes a connection that has waited too long. Any response is final.
+    const codes: number[] = [];
+    const calls = Promise.all([
+      () =>
+        grpc.send("etcdserverpb.KV/Put", ["PutRequest", { key: bytesOf("a") }]).then(async (sent) =>
+          sent.code ? sent : await sent.first("PutResponse")
+        ),
+      () => new Gateway(`http://${etcd}`).call("kv/put", { key: "b", value: "v".repeat(200_000) }),
+    ].map((put) => untilPasses(async () => codes.push((await put()).code ?? 0))));
+    await using silent = await RawClient.open(ports[2]);
+    silent.socket.write(preface);
+    for (let count = 0; count < 3; count++) await failsProbe();
+    equal(silent.received.length, 0);
+    await Promise.all([starting, start("b", { peerListen: other })]);
+    await calls;
+    deepEqual(codes, [0, 0]);
   });
 });
 
@@ -230,6 +262,7 @@ function pipeline(config: Partial<AppConfig>) {
     summary: "",
     access: "token",
     traits: traits.localRead,
+    hasDefaultToken: true,
     authorizationOf: ({ headers }) =>
       headers.has("token") ? `Bearer ${headers.get("token")}` : null,
     handle({ caller, timeouts }) {
@@ -266,6 +299,7 @@ Deno.test("a certificate names the token of a request that has no secret", async
   }
   // A browser presents its certificate for any page.
   equal(await ask({ origin: "https://other.example" }, kube), "forbidden");
+  equal(await ask({ origin: "https://127.0.0.1" }, kube), "id=kube");
   equal(await ask({}, kube, "any.example"), "id=kube");
   await cluster.run({
     kind: "access",
@@ -302,6 +336,42 @@ Deno.test("a certificate of a made token waits while the node may lack a revocat
   cluster.isAccessBehind = false;
   cluster.tellAccess();
   deepEqual(await Promise.all(waiting), ["id=app", "id=app"]);
+});
+
+Deno.test("the default token serves certificates that name no token, and follows a reload", async () => {
+  const { ask, cluster, clock, server } = pipeline({ tokens, etcdDefaultToken: "kube" });
+  const app = { certifiedName: "app" };
+  deepEqual([await ask({}), await ask({}, app)], ["id=kube", "id=kube"]);
+  // A node that is behind cannot tell that the name has no token.
+  cluster.isAccessBehind = true;
+  cluster.tellAccess();
+  const waiting = ask({}, app);
+  const expiresAtMicros = clock.wallMicros() + 5_000_000;
+  await grant(cluster, { name: "app", expiresAtMicros }, { "": "read" });
+  cluster.isAccessBehind = false;
+  cluster.tellAccess();
+  equal(await waiting, "id=app");
+  clock.advance(6_000);
+  equal(await ask({}, app), "unauthorized");
+  await cluster.run({ kind: "access", change: { step: "revoke", id: "app", withMade: false } });
+  equal(await ask({}, app), "id=kube");
+  server.authenticator.renew(tokens.slice(0, 1));
+  deepEqual([await ask({}), await ask({}, app)], ["unauthorized", "unauthorized"]);
+  server.authenticator.renew(tokens);
+  equal(await ask({}), "id=kube");
+});
+
+Deno.test("the default token serves any host name but no page, until it expires", async () => {
+  const { ask, cluster, clock } = pipeline({ tokens, etcdDefaultToken: "app" });
+  const expiresAtMicros = clock.wallMicros() + 5_000_000;
+  await grant(cluster, { name: "app", expiresAtMicros }, { "": "read" });
+  equal(await ask({}, {}, "etcd.example"), "id=app");
+  // After DNS rebinding, the page has the origin of the request.
+  for (const origin of ["http://etcd.example", "https://other.example", "null"]) {
+    equal(await ask({ origin }, {}, "etcd.example"), "forbidden");
+  }
+  clock.advance(6_000);
+  equal(await ask({}), "unauthorized");
 });
 
 Deno.test("an open node accepts any authority from gRPC clients, and no page", async () => {
