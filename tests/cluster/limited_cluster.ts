@@ -19,6 +19,8 @@ export interface LimitedOptions {
   readonly shardCount?: number;
   /** By default, nodes that join later have no limit. */
   readonly isLimited?: (index: number) => boolean;
+  /** A further prefix for the command of each limited node. */
+  readonly wrappers?: readonly string[][];
   readonly arguments?: readonly string[];
 }
 
@@ -73,7 +75,7 @@ export class LimitedCluster {
         if (!isLimited(index)) return [];
         const cgroup = removal.use(new MemoryCgroup(limitMebibytes * 2 ** 20));
         cgroups.push(cgroup);
-        return cgroup.wrapper;
+        return [...cgroup.wrapper, ...options.wrappers?.[index] ?? []];
       },
     });
     stack.defer(() => processes.remove());

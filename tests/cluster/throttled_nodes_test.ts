@@ -38,13 +38,13 @@ for (const limitMebibytes of [512, 2_048]) {
         limitMebibytes,
         hasAllFeatures: true,
         shardCount: 1,
+        wrappers: cgroups.map(({ wrapper }) => [...wrapper, "sh", "deploy/with_cgroup_limits.sh"]),
       });
       const { nodes } = cluster.processes;
       await until("a write", () => nodes[0].takesWrite());
       await cluster.run("puts", { ...memoryLoads.puts, clientCount: 2 });
       const terms = await termsOf(nodes);
       const lineCounts = nodes.map(({ lines }) => lines.length);
-      nodes.forEach(({ pid }, at) => cgroups[at].add(pid));
 
       const probe = livenessProbe();
       const durationMs = 1_000 * probe.periodSeconds * probe.failureThreshold;

@@ -43,7 +43,12 @@ export class CpuCgroup implements Disposable {
     return Number(/^nr_throttled (\d+)$/m.exec(text)?.[1]);
   }
 
-  /** Moves a running process here. With cgroups of version 2, it thereby leaves its memory cgroup. */
+  /** The prefix of a command that runs in this cgroup. With version 2, it thereby leaves its memory cgroup. */
+  get wrapper(): string[] {
+    return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', `${this.#path}/cgroup.procs`];
+  }
+
+  /** Moves a running process here. */
   add(pid: number): void {
     Deno.writeTextFileSync(`${this.#path}/cgroup.procs`, String(pid));
   }
