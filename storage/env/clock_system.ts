@@ -97,6 +97,20 @@ const hostTime = new HostTime({
   },
 });
 
+/** While immediates are pending, Deno polls its sockets only once in this many turns of the event loop. */
+const turnsPerPoll = 61;
+/** Jobs wait for a poll after both this time and this number of yields, so that short jobs rarely do. */
+const pollInterval = { ms: 10, yieldCount: 4 };
+let lastPoll = { atMs: 0, yieldCount: 0 };
+let nextPoll: Promise<void> | undefined;
+
+/** Lets turns pass without the work of any job. A timer would leave the thread idle for longer. */
+async function awaitPoll(): Promise<void> {
+  for (let turn = 0; turn < turnsPerPoll; turn++) await new Promise((next) => setImmediate(next));
+  lastPoll = { atMs: performance.now(), yieldCount: 0 };
+  nextPoll = undefined;
+}
+
 /** The {@linkcode Clock} of the host. */
 export class SystemClock implements Clock {
   wallMicros(): number {
@@ -121,6 +135,9 @@ export class SystemClock implements Clock {
   }
 
   yield(): Promise<void> {
+    const isPollDue = ++lastPoll.yieldCount >= pollInterval.yieldCount &&
+      performance.now() - lastPoll.atMs >= pollInterval.ms;
+    if (isPollDue) return nextPoll ??= awaitPoll();
     return new Promise((resolve) => setImmediate(resolve));
   }
 }

@@ -82,3 +82,28 @@ Deno.test("HostTime.wallMicros() is less than a millisecond behind, and never fa
     before = micros;
   }
 });
+
+Deno.test("SystemClock.yield() admits network input within a few slices of a long job", async () => {
+  // Other work in this isolate would change when the runtime polls.
+  const program = `
+    import { SystemClock } from "${import.meta.resolve("../../../storage/env/clock_system.ts")}";
+    const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+    const [sender, receiver] = await Promise.all([Deno.connect(listener.addr), listener.accept()]);
+    sender.setNoDelay(true);
+    const clock = new SystemClock();
+    const sliceCounts = [0, 0, 0, 0, 0];
+    for (const round of sliceCounts.keys()) {
+      let hasArrived = false;
+      receiver.read(new Uint8Array(8)).then(() => hasArrived = true);
+      await sender.write(new Uint8Array(1));
+      for (; !hasArrived; sliceCounts[round]++) {
+        for (const endMs = performance.now() + 3; performance.now() < endMs;);
+        await clock.yield();
+      }
+    }
+    console.log(String(sliceCounts.sort((left, right) => left - right)[2]));`;
+  const args = ["eval", "--no-config", program];
+  const { stdout } = await new Deno.Command(Deno.execPath(), { args, stderr: "inherit" }).output();
+  const median = parseInt(new TextDecoder().decode(stdout));
+  ok(median < 30, `The input waited for ${median} slices`);
+});
