@@ -107,7 +107,7 @@ async function probeDuring(
   return await Promise.all(results);
 }
 
-/** Returns the terms of all Raft groups, as any of the nodes knows them. */
+/** Returns the distinct terms that the nodes report for their Raft groups. */
 async function termsOf(nodes: readonly NodeProcess[]): Promise<string[]> {
   const texts = await Promise.all(nodes.map(async (node) => (await node.ask("/metrics")).text()));
   const terms = texts.join("\n").match(/^ankylo_raft_term\b.*/gm);
