@@ -108,8 +108,7 @@ export class NodeLiveness implements Ticked {
   /** Pings a node, and wakes its groups if it was silent for too long. */
   #review(nodeId: NodeId, nowMs: number): void {
     const { channel } = this.#watch;
-    const sinceMs = this.#watchedSinceMs.get(nodeId) ?? nowMs;
-    this.#watchedSinceMs.set(nodeId, sinceMs);
+    const sinceMs = this.#watchedSinceMs.getOrInsert(nodeId, nowMs);
     // A node that is heard needs no ping. If it does not hear this one, it sends its own.
     const periodMs = this.#timeoutMs / pingCountPerTimeout;
     if (nowMs - channel.heardAtMs(nodeId) >= periodMs / 2) channel.ping(nodeId);

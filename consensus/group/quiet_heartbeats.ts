@@ -149,9 +149,7 @@ export class QuietHeartbeats implements QuietHost, Ticked {
       const heartbeat = member.start(nowMs);
       if (heartbeat === undefined) continue;
       for (const { nodeId } of member.followers) {
-        const heartbeats = byNode.get(nodeId);
-        if (heartbeats === undefined) byNode.set(nodeId, [heartbeat]);
-        else heartbeats.push(heartbeat);
+        byNode.getOrInsert(nodeId, []).push(heartbeat);
       }
     }
     for (const [nodeId, heartbeats] of byNode) {

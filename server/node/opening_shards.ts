@@ -203,9 +203,7 @@ function openControl(
   const groupLists = new WeakMap<readonly ShardParts[], readonly ShardParts["group"][]>();
   const groupsIn = (some: readonly ShardParts[]): readonly ShardParts["group"][] => {
     if (identity.role === "router") return [];
-    const list = groupLists.get(some) ?? some.map(({ group }) => group);
-    groupLists.set(some, list);
-    return list;
+    return groupLists.getOrInsertComputed(some, () => some.map(({ group }) => group));
   };
   const control = new ClusterControl({
     ...given,

@@ -348,8 +348,7 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
         if (event.kind === "conflict" && member.request.withConflicts !== true) continue;
         const { within } = member.request;
         if (within !== undefined && !isWithin(within, event.key, event.kind)) continue;
-        const piece = pieces.get(member) ?? [];
-        pieces.set(member, piece);
+        const piece = pieces.getOrInsert(member, []);
         piece.push(member.request.withPrevious ? event : plain);
         if (!budget.admits(piece.length)) isOverBudget = true;
       }

@@ -264,9 +264,7 @@ class Tally {
     const own = key.slice(1, key.indexOf("/", 1) + 1);
     const isCounted = own === "" || this.#prefixes.has(own) || this.#prefixes.size < prefixCountMax;
     const prefix = isCounted ? own : otherPrefix;
-    const figures = this.#prefixes.get(prefix) ?? new Figures();
-    this.#prefixes.set(prefix, figures);
-    return figures;
+    return this.#prefixes.getOrInsertComputed(prefix, () => new Figures());
   }
 }
 

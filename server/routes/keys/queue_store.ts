@@ -23,8 +23,7 @@ const graces = new WeakMap<WorkerContext, LeaseGrace>();
 export function storeOf(exchange: Exchange): QueueStore {
   const { context, caller } = exchange;
   const { database, clock, cluster, config: { valueSizeBytesMax } } = context;
-  let grace = graces.get(context);
-  if (grace === undefined) graces.set(context, grace = new LeaseGrace(context));
+  const grace = graces.getOrInsertComputed(context, () => new LeaseGrace(context));
   return {
     grace,
     database,

@@ -98,10 +98,8 @@ function answerFile(exchange: Exchange, file: DashboardFile, status: 200 | 401):
 }
 
 function bodyOf(file: DashboardFile): SharedBody {
-  let body = bodies.get(file);
-  if (body === undefined) {
-    body = new SharedBody(file.etag, { contentType: file.type, text: file.text });
-    bodies.set(file, body);
-  }
-  return body;
+  return bodies.getOrInsertComputed(
+    file,
+    () => new SharedBody(file.etag, { contentType: file.type, text: file.text }),
+  );
 }

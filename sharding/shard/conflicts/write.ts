@@ -249,8 +249,7 @@ function encodeFields(out: ByteWriter, { fields, isDerived }: Write): void {
   const known = new Map<string, { readonly place: number; readonly stamp: Stamp }>();
   const places = stamps.map((stamp) => {
     const name = `${stamp.identity} ${stamp.version} ${stamp.rank} ${stamp.isDerived}`;
-    const found = known.get(name) ?? { place: known.size, stamp };
-    known.set(name, found);
+    const found = known.getOrInsert(name, { place: known.size, stamp });
     return found.place;
   });
   out.varint(known.size);

@@ -140,9 +140,7 @@ class Pairing {
 
   /** Numbers the distinct values, so that long texts are not copied. */
   #numberOf(value: Scalar): number {
-    const number = this.#numbers.get(value) ?? this.#numbers.size;
-    this.#numbers.set(value, number);
-    return number;
+    return this.#numbers.getOrInsert(value, this.#numbers.size);
   }
 }
 

@@ -37,9 +37,7 @@ export class LockQueue {
     if (touched.range !== undefined) this.#ofRanges.add(place);
     if (touched.checkedRanges !== undefined) this.#ofChecks.add(place);
     for (const key of keysOf(touched)) {
-      const places = this.#ofKey.get(key);
-      if (places === undefined) this.#ofKey.set(key, new Set([place]));
-      else places.add(place);
+      this.#ofKey.getOrInsertComputed(key, () => new Set()).add(place);
     }
     return place;
   }

@@ -42,9 +42,7 @@ export class WatchIndex<Watcher> {
       return;
     }
     const table = shape.kind === "key" ? this.#byKey : this.#prefixTable(shape.text.length);
-    const known = table.get(shape.text);
-    if (known === undefined) table.set(shape.text, new Set([watcher]));
-    else known.add(watcher);
+    table.getOrInsertComputed(shape.text, () => new Set()).add(watcher);
   }
 
   /** Removes a watch that was added with this range. */
