@@ -20,6 +20,7 @@ export {
   hasJustCollected,
   trimAllocator,
 } from "./collector_deno.ts";
+export * from "./collections.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";

@@ -24,7 +24,7 @@
  *
  * @module
  */
-import { buggify, invariant } from "../env/mod.ts";
+import { buggify, invariant, partitionPoint } from "../env/mod.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import type { KeyRange } from "../mvcc/collect.ts";
 import { levelCount, type TreeOptions } from "../model/options.ts";
@@ -320,14 +320,7 @@ export function nextBelow(
 
 /** Returns the slot of the first table of a deeper level whose last key is at or after a key. */
 export function firstReaching(tables: readonly TableMeta[], key: string): number {
-  let low = 0;
-  let high = tables.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (tables[middle].largestKey < key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(tables, ({ largestKey }) => largestKey < key);
 }
 
 export function overlap(left: KeyRange, right: KeyRange): boolean {

@@ -10,6 +10,7 @@
  *
  * @module
  */
+import { partitionPoint } from "../env/mod.ts";
 
 /** The versions that determine what a read sees. */
 export interface ReadPoint {
@@ -165,15 +166,7 @@ export class DeadRangeSet {
 
   /** Counts the ranges that start at or before a key. */
   #countStartingBy(key: string): number {
-    const ranges = this.#ranges;
-    let low = 0;
-    let high = ranges.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (ranges[middle].start <= key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#ranges, ({ start }) => start <= key);
   }
 
   #splice(slot: number, count: number, added: readonly CachedRange[]): void {

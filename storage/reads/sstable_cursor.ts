@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { partitionPoint } from "../env/mod.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
 import type { ReadAheadBuffer } from "../cache/read_ahead_buffer.ts";
 import type { SstableReader } from "./sstable_reader.ts";
@@ -123,12 +124,5 @@ export class SstableCursor extends BlockCursor {
  * @param tables In key order, without a common key.
  */
 export function findTable(tables: readonly SstableReader[], key: string): number {
-  let low = 0;
-  let high = tables.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (tables[middle].meta.largestKey < key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(tables, ({ meta }) => meta.largestKey < key);
 }

@@ -9,6 +9,7 @@
  *
  * @module
  */
+import { partitionPoint } from "../../../storage/env/mod.ts";
 import { endOfPrefix, userSpace } from "../../../storage/mod.ts";
 import { type KeyRange, type TreeRange, treeRange } from "../model/key_codec.ts";
 import type { FieldCondition } from "../documents/language.ts";
@@ -59,13 +60,8 @@ export function commonSpans(left: readonly TreeRange[], right: readonly TreeRang
 
 /** Tells whether one of some spans has a key. They are in order, and no two overlap. */
 export function isInSpans(spans: readonly TreeRange[], key: string): boolean {
-  let [low, high] = [0, spans.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (spans[middle].end <= key) low = middle + 1;
-    else high = middle;
-  }
-  return low < spans.length && spans[low].start <= key;
+  const next = partitionPoint(spans, ({ end }) => end <= key);
+  return next < spans.length && spans[next].start <= key;
 }
 
 /** Returns the keys that two spans have in common. It is empty unless its start is before its end. */

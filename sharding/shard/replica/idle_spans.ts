@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import { MalformedBytesError, partitionPoint } from "../../../storage/env/mod.ts";
 import { type Horizons, StorageError } from "../../../storage/mod.ts";
 import { changesOf } from "../model/change_record.ts";
 import type { ReadStore } from "../model/replica_store.ts";
@@ -66,13 +66,8 @@ export class IdleSpans {
   /** Returns the start of the idle period that contains a version, or else the version. */
   floor(version: number): number {
     const spans = this.#spans;
-    let [low, high] = [0, spans.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (spans[middle].end <= version) low = middle + 1;
-      else high = middle;
-    }
-    return low < spans.length ? Math.min(spans[low].start, version) : version;
+    const next = partitionPoint(spans, ({ end }) => end <= version);
+    return next < spans.length ? Math.min(spans[next].start, version) : version;
   }
 }
 

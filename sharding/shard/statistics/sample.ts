@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { partitionPoint } from "../../../storage/env/mod.ts";
 import { type KeyRange, prefixRange } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 
@@ -51,12 +52,5 @@ export class Samples extends Map<string, Sample> {
 }
 
 function firstFrom(entries: readonly SampledEntry[], key: string): number {
-  let low = 0;
-  let high = entries.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (entries[middle].key < key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(entries, (entry) => entry.key < key);
 }

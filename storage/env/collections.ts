@@ -1,0 +1,20 @@
+/**
+ * Algorithms on lists that the runtime lacks.
+ *
+ * @module
+ */
+
+/**
+ * Returns the index of the first item that fails a test, or the length. All that pass must come first.
+ * Point reads and writes have their own binary searches, which avoid the callback.
+ */
+export function partitionPoint<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
+  let low = 0;
+  let high = items.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(items[middle])) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
