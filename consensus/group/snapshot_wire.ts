@@ -78,8 +78,7 @@ export function encodeSnapshotAnswer(answer: SnapshotAnswer): Uint8Array {
   out.varint(answer.term);
   out.bytesPrefixed(encodeMembership(answer.membership));
   out.bytesPrefixed(answer.head);
-  out.varint(answer.parts.length);
-  for (const sizeBytes of answer.parts) out.varint(sizeBytes);
+  out.list(answer.parts, (out, sizeBytes) => out.varint(sizeBytes));
   return out.copy();
 }
 

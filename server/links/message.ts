@@ -20,7 +20,6 @@ import { checkWrite } from "../../sharding/shard/conflicts/check.ts";
 import type { Offer } from "../../sharding/shard/conflicts/rule.ts";
 import type { ConflictPolicy } from "../../sharding/shard/conflicts/settings.ts";
 import {
-  decodeList,
   decodeName,
   decodeWrite,
   encodeName,
@@ -268,10 +267,8 @@ export function encodeMessage({ keys = [], ...rest }: Message): Uint8Array {
   for (const { key, isTold, isDead, known, fresh } of keys) {
     out.latin1Prefixed(key);
     out.u8((isTold ? 1 : 0) | (isDead ? 2 : 0));
-    out.varint(known.length);
-    for (const name of known) encodeName(out, name);
-    out.varint(fresh.length);
-    for (const write of fresh) encodeWrite(out, write);
+    out.list(known, encodeName);
+    out.list(fresh, encodeWrite);
   }
   fill(keysAt, out.length - keysAt - 4);
   const sum = crc32(out.view());
@@ -328,7 +325,7 @@ function decodeKeys(reader: ByteReader): PageKey[] {
   const keys: PageKey[] = [];
   const listOf = <Item>(decode: (reader: ByteReader) => Item) => {
     let count = 0;
-    return decodeList(reader, () => {
+    return reader.list(() => {
       is.need(++count <= writeCountMax, "too many writes of a key");
       return decode(reader);
     });

@@ -31,7 +31,6 @@ import { type Links, type LinkSettings, linksOf } from "../../sharding/shard/con
 import { viewOf } from "../../sharding/shard/conflicts/view.ts";
 import {
   covers,
-  decodeList,
   decodeName,
   decodeWrite,
   encodeName,
@@ -309,8 +308,8 @@ export function addedSums(left: number, right: number): number {
 export function unpackKey([key, bytes]: PackedKey): KeyState {
   const reader = new ByteReader(bytes);
   const toldAt = reader.varint();
-  const known = decodeList(reader, decodeName);
-  return { key, toldAt, known, fresh: decodeList(reader, decodeWrite) };
+  const known = reader.list(decodeName);
+  return { key, toldAt, known, fresh: reader.list(decodeWrite) };
 }
 
 type IsKnown = (key: string, write: Write) => boolean;
@@ -327,8 +326,7 @@ function packing(isKnown: IsKnown): (key: string, record: StoredRecord) => Packe
     const known = writes.filter((write) => isKnown(key, write));
     const start = out.length;
     out.varint(toldAt);
-    out.varint(known.length);
-    for (const name of known) encodeName(out, name);
+    out.list(known, encodeName);
     out.varint(writes.length - known.length);
     for (const write of writes) if (!known.includes(write)) encodeWrite(out, write);
     return [key, out.buffer.subarray(start, out.length)];

@@ -88,8 +88,7 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
     out.varint(query.resultCount);
     out.latin1Prefixed(query.order ?? "");
     out.latin1Prefixed(query.select ?? "");
-    out.varint(query.where.length);
-    for (const condition of query.where) out.latin1Prefixed(condition);
+    out.list(query.where, (out, condition) => out.latin1Prefixed(condition));
     if (query.index !== undefined) out.latin1Prefixed(query.index);
   }
   out.u32(crc32(out.view(), restoredAt >>> 0));

@@ -70,8 +70,7 @@ const joinKind: CallKind<JoinQuestion, JoinAnswer> = {
     encode: ({ anchor, hotKeys, result }) =>
       writePooled((out) => {
         out.latin1Prefixed(anchor);
-        out.varint(hotKeys.length);
-        for (const key of hotKeys) out.latin1Prefixed(key);
+        out.list(hotKeys, (out, key) => out.latin1Prefixed(key));
         if (typeof result === "string") return out.u8(forms.indexOf(result));
         if (result.outcome === "request_mismatch") return out.u8(forms.indexOf(result.outcome));
         out.u8(forms.indexOf("result"));
@@ -80,8 +79,7 @@ const joinKind: CallKind<JoinQuestion, JoinAnswer> = {
     decode(bytes) {
       const reader = new ByteReader(bytes);
       const anchor = reader.latin1Prefixed();
-      const hotKeys: string[] = [];
-      for (let count = reader.varint(); count > 0; count--) hotKeys.push(reader.latin1Prefixed());
+      const hotKeys = reader.list(() => reader.latin1Prefixed());
       return { anchor, hotKeys, result: decodeMemberResult(reader) };
     },
   },

@@ -215,6 +215,12 @@ export class ByteWriter {
     this.bytes(source);
   }
 
+  /** Writes items after their count as a varint. */
+  list<Item>(items: readonly Item[], write: (out: ByteWriter, item: Item) => void): void {
+    this.varint(items.length);
+    for (const item of items) write(this, item);
+  }
+
   #grow(needed: number): void {
     const wanted = needed < largeSizeBytes ? needed : needed + trailerSizeBytes;
     const grown = new Uint8Array(Math.max(wanted, this.#bytes.length * 2));
@@ -290,6 +296,13 @@ export class ByteReader {
 
   bytesPrefixed(): Uint8Array {
     return this.bytes(this.varint());
+  }
+
+  /** Reads a count as a varint, and that many items. Each must consume a byte, which limits a wrong count. */
+  list<Item>(read: (reader: ByteReader) => Item): Item[] {
+    const items: Item[] = [];
+    for (let count = this.varint(); count > 0; count--) items.push(read(this));
+    return items;
   }
 
   /** Throws if bytes are left. */

@@ -64,22 +64,19 @@ export function encodeEdit(edit: VersionEdit): Uint8Array {
   out.varint(edit.nextTableNumber);
   out.u8(edit.applied === undefined ? 0 : 1);
   if (edit.applied !== undefined) encodeAppliedState(edit.applied, out);
-  out.varint(edit.pointers.length);
-  for (const { level, key } of edit.pointers) {
+  out.list(edit.pointers, (out, { level, key }) => {
     out.u8(level);
     out.latin1Prefixed(key);
-  }
-  out.varint(edit.removed.length);
-  for (const { level, number } of edit.removed) {
+  });
+  out.list(edit.removed, (out, { level, number }) => {
     out.u8(level);
     out.varint(number);
-  }
-  out.varint(edit.added.length);
-  for (const { level, meta } of edit.added) {
+  });
+  out.list(edit.added, (out, { level, meta }) => {
     out.u8(level);
     encodeTable(meta, out);
     if (isSeeded) out.varint(meta.seed);
-  }
+  });
   return out.copy();
 }
 

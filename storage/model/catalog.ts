@@ -137,8 +137,7 @@ export function hasArrayPathIndexes(catalog: Partial<Catalog> | undefined): bool
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;
-  out.varint(indexes.length);
-  for (const index of indexes) {
+  out.list(indexes, (out, index) => {
     out.varint(index.version);
     out.latin1Prefixed(index.prefix);
     out.latin1Prefixed(index.fields);
@@ -151,43 +150,37 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
     if (index.wholeVersion === 0) out.latin1Prefixed(index.position);
-  }
-  out.varint(partitionings.length);
-  for (const { prefix, unit, keepMicros } of partitionings) {
+  });
+  out.list(partitionings, (out, { prefix, unit, keepMicros }) => {
     out.latin1Prefixed(prefix);
     out.u8(partitionUnits.indexOf(unit));
     out.varint(keepMicros);
-  }
-  out.varint(drops.length);
-  for (const { prefix, version } of drops) {
+  });
+  out.list(drops, (out, { prefix, version }) => {
     out.latin1Prefixed(prefix);
     out.varint(version);
-  }
-  out.varint(declarations.length);
-  for (const { version, text } of declarations) {
+  });
+  out.list(declarations, (out, { version, text }) => {
     out.varint(version);
     out.latin1Prefixed(text);
-  }
+  });
 }
 
 /** Reads a catalog. @throws {MalformedBytesError} */
 export function decodeCatalog(reader: ByteReader): Catalog {
-  const list = <Item>(decode: () => Item): Item[] => {
-    const items: Item[] = [];
-    // An item takes several bytes, so a wrong count ends where the bytes do.
-    for (let count = reader.varint(); count > 0; count--) items.push(decode());
-    return items;
-  };
   const catalog = {
-    indexes: list(() => decodeIndex(reader)),
-    partitionings: list(() => ({
+    indexes: reader.list(() => decodeIndex(reader)),
+    partitionings: reader.list(() => ({
       prefix: reader.latin1Prefixed(),
       unit: decodePartitionUnit(reader),
       keepMicros: reader.varint(),
     })),
-    drops: list(() => ({ prefix: reader.latin1Prefixed(), version: reader.varint() })),
+    drops: reader.list(() => ({ prefix: reader.latin1Prefixed(), version: reader.varint() })),
   };
-  const declarations = list(() => ({ version: reader.varint(), text: reader.latin1Prefixed() }));
+  const declarations = reader.list(() => ({
+    version: reader.varint(),
+    text: reader.latin1Prefixed(),
+  }));
   return declarations.length === 0 ? catalog : { ...catalog, declarations };
 }
 

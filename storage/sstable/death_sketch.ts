@@ -174,8 +174,7 @@ export class DeathTally {
 
 /** Appends sketches. */
 export function encodeSketches(sketches: readonly DeathSketch[], out: ByteWriter): void {
-  out.varint(sketches.length);
-  for (const { cause, entryCount, sizeBytes, keyCount, points } of sketches) {
+  out.list(sketches, (out, { cause, entryCount, sizeBytes, keyCount, points }) => {
     out.u8(cause);
     out.varint(entryCount);
     out.varint(sizeBytes);
@@ -186,7 +185,7 @@ export function encodeSketches(sketches: readonly DeathSketch[], out: ByteWriter
       out.varint(point - last);
       last = point;
     }
-  }
+  });
 }
 
 /** Reads sketches. @throws {MalformedBytesError} */

@@ -143,8 +143,7 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
     const flags = flagsOf(check);
     out.u8(flags === 0 ? forms.where : forms.flagged);
     if (flags !== 0) out.u8(flags);
-    out.varint(check.where.length);
-    for (const condition of check.where) out.latin1Prefixed(condition);
+    out.list(check.where, (out, condition) => out.latin1Prefixed(condition));
   } else if ("token" in check) {
     out.u8(forms.lock);
     encodeVersion(out, check.token);
@@ -244,7 +243,5 @@ function optionsOf(flags: number): Omit<ValueCheck, "key" | "where"> {
 }
 
 function decodeConditions(reader: ByteReader): string[] {
-  const where: string[] = [];
-  for (let count = reader.varint(); count > 0; count--) where.push(reader.latin1Prefixed());
-  return where;
+  return reader.list(() => reader.latin1Prefixed());
 }

@@ -144,8 +144,7 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
     case "field_add":
     case "field_min":
     case "field_max":
-      out.varint(edit.field.length);
-      for (const name of edit.field) out.latin1Prefixed(bytesOfText(name));
+      out.list(edit.field, (out, name) => out.latin1Prefixed(bytesOfText(name)));
       out.latin1Prefixed(edit.digits);
       out.varint(edit.ttlMicros ?? 0);
       return out.varint(edit.windowMicros ?? 0);
@@ -181,10 +180,7 @@ export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
     case "field_add":
     case "field_min":
     case "field_max": {
-      const field: string[] = [];
-      for (let count = reader.varint(); count > 0; count--) {
-        field.push(utf8Text(reader.bytesPrefixed()) ?? "");
-      }
+      const field = reader.list(() => utf8Text(reader.bytesPrefixed()) ?? "");
       const digits = reader.latin1Prefixed();
       const ttlMicros = reader.varint() || undefined;
       const windowMicros = reader.varint() || undefined;

@@ -117,8 +117,7 @@ export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): v
   out.latin1Prefixed(lease);
   out.bytesPrefixed(token === "" ? noBytes : new TextEncoder().encode(token));
   out.varint(ttlMs);
-  out.varint(keys.length);
-  for (const key of keys) out.latin1Prefixed(key);
+  out.list(keys, (out, key) => out.latin1Prefixed(key));
   if (action === "attach") keys.forEach((_, at) => out.varint(mutation.sizesKib?.[at] ?? 0));
   if (isGrant(action)) out.bytesPrefixed(new TextEncoder().encode(mutation.tenant));
   encodeCondition(out, condition);
@@ -135,8 +134,7 @@ export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutat
   const tokenBytes = reader.bytesPrefixed();
   const token = tokenBytes.length === 0 ? "" : new TextDecoder().decode(tokenBytes);
   const ttlMs = reader.varint();
-  const keys: string[] = [];
-  for (let count = reader.varint(); count > 0; count--) keys.push(reader.latin1Prefixed());
+  const keys = reader.list(() => reader.latin1Prefixed());
   const sizesKib = action === "attach" ? keys.map(() => reader.varint()) : undefined;
   const tenant = isGrant(action) ? new TextDecoder().decode(reader.bytesPrefixed()) : undefined;
   const condition = action === "require" || action === "expect"

@@ -18,7 +18,6 @@ import { linkSpaces } from "../../../storage/mod.ts";
 import { noKeys } from "./footprint.ts";
 import { decodeUserKey, encodeUserKey } from "../model/key_codec.ts";
 import { encodeChange, type LinkChange } from "../conflicts/change.ts";
-import { decodeList } from "../conflicts/write.ts";
 import type { ClientCommandKind, Effects, Evaluating } from "./kind.ts";
 
 /** A change of a state of links. */
@@ -59,15 +58,12 @@ export const link: ClientCommandKind<Link, Link<Uint8Array>> & Evaluating<Link<U
 
   decode(reader) {
     const settingsVersion = reader.varint();
-    const states = decodeList(reader, () => ({
+    const states = reader.list(() => ({
       name: reader.latin1Prefixed(),
       before: reader.varint(),
       bytes: reader.bytesPrefixed(),
     }));
-    const changes = decodeList(
-      reader,
-      () => [decodeUserKey(reader), reader.bytes(reader.u32())] as const,
-    );
+    const changes = reader.list(() => [decodeUserKey(reader), reader.bytes(reader.u32())] as const);
     reader.expectEnd();
     return { kind: "link", settingsVersion, states, changes };
   },
@@ -125,18 +121,16 @@ function encodeLink<Change>(
   encode: (out: ByteWriter, change: Change) => void,
 ): void {
   out.varint(settingsVersion);
-  out.varint(states.length);
-  for (const { name, before, bytes } of states) {
+  out.list(states, (out, { name, before, bytes }) => {
     out.latin1Prefixed(name);
     out.varint(before);
     out.bytesPrefixed(bytes);
-  }
-  out.varint(changes.length);
-  for (const [key, change] of changes) {
+  });
+  out.list(changes, (out, [key, change]) => {
     encodeUserKey(out, key);
     out.u32(0);
     const start = out.length;
     encode(out, change);
     out.u32At(start - 4, out.length - start);
-  }
+  });
 }

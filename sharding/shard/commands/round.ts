@@ -244,20 +244,19 @@ export const decideMember: CommandKind<DecideMember, DecideMember<LoggedPart>> =
     encodeName(out, { round, anchor });
     out.u8(index);
     encodeRequest(out, request);
-    out.varint(others.length);
-    for (const answer of others) {
+    out.list(others, (out, answer) => {
       encodeMemberAnswer(out, answer);
       encodePlaces(out, answer.places);
-    }
+    });
     encodePlaces(out, places);
     out.bytes(part);
   },
   decode(reader) {
     const head = { ...decodeName(reader), index: reader.u8(), request: decodeRequest(reader) };
-    const others: DecideMember["others"][number][] = [];
-    for (let count = reader.varint(); count > 0; count--) {
-      others.push({ ...decodeMemberAnswer(reader), places: decodePlaces(reader) });
-    }
+    const others = reader.list(() => ({
+      ...decodeMemberAnswer(reader),
+      places: decodePlaces(reader),
+    }));
     const places = decodePlaces(reader);
     return { kind: "decide_member", ...head, others, places, part: decodePart(reader) };
   },

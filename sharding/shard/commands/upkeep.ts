@@ -31,19 +31,17 @@ export const advance: CommandKind<Advance> = {
   },
 
   encode(out, { horizons }) {
-    out.varint(horizons.length);
-    for (const { prefix, version } of horizons) {
+    out.list(horizons, (out, { prefix, version }) => {
       out.latin1Prefixed(prefix);
       encodeVersion(out, version);
-    }
+    });
   },
 
   decode(reader) {
-    const horizons: RuleHorizon[] = [];
-    // Each costs nine bytes, so a wrong count ends at the end of the bytes.
-    for (let count = reader.varint(); count > 0; count--) {
-      horizons.push({ prefix: decodeTreePrefix(reader), version: reader.u64() });
-    }
+    const horizons = reader.list(() => ({
+      prefix: decodeTreePrefix(reader),
+      version: reader.u64(),
+    }));
     reader.expectEnd();
     return { kind: "advance", horizons };
   },

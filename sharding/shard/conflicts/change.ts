@@ -38,7 +38,6 @@ import { identityAt, isLinked, keepMicrosDefault, mayHaveRecord, policyOf } from
 import { byRank, expiryOfWrite, isOutdone, isOver, type View, viewOf } from "./view.ts";
 import {
   covers,
-  decodeList,
   decodeName,
   decodeNumber,
   decodeSeen,
@@ -286,10 +285,8 @@ export function encodeChange(out: ByteWriter, change: LinkChange): void {
   }
   out.u8(change.isTold ? 1 : 0);
   encodeSeen(out, change.seen);
-  out.varint(change.known.length);
-  for (const name of change.known) encodeName(out, name);
-  out.varint(change.fresh.length);
-  for (const write of change.fresh) encodeWrite(out, write);
+  out.list(change.known, encodeName);
+  out.list(change.fresh, encodeWrite);
 }
 
 /** Reads a change. @throws {MalformedBytesError} */
@@ -303,8 +300,8 @@ export function decodeLinkChange(bytes: Uint8Array): LinkChange {
   }
   const seen = decodeSeen(reader);
   if (code === tidyCode) return { met: seen, awayMicros: reader.varint() };
-  const known = decodeList(reader, decodeName);
-  return { isTold: code === 1, seen, known, fresh: decodeList(reader, decodeWrite) };
+  const known = reader.list(decodeName);
+  return { isTold: code === 1, seen, known, fresh: reader.list(decodeWrite) };
 }
 
 /** Appends an intent. */

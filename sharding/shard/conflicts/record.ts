@@ -33,14 +33,7 @@ import { valueWriter } from "../model/value.ts";
 import { deleteBy } from "./rule.ts";
 import { identityAt, type LinkSettings } from "./settings.ts";
 import { expiryOfWrite, type View } from "./view.ts";
-import {
-  decodeList,
-  decodeWrite,
-  encodeWrite,
-  type Fields,
-  type Stamp,
-  type Write,
-} from "./write.ts";
+import { decodeWrite, encodeWrite, type Fields, type Stamp, type Write } from "./write.ts";
 
 /** All that a cluster holds of a linked key. Times are its own versions; 0 for never. */
 export interface KeyRecord {
@@ -129,7 +122,7 @@ export function recordOf(
   const droppedCount = reader.varint();
   let lostSince: Map<Write, number> | undefined;
   const entries: string[] = [];
-  const all = decodeList(reader, () => {
+  const all = reader.list(() => {
     const place = reader.u8();
     const since = reader.varint();
     const stored = decodeWrite(reader);
@@ -281,8 +274,7 @@ function encodeRecord(
   out.varint(record.deadSince);
   out.varint(expiry === Infinity ? forEver : expiry);
   out.varint(record.droppedCount);
-  out.varint(record.writes.length);
-  for (const write of record.writes) {
+  out.list(record.writes, (out, write) => {
     const { envelope } = write;
     const isSmall = envelope.length <= insideSizeBytesMax;
     // It is read as a delete once the key has expired, and an amount cannot be one.
@@ -298,7 +290,7 @@ function encodeRecord(
     out.u8(place);
     out.varint(record.lostSince.get(write) ?? 0);
     encodeWrite(out, stored);
-  }
+  });
   return out.copy();
 }
 

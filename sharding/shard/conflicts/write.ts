@@ -185,7 +185,7 @@ export function decodeWrite(reader: ByteReader): Write {
   }
   if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has an invalid name");
   const rank = (head & flagRank) === 0 ? version : reader.varint();
-  const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeNote));
+  const noted = (head & flagNoted) === 0 ? undefined : new Map(reader.list(decodeNote));
   const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
   const fields = kind === "fields" ? decodeFields(reader, isDerived) : undefined;
   const [birth, floor] = kind === "add" ? decodeNote(reader) : [];
@@ -220,14 +220,7 @@ export function encodeSeen(out: ByteWriter, seen: Seen): void {
 
 /** Reads what is known. @throws {MalformedBytesError} */
 export function decodeSeen(reader: ByteReader): Seen {
-  return new Map(decodeList(reader, () => [reader.varint(), reader.varint()] as const));
-}
-
-/** Reads a count and as many items. Each takes a byte at least, so a wrong count ends where the bytes do. */
-export function decodeList<Item>(reader: ByteReader, decode: (reader: ByteReader) => Item): Item[] {
-  const items: Item[] = [];
-  for (let count = reader.varint(); count > 0; count--) items.push(decode(reader));
-  return items;
+  return new Map(reader.list(() => [reader.varint(), reader.varint()] as const));
 }
 
 /** Appends a number as JSON text, whose rounding the language fixes. */
@@ -257,25 +250,23 @@ function encodeFields(out: ByteWriter, { fields, isDerived }: Write): void {
     for (const number of [stamp.identity, stamp.version, stamp.rank]) out.varint(number);
     if (isDerived) out.u8(stamp.isDerived ? 1 : 0);
   }
-  out.varint(places.length);
-  for (const place of places) out.varint(place);
-  out.varint(open.length);
-  for (const hash of open) out.u32(hash);
+  out.list(places, (out, place) => out.varint(place));
+  out.list(open, (out, hash) => out.u32(hash));
 }
 
 function decodeFields(reader: ByteReader, isDerived: boolean): Fields {
-  const known = decodeList(reader, (): Stamp => ({
+  const known = reader.list((): Stamp => ({
     identity: reader.varint(),
     version: reader.varint(),
     rank: reader.varint(),
     ...isDerived && reader.u8() === 1 && { isDerived },
   }));
-  const stamps = decodeList(reader, () => {
+  const stamps = reader.list(() => {
     const stamp = known.at(reader.varint());
     if (stamp === undefined) throw new MalformedBytesError("A field names no write");
     return stamp;
   });
-  return { stamps, open: decodeList(reader, () => reader.u32()) };
+  return { stamps, open: reader.list(() => reader.u32()) };
 }
 
 function encodeNote(out: ByteWriter, birth: string, { amount, version }: Note): void {

@@ -102,21 +102,18 @@ export class ClaimPlan {
 
 /** Appends notes or checks. */
 export function encodeClaimNotes(out: ByteWriter, notes: readonly ClaimNote[]): void {
-  out.varint(notes.length);
-  for (const { role, name, claimant, taker = "" } of notes) {
+  out.list(notes, (out, { role, name, claimant, taker = "" }) => {
     out.u8(roles.indexOf(role));
     for (const text of [name, claimant, taker]) out.latin1Prefixed(text);
-  }
+  });
 }
 
 /** Reads notes or checks. @throws {MalformedBytesError} */
 export function decodeClaimNotes(reader: ByteReader): ClaimNote[] {
-  const notes: ClaimNote[] = [];
   const text = () => reader.latin1Prefixed();
-  for (let count = reader.varint(); count > 0; count--) {
+  return reader.list(() => {
     const role = roles.at(reader.u8());
     if (role === undefined) throw new UnknownFormatError("A claim has a role of a later version");
-    notes.push({ role, name: text(), claimant: text(), taker: text() });
-  }
-  return notes;
+    return { role, name: text(), claimant: text(), taker: text() };
+  });
 }
