@@ -18,7 +18,7 @@ export function programOutline(print: (text: string) => void): Command {
   const program = emptyProgram(print);
   for (const [heading, commands] of Object.entries(commandGroups)) {
     for (const [name, { description }] of Object.entries(commands)) {
-      program.command(name).helpGroup(`${heading}:`).description(description);
+      program.command(name).helpCommand(false).helpGroup(`${heading}:`).description(description);
     }
   }
   for (const [name, { description }] of Object.entries(hiddenCommands)) {

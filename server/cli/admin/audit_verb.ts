@@ -25,7 +25,6 @@ interface VerifyOptions extends ServerVerbOptions, KeyOptions {
 
 export function defineAudit(command: Command, io: CliIo): void {
   const verify = command
-    .helpCommand(false)
     .command("verify")
     .description(
       "verify the audit log against its seals. Also checks the seals stored in the " +

@@ -47,8 +47,6 @@ const dismissedCountMax = 64;
 const ifMatchHelp = "apply only if the key's current versionstamp matches";
 
 export function defineConflicts(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["conflicts shop/", "conflicts take ID", "conflicts policy shop/ merge"]);
   const list = command
     .command("list", { isDefault: true })

@@ -38,8 +38,6 @@ export interface IndexName extends Prefixed {
 export const indexesRoute = "/v1/admin/indexes";
 
 export function defineIndex(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, [
     "index create city/ country lat",
     "index",

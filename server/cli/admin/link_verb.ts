@@ -44,8 +44,6 @@ const nameHelp = "name of the remote cluster";
 const urlHelp = "URL of the remote cluster, or a comma-separated list of its nodes' URLs";
 
 export function defineLink(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["link add west https://west:4512 --as east", "link list"]);
   const verb = (name: string, description: string, examples = [`link ${name} west`]) =>
     withServer(command.command(name).description(description), examples);

@@ -42,8 +42,6 @@ type Rule = Partitions["rules"][number];
 const route = "/v1/admin/partitions";
 
 export function definePartition(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, [
     "partition set events/ --by day --keep 30d",
     "partition list",

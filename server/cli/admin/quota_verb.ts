@@ -19,8 +19,6 @@ import type { Quota, Quotas } from "../support/responses.ts";
 const route = "/v1/admin/quotas";
 
 export function defineQuota(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["quota", "quota set shop/ 10GiB", "quota remove shop/"]);
   const list = command
     .command("list", { isDefault: true })

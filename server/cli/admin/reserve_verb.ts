@@ -25,8 +25,6 @@ const fileName = "RESERVE";
 const chunkSizeBytes = 1_048_576;
 
 export function defineReserve(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["reserve make 2GiB --data-dir /var/lib/ankylo", "reserve free"]);
   const part = (name: string, description: string) =>
     // It needs no keys. Scripts give all verbs for a folder the same flags.

@@ -23,8 +23,6 @@ type Rule = Partial<Omit<Retention["rules"][number], symbol>>;
 const route = "/v1/admin/retention";
 
 export function defineRetention(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["retention", "retention set audit/ 30d", "retention remove audit/"]);
   const list = command
     .command("list", { isDefault: true })

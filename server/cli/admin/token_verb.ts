@@ -37,8 +37,6 @@ type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, str
 };
 
 export function defineToken(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["token", "token create shop --write shop/", "token revoke shop"]);
   const verb = (name: string, description: string, ...examples: string[]) => {
     const added = command.command(name, { isDefault: name === "list" }).description(description);

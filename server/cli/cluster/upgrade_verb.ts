@@ -19,7 +19,7 @@ import {
 type UpgradeOptions = ServerVerbOptions & { readonly ignoreStandbys?: true };
 
 export function defineUpgrade(command: Command, io: CliIo): void {
-  withExamples(command.helpCommand(false), ["upgrade", "upgrade finalize"]);
+  withExamples(command, ["upgrade", "upgrade finalize"]);
   const status = command
     .command("status", { isDefault: true })
     .description("show each member's version, whether a downgrade is possible, and the next step");

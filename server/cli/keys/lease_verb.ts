@@ -53,7 +53,6 @@ const idHelp = "ID of the lease";
 
 /** Adds `lease` and its subcommands. */
 export function defineLease(group: Command, io: CliIo): void {
-  group.helpCommand(false);
   withExamples(group, [
     "lease",
     "lease grant 30s",

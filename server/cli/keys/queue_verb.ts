@@ -58,7 +58,6 @@ const jobIdHelp = "job ID, as printed by add or list";
 
 /** Adds `queue` and its subcommands. */
 export function defineQueue(group: Command, io: CliIo): void {
-  group.helpCommand(false);
   withExamples(group, ["queue add mail hello", "queue take mail --wait 10s", "queue ack mail ID"]);
   const subcommand = (name: string, example: string) =>
     withServer(group.command(name), [`queue ${name} ${example}`]).argument(

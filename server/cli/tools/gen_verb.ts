@@ -23,8 +23,6 @@ import {
 } from "../support/verb_options.ts";
 
 export function defineGen(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, [
     "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
     "gen haproxy --url http://primary:4512,http://standby:4512",
