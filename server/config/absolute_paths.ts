@@ -6,6 +6,7 @@
 import { isAbsolute, resolve } from "node:path";
 import { isPath, ServerConfig, type Setting } from "./config.ts";
 import { isSetting } from "./settings.ts";
+import { ignoring } from "../../storage/env/mod.ts";
 
 /**
  * Returns the configuration with absolute file and directory settings, and with its `workingDirectory` recorded.
@@ -32,10 +33,5 @@ function absolutePath(path: string, directory: string): string {
 
 /** Returns undefined if the directory was deleted, in which case only absolute paths work anyway. */
 function currentDirectory(): string | undefined {
-  try {
-    return Deno.cwd();
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return undefined;
-    throw error;
-  }
+  return ignoring(Deno.errors.NotFound, () => Deno.cwd());
 }

@@ -8,6 +8,7 @@
 import { resolve } from "node:path";
 import { archiveKeyIdOf } from "../node/definitions.ts";
 import {
+  ignoring,
   isKeyId,
   KeyRing,
   type Logger,
@@ -56,14 +57,7 @@ export function readKeyFile(path: string, { mayLackIds = false } = {}): readonly
 /** Returns the ring of a file; undefined without a file. It looks there again for an unknown id. @throws {ConfigError} */
 export function readKeyRing(path: string | undefined): KeyRing | undefined {
   if (path === undefined) return undefined;
-  const readAgain = () => {
-    try {
-      return readKeyFile(path);
-    } catch (error) {
-      if (error instanceof ConfigError) return [];
-      throw error;
-    }
-  };
+  const readAgain = () => ignoring(ConfigError, () => readKeyFile(path)) ?? [];
   return new KeyRing(readKeyFile(path), { random: secureRandom, readAgain });
 }
 

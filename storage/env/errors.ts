@@ -21,3 +21,10 @@ export function ignoring<Result>(
     return undefined;
   }
 }
+
+/** Returns a rejection handler that turns an error of the given class into undefined. */
+export function ignore(kind: new (...args: never[]) => Error): (error: unknown) => undefined {
+  return (error) => {
+    if (!(error instanceof kind)) throw error;
+  };
+}

@@ -32,6 +32,7 @@ import {
 } from "../support/verb_options.ts";
 import { withoutLease } from "../support/entry_text.ts";
 import type { WithQuery } from "../support/api_paths.ts";
+import { ignore } from "../../../storage/env/mod.ts";
 
 interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly file?: string;
@@ -170,9 +171,7 @@ async function writeFile(
 ): Promise<number> {
   const partial = `${path}.partial`;
   // A file that is there would keep its mode, and a link would lead elsewhere.
-  await Deno.remove(partial).catch((error) => {
-    if (!(error instanceof Deno.errors.NotFound)) throw error;
-  });
+  await Deno.remove(partial).catch(ignore(Deno.errors.NotFound));
   let entryCount: number;
   {
     using file = await Deno.open(partial, { write: true, createNew: true, mode: 0o600 });

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ignoring } from "../../../storage/env/mod.ts";
 
 /**
  * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the command's process ID, then lines of
@@ -118,12 +119,7 @@ export class Watchdog {
   static start(graceMs: number): Watchdog | undefined {
     const { state } = Deno.permissions.querySync({ name: "run", command: "sh" });
     if (state !== "granted" || Deno.build.os === "windows") return undefined;
-    try {
-      return new Watchdog(graceMs);
-    } catch (error) {
-      if (error instanceof Deno.errors.NotFound) return undefined;
-      throw error;
-    }
+    return ignoring(Deno.errors.NotFound, () => new Watchdog(graceMs));
   }
 
   /** Names the command. This comes first. */

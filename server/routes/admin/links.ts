@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import {
   certificatesIn,
   hasDamagedCertificate,
@@ -302,12 +303,7 @@ export async function linksInTime(
   { node }: AppContext,
   deadlineMs: number,
 ): Promise<LinksView | undefined> {
-  try {
-    return await node.links.list({ deadlineMs, mayBeLate: true });
-  } catch (error) {
-    if (error instanceof ShardError) return undefined;
-    throw error;
-  }
+  return await node.links.list({ deadlineMs, mayBeLate: true }).catch(ignore(ShardError));
 }
 
 /** Returns the statistics of links for `/metrics`; none for a cluster that never had one. */

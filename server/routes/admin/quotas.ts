@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from "../../node/mod.ts";
 import type { Quotas, QuotaUse } from "../../access/quotas.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
@@ -105,11 +106,8 @@ async function newestUses(
   { context: { cluster, clock } }: MainExchange,
   quotas: Quotas,
 ): Promise<readonly QuotaUse[]> {
-  try {
-    await cluster.refreshAccess({ deadlineMs: clock.monotonicMs() + refreshMsMax });
-  } catch (error) {
-    if (!(error instanceof ShardError)) throw error;
-  }
+  const deadlineMs = clock.monotonicMs() + refreshMsMax;
+  await cluster.refreshAccess({ deadlineMs }).catch(ignore(ShardError));
   await quotas.looked;
   return quotas.uses;
 }

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { tryParseJson } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type Patch, utf8Text } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
@@ -74,11 +75,7 @@ function* mistakesOf(
 }
 
 function parsed(bytes: Uint8Array): unknown {
-  try {
-    return bytes.length > parsedSizeBytesMax ? undefined : JSON.parse(utf8Text(bytes) ?? "");
-  } catch {
-    return undefined;
-  }
+  return bytes.length > parsedSizeBytesMax ? undefined : tryParseJson(utf8Text(bytes) ?? "");
 }
 
 function isObject(value: unknown): value is Members {

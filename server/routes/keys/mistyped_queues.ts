@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { tryParseJson } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type ProblemBody, RequestError } from "../../wire/errors.ts";
 import { parseItemName } from "../../wire/queue_item.ts";
@@ -205,12 +206,7 @@ function isWithinOneEdit(a: string, b: string): boolean {
 function contentOf(body: Uint8Array): "job" | "item" | "nothing" {
   if (body.length === 0) return "nothing";
   if (body.length > argumentsSizeBytesMax) return "job";
-  let fields: Record<string, unknown> | null;
-  try {
-    fields = JSON.parse(decoder.decode(body));
-  } catch {
-    return "job";
-  }
+  const fields = tryParseJson(decoder.decode(body)) as Record<string, unknown> | null | undefined;
   if (typeof fields !== "object" || fields === null || Array.isArray(fields)) return "job";
   const names = Object.keys(fields);
   if (names.every((name) => actionsByField.has(name))) return "nothing";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { finishSteps, type Steps } from "../../../storage/env/mod.ts";
+import { finishSteps, ignoring, type Steps } from "../../../storage/env/mod.ts";
 import {
   type BatchOperation,
   compacted,
@@ -54,15 +54,12 @@ const field: Field<readonly string[]> = textField(
     "quote names with special characters",
   (text) => {
     if (text === known?.text) return known.path;
-    try {
+    return ignoring(QuerySyntaxError, () => {
       const path = text.length <= fieldLengthMax ? parseField(text) : 0;
       if (typeof path === "number" || path.length > patchDepthMax) return undefined;
       known = { text, path: path.map(String) };
       return known.path;
-    } catch (error) {
-      if (error instanceof QuerySyntaxError) return undefined;
-      throw error;
-    }
+    });
   },
 );
 

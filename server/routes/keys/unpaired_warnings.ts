@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import {
   type Check,
   conditionsOf,
@@ -77,9 +78,7 @@ async function warnOfArrays(exchange: Exchange, suspects: readonly Suspect[]): P
   for (const { key, parents } of suspects) {
     // The request has not been authorized yet, and the warning reveals the shape of the value.
     if (!rights.covers("read", { start: key, end: `${key}\0` })) continue;
-    const found = await database.get(key, { deadlineMs }).catch((error) =>
-      error instanceof ShardError ? undefined : Promise.reject(error)
-    );
+    const found = await database.get(key, { deadlineMs }).catch(ignore(ShardError));
     if (found?.value === undefined || found.value.bytes.length > valueSizeBytesMax) continue;
     const document = documentOf(found.value.bytes, documentForm(found.value.contentType));
     const distinct = new Map(parents.map((parent) => [fieldText(parent), parent]));

@@ -33,6 +33,7 @@ import { Buffer } from "node:buffer";
 import {
   ByteReader,
   ByteWriter,
+  ignoring,
   MalformedBytesError,
   type Steps,
 } from "../../../storage/env/mod.ts";
@@ -102,15 +103,12 @@ class ValueReader extends ByteReader {
 }
 
 function readValue(reader: ValueReader): string | undefined {
-  try {
+  return ignoring(MalformedBytesError, () => {
     readHeader(reader);
     const json = readItem(reader, readTag(reader), 0);
     reader.expectEnd();
     return json;
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
-  }
+  });
 }
 
 /** Returns a value as V8 reads it. @param value One that JSON can express, at most `jsonDepthMax` deep. */

@@ -17,7 +17,7 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, ignoring, MalformedBytesError } from "../../../storage/env/mod.ts";
 
 /** Content type of a `KvU64`. */
 export const contentTypeU64 = "application/x-deno-u64";
@@ -133,7 +133,7 @@ function readNumber({ bytes, contentType }: KvValue): KvNumber | undefined {
     return bytes.length === u64SizeBytes ? { type: "KvU64", value: bigintOf(bytes) } : undefined;
   }
   if (contentType !== contentTypeV8 || bytes.length > numberSizeBytesMax) return undefined;
-  try {
+  return ignoring(MalformedBytesError, () => {
     const reader = new ByteReader(bytes);
     const isTagged = reader.u8() === formStart;
     // Numbers are written alike in all versions.
@@ -141,10 +141,7 @@ function readNumber({ bytes, contentType }: KvValue): KvNumber | undefined {
     const number = isTagged ? readTagged(reader) : undefined;
     reader.expectEnd();
     return number;
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
-  }
+  });
 }
 
 function readTagged(reader: ByteReader): KvNumber | undefined {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ByteWriter, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { ByteWriter, latin1Bytes, latin1Decode, tryParseJson } from "../../../storage/env/mod.ts";
 import {
   contentTypeJson,
   encodeHead,
@@ -27,13 +27,8 @@ export function numberOf(envelope: Uint8Array): number | undefined {
   const bodyStart = valueBodyStart(envelope, 0, envelope.length);
   if (envelope.length - bodyStart > numberTextLengthMax) return undefined;
   if (!isJson(valueContentType(envelope, 0, envelope.length))) return undefined;
-  try {
-    const found: unknown = JSON.parse(latin1Decode(envelope, bodyStart, envelope.length));
-    return typeof found === "number" && Number.isFinite(found) ? found : undefined;
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
-  }
+  const found = tryParseJson(latin1Decode(envelope, bodyStart, envelope.length));
+  return typeof found === "number" && Number.isFinite(found) ? found : undefined;
 }
 
 /** Returns the trimmed text of a value that is short enough to be a number. It is not validated. */

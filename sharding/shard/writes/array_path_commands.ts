@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ignoring } from "../../../storage/env/mod.ts";
 import type { Command, Database } from "../api/database.ts";
 import type { Check, ValueCheck } from "../commands/check.ts";
 import { conditionsOf } from "../commands/value_check.ts";
@@ -25,7 +26,7 @@ export function usesArrayPaths(command: Command): boolean {
   const { declaration } = command;
   // An index that explicitly asks for older rules keeps them.
   return declaration.isExact !== false && declaration.hasArrayPaths === undefined &&
-    unlessInvalid(() => dependsOnArrayPaths(declaration)) === true;
+    ignoring(QuerySyntaxError, () => dependsOnArrayPaths(declaration)) === true;
 }
 
 /** Marks a command for which {@linkcode usesArrayPaths} is true. */
@@ -67,19 +68,10 @@ function isPositional(check: Check): check is ValueCheck {
 
 /** Returns each path that a position follows in the conditions of a check. */
 function indexedPathsOf({ where }: ValueCheck): ValuePath[] {
-  return (unlessInvalid(() => conditionsOf(where)) ?? []).flatMap(({ field }) =>
+  // The write path reports invalid syntax later.
+  return (ignoring(QuerySyntaxError, () => conditionsOf(where)) ?? []).flatMap(({ field }) =>
     typeof field === "number"
       ? []
       : field.flatMap((segment, at) => typeof segment === "number" ? [field.slice(0, at)] : [])
   );
-}
-
-/** The write path reports invalid syntax later. */
-function unlessInvalid<Result>(parse: () => Result): Result | undefined {
-  try {
-    return parse();
-  } catch (error) {
-    if (error instanceof QuerySyntaxError) return undefined;
-    throw error;
-  }
 }

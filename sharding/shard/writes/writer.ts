@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type ByteWriter, type Clock, invariant } from "../../../storage/env/mod.ts";
+import { type ByteWriter, type Clock, ignore, invariant } from "../../../storage/env/mod.ts";
 import { leaseKeyOf } from "../../../storage/mod.ts";
 import type {
   BatchOperation,
@@ -294,9 +294,7 @@ export class CommandWriter {
     const result = await this.#submit({ kind: "declare", declaration }, options);
     // The other shards apply it after the decision. It is committed even if this wait for them fails.
     const settledMs = Math.min(deadlineMs, this.#config.clock.monotonicMs() + ruleSettledMsMax);
-    await this.#reader.catalog({ deadlineMs: settledMs }).catch((error) => {
-      if (!(error instanceof ShardError)) throw error;
-    });
+    await this.#reader.catalog({ deadlineMs: settledMs }).catch(ignore(ShardError));
     return result;
   }
 
