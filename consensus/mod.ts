@@ -33,7 +33,7 @@ export {
   protocolVersionMin,
   versionSupports,
 } from "./peers/protocol.ts";
-export { isCallFailure, PeerCallError } from "./peers/calls.ts";
+export { ignoreCallFailure, isCallFailure, PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";
 export {

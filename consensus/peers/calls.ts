@@ -202,6 +202,11 @@ export function isCallFailure(error: unknown): error is ConsensusError | PeerCal
   return error instanceof ConsensusError || error instanceof PeerCallError;
 }
 
+/** A rejection handler that turns the failure of a call into undefined. */
+export function ignoreCallFailure(error: unknown): undefined {
+  if (!isCallFailure(error)) throw error;
+}
+
 /** Code of a handler that has failed in a way it should not. */
 const callFailed = "internal_error";
 const textSizeBytesMax = 16_384;

@@ -24,7 +24,7 @@
  *
  * @module
  */
-import { isCallFailure, type NodeId, type RaftGroup } from "../../consensus/mod.ts";
+import { ignoreCallFailure, type NodeId, type RaftGroup } from "../../consensus/mod.ts";
 import {
   type Clock,
   errorText,
@@ -351,13 +351,8 @@ export class Repair {
   async #ask(nodeId: NodeId): Promise<ReplicaHealth | undefined> {
     const { calls, group, clock } = this.#config;
     const deadlineMs = clock.monotonicMs() + askMs;
-    try {
-      const call = { kind: healthKind, group, question: null };
-      return await calls.atNode(nodeId, call, { deadlineMs });
-    } catch (error) {
-      if (!isCallFailure(error)) throw error;
-      return undefined;
-    }
+    const call = { kind: healthKind, group, question: null };
+    return await calls.atNode(nodeId, call, { deadlineMs }).catch(ignoreCallFailure);
   }
 
   /** Hands the leadership to a member that can do more than this one, if there is one. */

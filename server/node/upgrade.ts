@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { isCallFailure, type NodeId, protocolVersionMax } from "../../consensus/mod.ts";
+import { ignoreCallFailure, type NodeId, protocolVersionMax } from "../../consensus/mod.ts";
 import { archiveOf, commonProtocol } from "../../sharding/backup/mod.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
@@ -181,13 +181,8 @@ export class Upgrade {
     const { calls, clock, identity, metaGroup: group } = this.#parts;
     const limitMs = this.#shareOf(deadlineMs, responseMsMax);
     if (nodeId === identity.nodeId) return await withTimeLimit(local(), { clock, limitMs });
-    try {
-      const options = { deadlineMs: clock.monotonicMs() + limitMs };
-      return await calls.atNode(nodeId, { kind, group, question }, options);
-    } catch (error) {
-      if (!isCallFailure(error)) throw error;
-      return undefined;
-    }
+    const options = { deadlineMs: clock.monotonicMs() + limitMs };
+    return await calls.atNode(nodeId, { kind, group, question }, options).catch(ignoreCallFailure);
   }
 
   /** Repeats a read for a short time, and returns its last result. */

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { isCallFailure, type NodeId } from "../../consensus/mod.ts";
+import { ignoreCallFailure, type NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { isThread, machineCount } from "../cluster/state/machines.ts";
 import type { CopyView, Member, ShardState, ShardView } from "../cluster/state/member.ts";
@@ -69,13 +69,8 @@ export async function shardsView(
   const soonMs = Math.min(deadlineMs, clock.monotonicMs() + askMsMax);
   const copiesAt = async (nodeId: NodeId) => {
     if (nodeId === identity.nodeId) return copies;
-    try {
-      const call = { kind: copiesKind, group, question: null };
-      return await calls.atNode(nodeId, call, { deadlineMs: soonMs });
-    } catch (error) {
-      if (!isCallFailure(error)) throw error;
-      return [];
-    }
+    const call = { kind: copiesKind, group, question: null };
+    return await calls.atNode(nodeId, call, { deadlineMs: soonMs }).catch(ignoreCallFailure) ?? [];
   };
   const members = state.members.filter(({ role, isExpected }) =>
     !isExpected && (role === "data" || role === "learner")

@@ -10,7 +10,7 @@
  * @module
  */
 import {
-  isCallFailure,
+  ignoreCallFailure,
   type Membership,
   type NodeId,
   peerSupports,
@@ -126,13 +126,9 @@ export class StopGuard {
   async #reportOf(nodeId: NodeId): Promise<Report> {
     const { channel, calls, clock, metaGroup: group } = this.#parts;
     if (!peerSupports(channel, nodeId, "stopStates")) return healthy;
-    try {
-      const call = { kind: stateKind, group, question: null, isUrgent: true };
-      return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax });
-    } catch (error) {
-      if (!isCallFailure(error)) throw error;
-      return silent;
-    }
+    const call = { kind: stateKind, group, question: null, isUrgent: true };
+    return await calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + responseMsMax })
+      .catch(ignoreCallFailure) ?? silent;
   }
 
   #missingVoters(survey: Survey): string[] {

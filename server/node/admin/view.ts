@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { type FollowerStatus, isCallFailure, type NodeId } from "../../../consensus/mod.ts";
+import { type FollowerStatus, ignoreCallFailure, type NodeId } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { leaderLayoutOf } from "../../../sharding/placement/leader_layout.ts";
@@ -115,17 +115,12 @@ async function lagsIn(
   const { leaderId } = group;
   if (leaderId === undefined) return lags;
   const call = { kind: followersKind, group, question: null };
-  let answer: Followers;
-  try {
-    // Once: a view without lags is better than a late one.
-    answer = await calls.atLeaderOnce(call, {
-      deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + followersMsMax),
-      effect: "read",
-    });
-  } catch (error) {
-    if (!isCallFailure(error)) throw error;
-    return lags;
-  }
+  // Once: a view without lags is better than a late one.
+  const answer = await calls.atLeaderOnce(call, {
+    deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + followersMsMax),
+    effect: "read",
+  }).catch(ignoreCallFailure);
+  if (answer === undefined) return lags;
   lags.set(leaderId, 0);
   for (const { nodeId, matchIndex } of answer.followers) {
     lags.set(nodeId, Math.max(0, answer.lastIndex - matchIndex));
