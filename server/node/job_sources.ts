@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { JobState } from "../../storage/env/mod.ts";
+import { type JobState, sumBy } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import {
@@ -113,10 +113,7 @@ function reshardingState({ machine: { state }, control, shards, trees }: NodePar
   }
   if (!shards.some(({ groupId, group }) => groupId === job.sources[0] && group.isLeader)) return {};
   const serving = new Set(shards.map(({ engine }) => engine));
-  const copiedBytes = trees.reduce(
-    (sum, one) => serving.has(one) ? sum : sum + one.writtenBytes,
-    0,
-  );
+  const copiedBytes = sumBy(trees, (one) => serving.has(one) ? 0 : one.writtenBytes);
   return { position: `${job.sources} ${state.shards?.revision} ${copiedBytes}` };
 }
 

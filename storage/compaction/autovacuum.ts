@@ -23,6 +23,7 @@
  *
  * @module
  */
+import { sumBy } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import { hasHistory, type Horizons } from "../model/key_space.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
@@ -257,9 +258,9 @@ function shadowRatio(
   const settled = upper.filter((table) => isSettled(table, state.horizons));
   const total = payloadOf(upper) + payloadOf(below);
   if (payloadOf(settled) / total < deadRatioMin) return 0;
-  const shadowed = settled.reduce(
-    (bytes, table) => bytes + state.shadowShareOf(level, table) * table.payloadBytes,
-    0,
+  const shadowed = sumBy(
+    settled,
+    (table) => state.shadowShareOf(level, table) * table.payloadBytes,
   );
   return Math.min(shadowed, total / 2) / total;
 }

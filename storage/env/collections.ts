@@ -8,7 +8,10 @@
  * Returns the index of the first item that fails a test, or the length. All that pass must come first.
  * Point reads and writes have their own binary searches, which avoid the callback.
  */
-export function partitionPoint<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
+export function partitionPoint<Item>(
+  items: readonly Item[],
+  isBefore: (item: Item) => boolean,
+): number {
   let low = 0;
   let high = items.length;
   while (low < high) {
@@ -17,4 +20,9 @@ export function partitionPoint<Item>(items: readonly Item[], isBefore: (item: It
     else high = middle;
   }
   return low;
+}
+
+/** Adds up a number of each item. */
+export function sumBy<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
+  return items.reduce((sum, item) => sum + numberOf(item), 0);
 }

@@ -18,7 +18,7 @@
  */
 import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { runsInside } from "./engine_reads.ts";
-import { type Random, Slices, type Steps } from "../env/mod.ts";
+import { type Random, Slices, type Steps, sumBy } from "../env/mod.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { readWithoutBlocking } from "../reads/read_ahead.ts";
@@ -103,7 +103,7 @@ export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Pr
   const memtables = tree.memtables.all;
   using set = tree.files.current.hold();
   const spans = await readWithoutBlocking(() => spansOf(runsInside(set, range), range));
-  const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
+  const share = Math.min(1, countMax / sumBy(spans, ({ count }) => count));
   const slices = new Slices(tree.clock);
   const borders: string[] = [];
   for (const memtable of memtables) {
@@ -134,8 +134,8 @@ async function sampleTree(tree: Tree, request: SampleRequest, slices: Slices): P
     .filter(({ table }) => !hidesAll(drops, table.meta, versionMax));
   const share = Math.min(
     1,
-    request.blockCountMax / sumOf(spans, ({ count }) => count),
-    request.sizeBytesMax / sumOf(spans, ({ sizeBytes }) => sizeBytes),
+    request.blockCountMax / sumBy(spans, ({ count }) => count),
+    request.sizeBytesMax / sumBy(spans, ({ sizeBytes }) => sizeBytes),
   );
   sink.limit = Math.min(sink.limit, share);
   // Run between blocks: a block is not valid across a pause.
@@ -193,7 +193,7 @@ async function sampleTree(tree: Tree, request: SampleRequest, slices: Slices): P
     await slices.next();
     tree.lifecycle.check();
   }
-  return sumOf(runs, ({ unreadCount }) => unreadCount);
+  return sumBy(runs, ({ unreadCount }) => unreadCount);
 }
 
 /** Reads the blocks of tables that share no key. Keeps the last one: keys are mostly asked for in order. */
@@ -250,8 +250,4 @@ function* evenlyOf(spans: readonly Span[], share: number, phase: number) {
     for (; at < count; at += 1 / share) yield { table, run, block: first + Math.floor(at) };
     at -= count;
   }
-}
-
-function sumOf<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
-  return items.reduce((sum, item) => sum + numberOf(item), 0);
 }

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { partitionPoint } from "../env/mod.ts";
+import { partitionPoint, sumBy } from "../env/mod.ts";
 
 /** The versions that determine what a read sees. */
 export interface ReadPoint {
@@ -196,9 +196,7 @@ function priorityOf({ credit, keyCount }: CachedRange): number {
 }
 
 function sizeOf(ranges: readonly DeadRange[]): number {
-  let sizeBytes = 0;
-  for (const { start, end } of ranges) sizeBytes += rangeOverheadBytes + start.length + end.length;
-  return sizeBytes;
+  return sumBy(ranges, ({ start, end }) => rangeOverheadBytes + start.length + end.length);
 }
 
 /** Estimates the fraction of a range that precedes one of its keys, by linear interpolation. */

@@ -28,7 +28,7 @@
 import { Buffer } from "node:buffer";
 import type { AppliedState } from "../mvcc/applied_state.ts";
 import { decodeHead, type SnapshotHead } from "./engine_snapshot.ts";
-import { invariant } from "../env/mod.ts";
+import { invariant, sumBy } from "../env/mod.ts";
 import { asStorageError, isSyncFailure, StorageError } from "../model/errors.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import { incomingName, IncomingPart } from "../lsm/snapshot_parts.ts";
@@ -134,10 +134,7 @@ export class SnapshotReceiver {
 
   #checkRoom(parts: readonly IncomingPart[]): void {
     const { disk, directory } = this.#tree;
-    const missingBytes = parts.reduce(
-      (total, { meta, receivedBytes }) => total + meta.sizeBytes - receivedBytes,
-      0,
-    );
+    const missingBytes = sumBy(parts, ({ meta, receivedBytes }) => meta.sizeBytes - receivedBytes);
     const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
     if (freeBytes >= missingBytes) return;
     const message = `Cannot receive ${missingBytes} bytes: ${freeBytes} are free in ${directory}`;

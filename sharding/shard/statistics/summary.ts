@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Slices } from "../../../storage/env/mod.ts";
+import { type Slices, sumBy } from "../../../storage/env/mod.ts";
 import { bytesOfText, compareValues, finite, type Scalar } from "../documents/fields.ts";
 import { fieldText } from "../documents/language.ts";
 import type { Sample, SampledEntry } from "./sample.ts";
@@ -91,7 +91,7 @@ export async function countSample(
   }
   return {
     entryCount: weight * entries.length,
-    sizeBytes: weight * sumOf(entries, ({ sizeBytes }) => sizeBytes),
+    sizeBytes: weight * sumBy(entries, ({ sizeBytes }) => sizeBytes),
     ...{ sampledCount, ageMs, changed },
     fields: [...fields.values()].sort((left, right) => right.presentCount - left.presentCount)
       .slice(0, fieldCountMax).map((counts) => ({ ...counts, values: [...counts.values] })),
@@ -129,12 +129,12 @@ export async function summarize(
   all: readonly SampleCounts[],
   slices: Slices,
 ): Promise<PrefixStatistics> {
-  const entryCount = sumOf(all, (one) => one.entryCount);
+  const entryCount = sumBy(all, (one) => one.entryCount);
   const weighted = all.flatMap(({ fields, entryCount, sampledCount }) =>
     fields.map((counts) => ({ ...counts, weight: entryCount / sampledCount }))
   );
   const presentOf = (parts: typeof weighted) =>
-    sumOf(parts, ({ presentCount, weight }) => presentCount * weight);
+    sumBy(parts, ({ presentCount, weight }) => presentCount * weight);
   const fields: FieldStatistics[] = [];
   const byField = [...Map.groupBy(weighted, ({ field }) => field)]
     .sort(([, left], [, right]) => presentOf(right) - presentOf(left)).slice(0, fieldCountMax);
@@ -169,10 +169,10 @@ export async function summarize(
   const orderOf = ({ field }: FieldStatistics) => field[0] === "/" ? field : `~${field}`;
   return {
     entryCount: Math.round(entryCount),
-    sizeBytes: Math.round(sumOf(all, ({ sizeBytes }) => sizeBytes)),
-    sampledCount: sumOf(all, ({ sampledCount }) => sampledCount),
+    sizeBytes: Math.round(sumBy(all, ({ sizeBytes }) => sizeBytes)),
+    sampledCount: sumBy(all, ({ sampledCount }) => sampledCount),
     ageMs: Math.max(0, ...all.map(({ ageMs }) => ageMs)),
-    changed: sumOf(all, (one) => one.changed * one.entryCount) / Math.max(1, entryCount),
+    changed: sumBy(all, (one) => one.changed * one.entryCount) / Math.max(1, entryCount),
     fields: fields.sort((left, right) => orderOf(left) < orderOf(right) ? -1 : 1),
   };
 }
@@ -181,14 +181,14 @@ type Counted = readonly { value: Scalar; seenCount: number; count: number }[];
 
 function distinctCountOf(values: Counted): number {
   if (values.length === 0) return 0;
-  const seenCount = sumOf(values, (one) => one.seenCount);
-  const onceCount = sumOf(values, (one) => Number(one.seenCount === 1));
-  const seenShare = seenCount / sumOf(values, ({ count }) => count);
+  const seenCount = sumBy(values, (one) => one.seenCount);
+  const onceCount = sumBy(values, (one) => Number(one.seenCount === 1));
+  const seenShare = seenCount / sumBy(values, ({ count }) => count);
   return Math.round(seenCount * values.length / (seenCount - onceCount + onceCount * seenShare));
 }
 
 function quantilesOf(sorted: Counted): Scalar[] {
-  const step = sumOf(sorted, ({ count }) => count) / (quantileCount - 1);
+  const step = sumBy(sorted, ({ count }) => count) / (quantileCount - 1);
   const quantiles: Scalar[] = [];
   let passedCount = 0;
   for (const { value, count } of sorted) {
@@ -198,8 +198,4 @@ function quantilesOf(sorted: Counted): Scalar[] {
     }
   }
   return [...quantiles, ...sorted.slice(-1).map(({ value }) => value)];
-}
-
-function sumOf<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
-  return items.reduce((sum, item) => sum + numberOf(item), 0);
 }
