@@ -35,6 +35,7 @@ import type { HolderKind } from "./holder_calls.ts";
 import type { PlacedShard } from "./placed_shard.ts";
 import { reachHere } from "../shard/reads/calls.ts";
 import type { RoutedShard } from "./routed_shard.ts";
+import { hullOf } from "../shard/model/key_codec.ts";
 
 /** Dependencies of {@linkcode PulledChanges}. */
 export interface PulledChangesConfig {
@@ -377,17 +378,8 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
     `${start.length} ${start}${end === undefined ? "" : `<${end}`}`,
     { start, end },
   ]));
-  if (ranges.size <= rangeCountMax) return [...ranges.values()];
-  return [
-    ranges.values().reduce((left, right) => ({
-      start: left.start < right.start ? left.start : right.start,
-      end: left.end === undefined || right.end === undefined
-        ? undefined
-        : left.end > right.end
-        ? left.end
-        : right.end,
-    })),
-  ];
+  const distinct = [...ranges.values()];
+  return distinct.length <= rangeCountMax ? distinct : [hullOf(distinct)];
 }
 
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */

@@ -136,15 +136,7 @@ export function parseSelection(text: string): ValuePath[] {
 
 /** Reads the fields of a grouping, such as `country,/2`. @throws {QuerySyntaxError} */
 export function parseGroupFields(text: string): FieldPath[] {
-  const listed = fieldsIn(text);
-  const fields = listed.map(({ field }) => field);
-  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
-  if (fields.length > groupFieldCountMax || !isEachOnce || listed.some((one) => one.isFalling)) {
-    throw new QuerySyntaxError(
-      `it takes 1 to ${groupFieldCountMax} different fields, without a sign`,
-    );
-  }
-  return fields;
+  return distinctFields(text, { countMax: groupFieldCountMax, subject: "it takes" });
 }
 
 /** Reads the fields of an aggregate function. A repeated field counts once. @throws {QuerySyntaxError} */
@@ -166,15 +158,7 @@ export function parseIndexFields(bytes: string): FieldPath[] {
   if (text === undefined || bytes.length > indexFieldsSizeBytesMax) {
     throw new QuerySyntaxError(`fields are up to ${indexFieldsSizeBytesMax} bytes of UTF-8`);
   }
-  const listed = fieldsIn(text);
-  const fields = listed.map(({ field }) => field);
-  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
-  if (fields.length > indexFieldCountMax || !isEachOnce || listed.some((one) => one.isFalling)) {
-    throw new QuerySyntaxError(
-      `an index has 1 to ${indexFieldCountMax} different fields, without a sign`,
-    );
-  }
-  return fields;
+  return distinctFields(text, { countMax: indexFieldCountMax, subject: "an index has" });
 }
 
 /** Returns the one spelling by which an index names its fields: UTF-8, one character a byte. */
@@ -233,4 +217,15 @@ function unquoted(text: string): string | undefined {
 
 function shown(text: string): string {
   return `'${text.slice(0, 100).toWellFormed()}'`;
+}
+
+function distinctFields(text: string, rule: { countMax: number; subject: string }): FieldPath[] {
+  const { countMax, subject } = rule;
+  const listed = fieldsIn(text);
+  const fields = listed.map(({ field }) => field);
+  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
+  if (fields.length <= countMax && isEachOnce && !listed.some((one) => one.isFalling)) {
+    return fields;
+  }
+  throw new QuerySyntaxError(`${subject} 1 to ${countMax} different fields, without a sign`);
 }

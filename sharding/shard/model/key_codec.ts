@@ -164,3 +164,12 @@ export function decodeTreePrefix(reader: ByteReader): string {
   }
   return prefix;
 }
+
+/** Returns the smallest range that contains one or more ranges. */
+export function hullOf(ranges: readonly KeyRange[]): KeyRange {
+  const ends = ranges.map(({ end }) => end);
+  return {
+    start: ranges.map(({ start = "" }) => start).sort()[0],
+    end: ends.includes(undefined) ? undefined : ends.sort().at(-1),
+  };
+}

@@ -10,6 +10,7 @@ import { ShardError } from "../model/errors.ts";
 import { type DatabaseContext, dispatch, type ShardReader } from "../reads/dispatcher.ts";
 import { rangeChangesRead } from "../reads/range_changes.ts";
 import { readHolder } from "../reads/range_read.ts";
+import { hullOf } from "../model/key_codec.ts";
 
 /** Checks whose ranges were validated at a version. They stay usable until disposal. */
 export interface ValidatedChecks extends Disposable {
@@ -111,12 +112,4 @@ function leftMicros(clock: Clock, deadlineMs: number): number {
 
 function only(key: string): KeyRange {
   return { start: key, end: `${key}\0` };
-}
-
-function hullOf(ranges: readonly KeyRange[]): KeyRange {
-  const ends = ranges.map(({ end }) => end);
-  return {
-    start: ranges.map(({ start = "" }) => start).sort()[0],
-    end: ends.includes(undefined) ? undefined : ends.sort().at(-1),
-  };
 }
