@@ -46,8 +46,8 @@ export const boundaryBugs: readonly PlantedBug[] = [
   {
     name: "boundary: a member of a round is decided behind a write fence",
     file: "sharding/shard/commands/round.ts",
-    find: "code: 0x86,\n  policy: {\n    runsWhenCeded: false,\n    runsWhenFenced: false,",
-    replace: "code: 0x86,\n  policy: {\n    runsWhenCeded: false,\n    runsWhenFenced: true,",
+    find: "code: 0x86,\n  policy: { ...policies.write,",
+    replace: "code: 0x86,\n  policy: { ...policies.write, runsWhenFenced: true,",
     tests: ["tests/sharding/shard/commands/fenced_commands_test.ts"],
     filter: "A fenced shard blocks",
   },

@@ -21,6 +21,7 @@ import { noKeys, skippedPerStep } from "./footprint.ts";
 import { indexValue, withIndex } from "../indexes/maintenance.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** A step of a build. */
 export interface Build {
@@ -38,15 +39,7 @@ export interface Build {
 
 export const build: CommandKind<Build> = {
   code: 15,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: true,
-    freesRoom: false,
-    waitsForRecovery: "always",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.indexBuild,
 
   encode(out, { indexVersion, keyCountMax, sizeBytesMax, position, start, end }) {
     for (const number of [indexVersion, keyCountMax, sizeBytesMax]) out.varint(number);

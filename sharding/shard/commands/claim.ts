@@ -21,6 +21,7 @@ import {
 import { ClaimJudge } from "../indexes/claims.ts";
 import type { CommandKind, Effects } from "./kind.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
+import { policies } from "./policies.ts";
 
 /** Takes or removes claims. */
 export interface Claim {
@@ -30,15 +31,7 @@ export interface Claim {
 
 export const claim: CommandKind<Claim> = {
   code: 0x80,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: true,
-    freesRoom: false,
-    waitsForRecovery: "always",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.indexBuild,
 
   encode: (out, { notes }) => encodeClaimNotes(out, notes),
 

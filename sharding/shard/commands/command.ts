@@ -31,7 +31,7 @@ import { type Claim, claim } from "./claim.ts";
 import { declare } from "./declare.ts";
 import { deletion, rangeDeletion } from "./delete.ts";
 import { importing } from "./import.ts";
-import type { ClientPolicy, CommandContext, CommandKind, CommandPolicy } from "./kind.ts";
+import type { ClientPolicy, CommandContext, CommandKind } from "./kind.ts";
 import { link } from "./link.ts";
 import { partOf } from "./part.ts";
 import { put } from "./put.ts";
@@ -49,6 +49,7 @@ import type { Commit } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
 import { traitsOf } from "./mutation_traits.ts";
+import type { CommandPolicy } from "./policies.ts";
 
 /** Kinds of commands that clients ask for. */
 const clientKinds = {

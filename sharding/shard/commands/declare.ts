@@ -42,6 +42,7 @@ import {
 } from "./kind.ts";
 import { retention } from "./retention.ts";
 import { refusalOfLinking } from "./lease_mutation.ts";
+import { policies } from "./policies.ts";
 
 /** Changes the catalog. `deletedCount` is 1 if it has changed, and 0 if it was so already. */
 export interface Declare {
@@ -55,15 +56,7 @@ const reconciliationTag = "reconcile ";
 
 export const declare: ClientCommandKind<Declare> & Evaluating<Declare> = {
   code: 14,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: true,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.deletion,
   client: { access: "admin", quotaKeys: () => [] },
 
   refusal({ declaration }) {

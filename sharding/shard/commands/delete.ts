@@ -30,6 +30,7 @@ import {
   isMet,
   type KeyedCommand,
 } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Deletes one key. */
 export interface Delete extends KeyedCommand {
@@ -50,15 +51,7 @@ export interface DeleteRange {
 
 export const deletion: ClientCommandKind<Delete> = {
   code: 2,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: true,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.deletion,
   client: { access: "keys", quotaKeys: () => [] },
 
   encode: encodeKeyed,
@@ -94,15 +87,7 @@ export const rangeDeletion:
   & ClientCommandKind<DeleteRange>
   & Evaluating<DeleteRange, Steps<Effects>> = {
     code: 3,
-    policy: {
-      runsWhenCeded: false,
-      runsWhenFenced: false,
-      freesRoom: true,
-      waitsForRecovery: "content",
-      handlesLocks: false,
-      commitPhase: "none",
-      isForwardedAsStep: false,
-    },
+    policy: policies.deletion,
     client: { access: "keys", quotaKeys: () => [] },
 
     encode(out, { range, keyCountMax }) {

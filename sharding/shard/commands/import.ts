@@ -55,6 +55,7 @@ import { indexWrite, isIndexed } from "../indexes/maintenance.ts";
 import { withOwnProgress, withRestartedBuilds } from "../indexes/replayed_catalog.ts";
 import { firstKeyOfRequest } from "../model/request_memory.ts";
 import type { CommandKind } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** A write of an archive. */
 export interface ImportedWrite {
@@ -110,15 +111,7 @@ const refused: AppliedResult = { outcome: "condition_failed", current: undefined
 
 export const importing: CommandKind<Import> = {
   code: 12,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.write,
 
   encode(out, { worker, number, from, to, end, historyFrom, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);

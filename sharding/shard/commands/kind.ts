@@ -23,6 +23,7 @@ import type { Footprint } from "./footprint.ts";
 import { encodeUserKey, encodeVersion } from "../model/key_codec.ts";
 import type { RequestIdentity } from "../model/request_memory.ts";
 import { contentTypeLengthMax, type NewValue, valueExpiry } from "../model/value.ts";
+import type { CommandPolicy } from "./policies.ts";
 
 /** Everything that goes into the log beside a command. */
 export interface CommandContext {
@@ -32,24 +33,6 @@ export interface CommandContext {
   readonly writer?: string;
   /** Longest value that a mutation may leave behind. In the log, so that all replicas use the same. */
   readonly valueSizeBytesMax: number;
-}
-
-/** When a kind of command may run. Every member is required, so that a new kind must decide each. */
-export interface CommandPolicy {
-  /** Whether a shard applies it after ceding its keys. It must then change no key and no rule. */
-  readonly runsWhenCeded: boolean;
-  /** Whether a shard applies it behind the write fence of a switchover. It must then decide no client's write. */
-  readonly runsWhenFenced: boolean;
-  /** Whether it runs on a full disk, because VACUUM can drop more after it. `freesRoom()` adds cases by content. */
-  readonly freesRoom: boolean;
-  /** After a forced recovery, it waits for the reconciliation `always`, `never`, or depending on its `content`. */
-  readonly waitsForRecovery: "always" | "never" | "content";
-  /** Whether it examines the locks of cross-shard transactions itself. Otherwise a lock on its keys blocks it. */
-  readonly handlesLocks: boolean;
-  /** Its phase in a cross-shard commit. `decide` and `settle` release locks, so they overtake other commands. */
-  readonly commitPhase: "none" | "prepare" | "decide" | "settle";
-  /** Whether a leader that receives it from another node runs it in its own shard only, as an `Offer.isStep`. */
-  readonly isForwardedAsStep: boolean;
 }
 
 /** What a kind of command that clients send must decide in addition. */

@@ -19,6 +19,7 @@ import { noKeys } from "./footprint.ts";
 import { decodeUserKey, encodeUserKey } from "../model/key_codec.ts";
 import { encodeChange, type LinkChange } from "../conflicts/change.ts";
 import type { ClientCommandKind, Effects, Evaluating } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** A change of a state of links. */
 export interface StateChange {
@@ -43,15 +44,7 @@ const noWrites: Effects["writes"] = new Map();
 
 export const link: ClientCommandKind<Link, Link<Uint8Array>> & Evaluating<Link<Uint8Array>> = {
   code: 0x81,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.write,
   client: { access: "admin", quotaKeys: () => [] },
 
   encode: (out, command) => encodeLink(out, command, encodeChange),

@@ -32,6 +32,7 @@ import {
   unmetCondition,
   valueRefusal,
 } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Gives a key a value. */
 export interface Put<Value = NewValue> extends KeyedCommand {
@@ -42,15 +43,7 @@ export interface Put<Value = NewValue> extends KeyedCommand {
 export const put: ClientCommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>> = {
   code: 1,
   hasWriter: true,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.write,
   client: { access: "keys", quotaKeys: ({ key }) => [key] },
 
   refusal: ({ key, value }, valueSizeBytesMax) => valueRefusal(key, value, valueSizeBytesMax),

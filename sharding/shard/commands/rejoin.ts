@@ -13,6 +13,7 @@
 import { isWriteFenced } from "../model/write_fence.ts";
 import { noKeys } from "./footprint.ts";
 import type { CommandKind } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Turns a fenced shard into one that takes imports. */
 export interface Rejoin {
@@ -26,15 +27,7 @@ export interface Rejoin {
 
 export const rejoin: CommandKind<Rejoin> = {
   code: 0x8c,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: true,
-    freesRoom: true,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: true,
-  },
+  policy: policies.switchover,
 
   encode(out, { id, version, worker }) {
     for (const value of [id, version, worker]) out.u64(value);

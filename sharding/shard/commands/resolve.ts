@@ -27,6 +27,7 @@ import {
   type KeyedCommand,
   unmetCondition,
 } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Ends a conflict. If the key keeps its version, `numbers` of the result has that. */
 export interface Resolve extends KeyedCommand {
@@ -38,15 +39,7 @@ export interface Resolve extends KeyedCommand {
 
 export const resolve: ClientCommandKind<Resolve> = {
   code: 0x82,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.write,
   client: { access: "keys", quotaKeys: ({ key, take }) => take === "lost" ? [key] : [] },
 
   encode(out, command) {

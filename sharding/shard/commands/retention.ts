@@ -21,6 +21,7 @@ import {
   withRule,
 } from "../model/retention_rules.ts";
 import { type ClientCommandKind, durationMicrosMax, isAmount } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Keeps the versions of the keys under a prefix by a rule of their own. */
 export interface Retention {
@@ -35,15 +36,7 @@ export const versionCountMax = 1_000_000;
 
 export const retention: ClientCommandKind<Retention> = {
   code: 6,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: true,
-    waitsForRecovery: "always",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: { ...policies.deletion, waitsForRecovery: "always" },
   client: { access: "admin", quotaKeys: () => [] },
 
   refusal({ prefix, rule }) {

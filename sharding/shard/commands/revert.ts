@@ -23,6 +23,7 @@ import {
   ttlRefusal,
   unmetCondition,
 } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Writes the value that a key had at a version once more. It never expires without `ttlMicros`. */
 export interface Revert extends KeyedCommand {
@@ -33,15 +34,7 @@ export interface Revert extends KeyedCommand {
 
 export const revert: ClientCommandKind<Revert> & Evaluating<Revert> = {
   code: 5,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: policies.write,
   client: { access: "keys", quotaKeys: ({ key }) => [key] },
 
   refusal: ({ key, ttlMicros }) => ttlRefusal(key, ttlMicros),

@@ -77,6 +77,7 @@ import {
   type PartPlaces,
 } from "./part.ts";
 import { RoundOverlay } from "./round_overlay.ts";
+import { policies } from "./policies.ts";
 
 /** Identifies a round, and the place of its decisions. */
 export interface RoundName {
@@ -149,15 +150,7 @@ const noBytes = new Uint8Array(0);
 
 export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> = {
   code: 0x85,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: true,
-    commitPhase: "prepare",
-    isForwardedAsStep: true,
-  },
+  policy: policies.prepare,
   encode(out, { round, anchor, isPatient, members }) {
     encodeName(out, { round, anchor });
     out.u8(isPatient ? 1 : 0);
@@ -231,15 +224,7 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
 
 export const decideMember: CommandKind<DecideMember, DecideMember<LoggedPart>> = {
   code: 0x86,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: false,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: true,
-    commitPhase: "decide",
-    isForwardedAsStep: false,
-  },
+  policy: { ...policies.write, handlesLocks: true, commitPhase: "decide" },
   encode(out, { round, anchor, index, request, others, places, part }) {
     encodeName(out, { round, anchor });
     out.u8(index);
@@ -282,16 +267,7 @@ export const decideMember: CommandKind<DecideMember, DecideMember<LoggedPart>> =
 
 export const settleRound: CommandKind<SettleRound> = {
   code: 0x87,
-  policy: {
-    runsWhenCeded: true,
-    runsWhenFenced: true,
-    // Locks hold VACUUM up.
-    freesRoom: true,
-    waitsForRecovery: "content",
-    handlesLocks: true,
-    commitPhase: "settle",
-    isForwardedAsStep: true,
-  },
+  policy: policies.settle,
   encode(out, { round, decisions }) {
     out.latin1(round);
     for (const { index, version, isCommitted, result } of decisions) {

@@ -11,6 +11,7 @@ import { noKeys } from "./footprint.ts";
 import { decodeTreePrefix, encodeVersion } from "../model/key_codec.ts";
 import { type RuleHorizon, withAdvancedRules } from "../model/retention_rules.ts";
 import type { CommandKind } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Moves versions on without a change, and with them the watermark and the horizons of rules. */
 export interface Advance {
@@ -20,15 +21,7 @@ export interface Advance {
 
 export const advance: CommandKind<Advance> = {
   code: 7,
-  policy: {
-    runsWhenCeded: true,
-    runsWhenFenced: true,
-    freesRoom: false,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: false,
-  },
+  policy: { ...policies.write, runsWhenCeded: true, runsWhenFenced: true },
 
   encode(out, { horizons }) {
     out.list(horizons, (out, { prefix, version }) => {

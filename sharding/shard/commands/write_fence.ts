@@ -9,6 +9,7 @@
 import { decodeWriteFence, encodeWriteFence, type WriteFence } from "../model/write_fence.ts";
 import { noKeys } from "./footprint.ts";
 import type { CommandKind } from "./kind.ts";
+import { policies } from "./policies.ts";
 
 /** Sets or lifts a fence. */
 export interface SetWriteFence extends WriteFence {
@@ -17,16 +18,7 @@ export interface SetWriteFence extends WriteFence {
 
 export const writeFence: CommandKind<SetWriteFence> = {
   code: 0x88,
-  policy: {
-    runsWhenCeded: false,
-    runsWhenFenced: true,
-    // A full disk is a reason to switch over.
-    freesRoom: true,
-    waitsForRecovery: "content",
-    handlesLocks: false,
-    commitPhase: "none",
-    isForwardedAsStep: true,
-  },
+  policy: policies.switchover,
 
   encode: encodeWriteFence,
 
