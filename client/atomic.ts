@@ -20,6 +20,7 @@ import type { Atomic, Checked, Conditional, JobState, Key, Range, Requirement } 
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, refuseWhere, type Shown } from "./wire.ts";
 import { writeOf } from "./writes.ts";
+import type { Fence } from "./lock_types.ts";
 
 /** A check as the HTTP API receives it. */
 export interface Check {
@@ -137,26 +138,7 @@ export function atomicOver(connection: Connection): Atomic {
       void request.write(operation);
       return atomic;
     }),
-    check(target: Checked, requirement: Requirement) {
-      request.checks.push(checkOf(target, requirement));
-      return atomic;
-    },
-    fence(held) {
-      request.checks.push(fenceCheckOf(held));
-      return atomic;
-    },
-    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, ...rest: [options?: object]) {
-      void request.write(enqueueOf(queue, value, { owner: "atomic()", rest }));
-      return atomic;
-    },
-    cancel(...given: Parameters<typeof cancelOf>) {
-      void request.write(cancelOf(...given));
-      return atomic;
-    },
-    ack(target: object, item?: Parameters<typeof ackOf>[1]) {
-      request.ack(ackOf(target, item));
-      return atomic;
-    },
+    ...checksAndJobsTo(request, { owner: "atomic()", builder: () => atomic }),
     read(key: Key, options?: unknown) {
       if (typeof options === "object") checkOnly("atomic().read", options, []);
       reads.push(key);
@@ -188,6 +170,35 @@ export function atomicOver(connection: Connection): Atomic {
       }),
   };
   return atomic;
+}
+
+/** Returns the methods for checks and queues that `atomic()` and a transaction share. */
+export function checksAndJobsTo<Builder>(
+  request: CommitRequest,
+  { owner, builder }: { readonly owner: string; readonly builder: () => Builder },
+) {
+  return {
+    check(target: Checked, requirement: Requirement) {
+      request.checks.push(checkOf(target, requirement));
+      return builder();
+    },
+    fence(held: Fence) {
+      request.checks.push(fenceCheckOf(held));
+      return builder();
+    },
+    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, ...rest: [options?: object]) {
+      void request.write(enqueueOf(queue, value, { owner, rest }));
+      return builder();
+    },
+    cancel(...given: Parameters<typeof cancelOf>) {
+      void request.write(cancelOf(...given));
+      return builder();
+    },
+    ack(target: object, item?: Parameters<typeof ackOf>[1]) {
+      request.ack(ackOf(target, item));
+      return builder();
+    },
+  };
 }
 
 /** Returns the mutating methods of a builder. @param owner Names the builder in warnings. */

@@ -9,7 +9,7 @@ import { ask } from "./range.ts";
 import { jsonSizeOf, readAhead } from "./read_ahead.ts";
 import { checkStored } from "./schema_checks.ts";
 import { schemaOf } from "./schemas.ts";
-import type { Call, Duration, Entry, Getting, Key, Moment, Reading, Revision } from "./types.ts";
+import type { Client, Entry, Getting, Key, Moment, Reading, Revision } from "./types.ts";
 import { conditionHeaders, entryOf, momentOf, nameOf, pathOf, type Shown } from "./wire.ts";
 
 interface HistoryPage {
@@ -92,11 +92,7 @@ async function* historyPages(
 export async function revert(
   connection: Connection,
   { key, to }: { readonly key: Key; readonly to: Moment },
-  options: Call & {
-    readonly ttl?: Duration;
-    readonly ifVersion?: string | null;
-    readonly keepLease?: boolean;
-  },
+  options: NonNullable<Parameters<Client["revert"]>[2]>,
 ): Promise<string> {
   const { versionstamp } = await connection.send<Shown>({
     path: historyPath(nameOf(key)),

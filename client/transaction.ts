@@ -3,21 +3,19 @@
  *
  * @module
  */
-import { checkOf, CommitRequest, writesTo } from "./atomic.ts";
+import { checksAndJobsTo, CommitRequest, writesTo } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict, isConflict, timedOut } from "./errors.ts";
-import { fenceCheckOf } from "./lock_fence.ts";
 import { exactJson } from "./mutations.ts";
 import type { KeyMutation, KeyOp, Write } from "./operation_types.ts";
 import { isBlind, mutated } from "./operations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
-import { ackOf, cancelOf, enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { formOf } from "./schema_upserts.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
-import type { Committing, Fence, Key, Range, Transaction } from "./types.ts";
+import type { Committing, Key, Range, Transaction } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, type Shown } from "./wire.ts";
 
@@ -121,26 +119,7 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     ...writesTo<Transaction>("tx", write),
     get: async (key: Key, options?: unknown) => (await getEntry(key, options))?.value,
     getEntry,
-    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, ...rest: [options?: object]) {
-      void request.write(enqueueOf(queue, value, { owner: "tx", rest }));
-      return tx;
-    },
-    cancel(...given: Parameters<typeof cancelOf>) {
-      void request.write(cancelOf(...given));
-      return tx;
-    },
-    ack(target: object, item?: Parameters<typeof ackOf>[1]) {
-      request.ack(ackOf(target, item));
-      return tx;
-    },
-    check(key: Key, requirement: Parameters<Transaction["check"]>[1]) {
-      request.checks.push(checkOf(key, requirement));
-      return tx;
-    },
-    fence(held: Fence) {
-      request.checks.push(fenceCheckOf(held));
-      return tx;
-    },
+    ...checksAndJobsTo(request, { owner: "tx", builder: (): Transaction => tx }),
     list(range: Range, listing: Selecting = {}) {
       checkOnly("tx.list", listing, listOptions);
       const asked = { ...listing, ...newest, ...options };
