@@ -4,6 +4,7 @@
  *
  * @module
  */
+export * from "./definitions.ts";
 export { ConsensusError, type ConsensusErrorCode } from "./errors.ts";
 export { GroupHost, type GroupHostStatistics } from "./group/host.ts";
 export { matchLog } from "./group/opening.ts";
@@ -26,20 +27,11 @@ export type { LogRecord } from "./log/record.ts";
 export { checkLogKeys, segmentsIn } from "./log/recovery.ts";
 export type { NewestSegment } from "./log/segment.ts";
 export { slowSyncMs } from "./log/sync_latency.ts";
-export {
-  type Feature,
-  peerSupports,
-  protocolVersionMax,
-  protocolVersionMin,
-  versionSupports,
-} from "./peers/protocol.ts";
+export { type Feature, peerSupports, versionSupports } from "./peers/protocol.ts";
 export { ignoreCallFailure, isCallFailure, PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";
 export {
-  distinctVersions,
-  likelyVersions,
-  meaningsOf,
   offsetAt,
   offsetNoiseMicros,
   type OffsetSample,

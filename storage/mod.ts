@@ -6,6 +6,7 @@
  *
  * @module
  */
+export * from "./definitions.ts";
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
 export * from "./archive/archive_route.ts";
 export * from "./archive/history.ts";
@@ -71,7 +72,6 @@ export { inParallel } from "./archive/in_parallel.ts";
 export { covers, restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
-export { keyIdOf as archiveKeyIdOf } from "./archive/key_id.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { predecessorOf } from "./archive/ended_timelines.ts";
@@ -103,20 +103,13 @@ export {
   indexSpace,
   isLeaseKey,
   keyOfOwner,
-  keySizeBytesMax,
   leaseKeyOf,
-  linkedKeyOf,
-  linkSpace,
-  linkSpaces,
   lockSpace,
   requestKeys,
   requestMemoryMicros,
   requestSpace,
   type RetentionRule,
-  userSpace,
   userTreeKey,
-  valueSizeBytesCeiling,
-  valueSizeBytesDefault,
 } from "./model/key_space.ts";
 export { BlockCache } from "./cache/block_cache.ts";
 export { type LoadSteps, runLoadSteps } from "./reads/point_reads.ts";
@@ -130,7 +123,6 @@ export type { RewriteKind } from "./lsm/headroom_allowance.ts";
 export { MemoryBudget } from "./memtable/memory_budget.ts";
 export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
 export {
-  endOfPrefix,
   horizonOf,
   horizonOver,
   largestHorizon,
@@ -141,7 +133,7 @@ export {
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";
-export { type TreeOptions, treeOptions, treeOptionsDefault } from "./model/options.ts";
+export { type TreeOptions, treeOptions } from "./model/options.ts";
 export * from "./model/partition.ts";
 export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";
