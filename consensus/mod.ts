@@ -9,6 +9,7 @@ export { ConsensusError, type ConsensusErrorCode } from "./errors.ts";
 export { GroupHost, type GroupHostStatistics } from "./group/host.ts";
 export { matchLog } from "./group/opening.ts";
 export type { RaftGroupOptions } from "./group/options.ts";
+export type { ProposeOptions } from "./group/proposals.ts";
 export { RaftGroup, type RaftGroupStatistics } from "./group/raft_group.ts";
 export type { RoleChange } from "./group/role.ts";
 export type { SnapshotOptions } from "./group/snapshot_wire.ts";

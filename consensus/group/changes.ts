@@ -22,17 +22,12 @@ import {
 import type { Membership, MembershipTarget, NodeId } from "../raft/types.ts";
 import { MemberProbes } from "./member_probes.ts";
 import type { GroupState } from "./state.ts";
+import type { Waiter } from "./deadline_timer.ts";
 
 /** A successor's disk must be this many times faster than that of a slow leader. */
 const fasterFactor = 4;
 /** Time for which it must stay faster. When all disks slow down, the members do not notice at the same time. */
 const slowAloneMs = 1_000;
-
-interface Waiter {
-  readonly deadlineMs: number;
-  resolve(): void;
-  reject(error: unknown): void;
-}
 
 interface MembershipWaiter extends Waiter {
   readonly target: Membership;

@@ -5,6 +5,13 @@
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 
+/** A call that waits until its deadline at most. */
+export interface Waiter {
+  readonly deadlineMs: number;
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
 /** Rejects the callers whose deadline has passed. Returns whether others still wait. */
 export type DeadlineCheck = (nowMs: number) => boolean;
 

@@ -24,7 +24,7 @@
  *
  * @module
  */
-import type { ByteWriter, DurationStatistics } from "../../storage/env/mod.ts";
+import type { ByteWriter, Deadline, DurationStatistics } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
@@ -375,7 +375,7 @@ export class RaftGroup<Result> implements Ticked {
   }
 
   /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */
-  confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void> {
+  confirmByQuorum(options: Deadline): Promise<void> {
     return this.#reads.askQuorum(options.deadlineMs);
   }
 
@@ -390,7 +390,7 @@ export class RaftGroup<Result> implements Ticked {
   }
 
   /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`; `not_leader` at a fence, or once retired. */
-  whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void> {
+  whenApplied(index: number, options: Deadline): Promise<void> {
     return this.#reads.whenApplied(index, options.deadlineMs);
   }
 
@@ -401,7 +401,7 @@ export class RaftGroup<Result> implements Ticked {
    *
    * @throws {ConsensusError} `deadline_exceeded` (rejected).
    */
-  whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined {
+  whenCaughtUp(options: Deadline): Promise<void> | undefined {
     return this.#proposals.whenCaughtUp(options.deadlineMs);
   }
 
@@ -420,10 +420,7 @@ export class RaftGroup<Result> implements Ticked {
    *
    * @throws {ConsensusError} `not_leader`; `refused` with the reason; `outcome_unknown`.
    */
-  changeMembership(
-    target: MembershipTarget,
-    options: { readonly deadlineMs: number },
-  ): Promise<void> {
+  changeMembership(target: MembershipTarget, options: Deadline): Promise<void> {
     return this.#changes.changeMembership(target, options.deadlineMs);
   }
 
@@ -433,7 +430,7 @@ export class RaftGroup<Result> implements Ticked {
    * @throws {ConsensusError} `not_leader`; `refused` if the voter cannot take over, or did not;
    * `deadline_exceeded`.
    */
-  transfer(target: NodeId, options: { readonly deadlineMs: number }): Promise<void> {
+  transfer(target: NodeId, options: Deadline): Promise<void> {
     return this.#changes.transfer(target, options.deadlineMs);
   }
 

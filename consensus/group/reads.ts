@@ -11,15 +11,10 @@ import { ConsensusError } from "../errors.ts";
 import type { ConfirmedRead } from "../raft/ready.ts";
 import type { Endorsement } from "../raft/types.ts";
 import type { GroupState } from "./state.ts";
+import type { Waiter } from "./deadline_timer.ts";
 
 /** Far less than the time by which the others' patience outlasts a lease. */
 const wallJumpMs = 20;
-
-interface Waiter {
-  readonly deadlineMs: number;
-  resolve(): void;
-  reject(error: unknown): void;
-}
 
 interface IndexWaiter extends Waiter {
   readonly index: number;

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
 import { machineOf, oneOnEach } from "../cluster/state/machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/state/member.ts";
@@ -72,10 +73,7 @@ export function orderMoves(
 }
 
 /** Has all shards that move go back to their nodes, and stay there. The number of replicas is that of before. */
-export function cancelMoves(
-  parts: ClusterParts,
-  options: { readonly deadlineMs: number },
-): Promise<AdminOutcome> {
+export function cancelMoves(parts: ClusterParts, options: Deadline): Promise<AdminOutcome> {
   const { current, job, replicaCount: now = 0, replicaCountBefore } = shardsOf(parts);
   const replicaCount = replicaCountBefore ?? now;
   const shards = current.flatMap(({ groupId, placement }) => {

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../storage/env/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import type { CommandResult } from "../shard/api/database.ts";
 import { firstKey, hasKeys } from "../shard/commands/footprint.ts";
@@ -22,7 +23,7 @@ export class MergedLeader {
   }
 
   /** Runs a command. @throws {ShardError} As `Leader.run` does. */
-  run(offer: Offer, options: { readonly deadlineMs: number }): Promise<CommandResult> {
+  run(offer: Offer, options: Deadline): Promise<CommandResult> {
     const { touched, within } = offer;
     const { range } = touched;
     if (!hasKeys(touched)) return this.#runEverywhere(offer, options);
@@ -33,10 +34,7 @@ export class MergedLeader {
   }
 
   /** Runs a command that is not about keys, such as a retention rule, in all shards, one after the other. */
-  async #runEverywhere(
-    offer: Offer,
-    options: { readonly deadlineMs: number },
-  ): Promise<CommandResult> {
+  async #runEverywhere(offer: Offer, options: Deadline): Promise<CommandResult> {
     let answer: CommandResult | undefined;
     for (const leader of this.#leaders) {
       const result = await leader.run(offer, options).catch((cause) => {

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { isConfirmed } from "../../../sharding/cluster/features.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/cluster/parts.ts";
@@ -12,10 +13,7 @@ import { recoveredShards } from "../../../sharding/cluster/state/shards_state.ts
 import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 
 /** Writes the members table of a new cluster, with its founders. */
-export async function writeMembersTable(
-  parts: ClusterParts,
-  options: { readonly deadlineMs: number },
-): Promise<void> {
+export async function writeMembersTable(parts: ClusterParts, options: Deadline): Promise<void> {
   const { identity, who, machine } = parts;
   const { clusterId } = identity;
   if (machine.state.clusterId !== "") {

@@ -24,7 +24,7 @@ import {
 import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
 import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
-import type { JobState } from "../../../storage/env/mod.ts";
+import type { Deadline, JobState } from "../../../storage/env/mod.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
 import { LayoutPlanner } from "../../../sharding/placement/layout_planner.ts";
@@ -196,7 +196,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#access.observe(changed);
   }
 
-  refreshAccess(options: { readonly deadlineMs: number }): Promise<void> {
+  refreshAccess(options: Deadline): Promise<void> {
     return this.#access.refresh(options);
   }
 
@@ -212,10 +212,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   }
 
   /** Records a naming key, unless there is one. Returns why that is not possible yet. @throws as `propose` does. */
-  async recordNamingKey(
-    key: string,
-    options: { readonly deadlineMs: number },
-  ): Promise<string | undefined> {
+  async recordNamingKey(key: string, options: Deadline): Promise<string | undefined> {
     const reason = whyUnavailable(this.#parts, "tokenNaming");
     if (reason === undefined) await this.propose({ kind: "naming_key", key }, options);
     return reason;
@@ -255,7 +252,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return this.#peers.removal;
   }
 
-  view({ deadlineMs }: { readonly deadlineMs: number }): Promise<ClusterView> {
+  view({ deadlineMs }: Deadline): Promise<ClusterView> {
     return clusterView(this.#parts, { deadlineMs, removal: this.removal });
   }
 
@@ -263,10 +260,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return preview(this.#parts, command);
   }
 
-  async run(
-    command: AdminCommand,
-    { deadlineMs }: { readonly deadlineMs: number },
-  ): Promise<AdminOutcome> {
+  async run(command: AdminCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: adminKind, group, question: command };
     const effect = command.kind === "access" && isOfSecrets(command.change) ? "idempotent" : "once";
@@ -315,10 +309,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   }
 
   /** Proposes a command of this node at the leader, once. @throws {ShardError} @throws {PeerCallError} */
-  propose(
-    command: MetaCommand,
-    { deadlineMs }: { readonly deadlineMs: number },
-  ): Promise<AdminOutcome> {
+  propose(command: MetaCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: proposeKind, group, question: command };
     return calls.atLeader(call, { deadlineMs, effect: "once" });
@@ -393,7 +384,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#events.noteElection(group, { term, why });
   }
 
-  #soon(): { readonly deadlineMs: number } {
+  #soon(): Deadline {
     return { deadlineMs: this.#parts.clock.monotonicMs() + backgroundMsMax };
   }
 

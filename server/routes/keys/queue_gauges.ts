@@ -17,14 +17,10 @@ import {
 } from "../../queues/mod.ts";
 import { keyText } from "../../wire/keys.ts";
 import { storeOf } from "./queue_store.ts";
+import type { QueueDepth } from "../../queues/depth.ts";
 
-interface Sample {
+interface Sample extends Pick<QueueDepth, "ready" | "delayed" | "leased" | "dead" | "refused"> {
   readonly prefix: string;
-  readonly ready: number;
-  readonly delayed: number;
-  readonly leased: number;
-  readonly dead: number;
-  readonly refused: number;
   readonly ageMs: number;
 }
 

@@ -5,11 +5,8 @@
  *
  * @module
  */
+import type { Deadline } from "../../../storage/env/mod.ts";
 import { toShardError } from "./failures.ts";
-
-interface Deadline {
-  readonly deadlineMs: number;
-}
 
 /** Repairs the cause of an error. Returns true if the call can be retried. @throws {ShardError} `repairing`. */
 export type Repair = (error: unknown, options: Deadline) => Promise<boolean>;

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ByteWriter, Clock } from "../../../storage/env/mod.ts";
-import { ConsensusError, type Endorsement } from "../../../consensus/mod.ts";
+import { ConsensusError, type Endorsement, type ProposeOptions } from "../../../consensus/mod.ts";
 import type { Footprint } from "../commands/footprint.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import { ShardError } from "../model/errors.ts";
@@ -15,15 +15,7 @@ import type { Replica } from "./replica.ts";
 /** The data group, as commands and reads use it. */
 export interface DataGroup extends GroupView {
   /** Appends a command to the log. Resolves with its result once it is applied. */
-  propose(
-    encode: (out: ByteWriter) => void,
-    options: {
-      readonly deadlineMs: number;
-      readonly isUpkeep?: boolean;
-      readonly share?: number;
-      readonly isUrgent?: boolean;
-    },
-  ): Promise<AppliedResult>;
+  propose(encode: (out: ByteWriter) => void, options: ProposeOptions): Promise<AppliedResult>;
   /** Resolves once a quorum has confirmed that this member leads. */
   confirmRead(
     options: { readonly deadlineMs: number; readonly endorsement?: Endorsement },

@@ -29,7 +29,7 @@ import {
   type PeerChannel,
   peerSupports,
 } from "../../../consensus/mod.ts";
-import { ByteReader, ByteWriter, type Clock } from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, type Clock, type Deadline } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
 import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
@@ -240,7 +240,7 @@ export class ReadIndexBatcher {
     return batch;
   }
 
-  async #answer(body: Uint8Array, options: { readonly deadlineMs: number }): Promise<Uint8Array> {
+  async #answer(body: Uint8Array, options: Deadline): Promise<Uint8Array> {
     const marks: (ClosedMark | undefined)[] = [];
     const pending: Promise<unknown>[] = [];
     for (const reader = new ByteReader(body); reader.remaining > 0;) {
@@ -263,10 +263,7 @@ export class ReadIndexBatcher {
     return encodeMarks(new ByteWriter(16 * marks.length), marks);
   }
 
-  async #answerSnapshot(
-    body: Uint8Array,
-    options: { readonly deadlineMs: number },
-  ): Promise<Uint8Array> {
+  async #answerSnapshot(body: Uint8Array, options: Deadline): Promise<Uint8Array> {
     const reader = new ByteReader(body);
     const endorsement = reader.u8() === 1 ? readEndorsement(reader) : undefined;
     const groupIds: number[] = [];
