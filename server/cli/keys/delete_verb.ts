@@ -112,38 +112,34 @@ export async function deleteRange(
     readonly total: number | undefined;
   },
 ): Promise<{ deletedCount: number; versionstamp: unknown }> {
-  const progress = new Progress(io, { unit: "keys", total });
+  using progress = new Progress(io, { unit: "keys", total });
   let deletedCount = 0;
   let versionstamp: unknown = null;
-  try {
-    // Each step starts at the end of the last one, and so skips the deleted keys.
-    let start: Uint8Array | undefined;
-    for (;;) {
-      const end = await endOfStep(io, client, { prefix, start, end: rangeEnd });
-      const remove = (limit?: string) =>
-        client.json(`/v1/kv${queryOf({ prefix, start, end: end ?? rangeEnd, limit })}`, {
-          method: "DELETE",
-          headers: stepHeaders,
-        });
-      for (let hasMore = true; hasMore;) {
-        const answer = await remove().catch((error) => {
-          if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
-          // Keys with many entries in indexes go fewer at a time.
-          return remove(String(rangeDeleteKeyCountMax));
-        });
-        deletedCount += Number(answer.deleted);
-        versionstamp = answer.versionstamp;
-        progress.update(
-          deletedCount,
-          total === undefined ? undefined : Math.max(total, deletedCount),
-        );
-        hasMore = answer.more === true;
-      }
-      if (end === undefined) break;
-      start = end;
+  // Each step starts at the end of the last one, and so skips the deleted keys.
+  let start: Uint8Array | undefined;
+  for (;;) {
+    const end = await endOfStep(io, client, { prefix, start, end: rangeEnd });
+    const remove = (limit?: string) =>
+      client.json(`/v1/kv${queryOf({ prefix, start, end: end ?? rangeEnd, limit })}`, {
+        method: "DELETE",
+        headers: stepHeaders,
+      });
+    for (let hasMore = true; hasMore;) {
+      const answer = await remove().catch((error) => {
+        if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
+        // Keys with many entries in indexes go fewer at a time.
+        return remove(String(rangeDeleteKeyCountMax));
+      });
+      deletedCount += Number(answer.deleted);
+      versionstamp = answer.versionstamp;
+      progress.update(
+        deletedCount,
+        total === undefined ? undefined : Math.max(total, deletedCount),
+      );
+      hasMore = answer.more === true;
     }
-  } finally {
-    progress.stop();
+    if (end === undefined) break;
+    start = end;
   }
   return { deletedCount, versionstamp };
 }

@@ -63,16 +63,12 @@ export async function runJob<Result = Record<string, unknown>>(
   const isOnPrimary = path.startsWith("/v1/admin/backups") && client.urls.length > 1;
   const headers = isOnPrimary ? { prefer: "role=primary" } : undefined;
   client.retryOverload(io);
-  const progress = new Progress(io, { unit: "bytes", total: 0 });
-  try {
-    while (job.state === "running") {
-      await clock.sleep(pollMs);
-      job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, { clock, headers });
-      const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
-      if (totalBytes > 0) progress.update(doneBytes, totalBytes);
-    }
-  } finally {
-    progress.stop();
+  using progress = new Progress(io, { unit: "bytes", total: 0 });
+  while (job.state === "running") {
+    await clock.sleep(pollMs);
+    job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, { clock, headers });
+    const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
+    if (totalBytes > 0) progress.update(doneBytes, totalBytes);
   }
   if (job.state === "done") return (job.result ?? {}) as Result;
   throw new CliError(`${name}_failed`, `The ${name} job failed: ${job.reason}`);
