@@ -117,15 +117,6 @@ export class GroupHost {
     return [...this.#groups.values()];
   }
 
-  /**
-   * Closes a group and removes its log: this node takes no part in it any more. The caller removes the
-   * machine's data, before.
-   */
-  async removeGroup(groupId: number): Promise<void> {
-    await this.closeGroup(groupId);
-    await this.#config.log.removeGroup(groupId);
-  }
-
   /** Closes a group; see `RaftGroup.close`. */
   async closeGroup(groupId: number, options: { readonly handOverMs?: number } = {}): Promise<void> {
     const group = this.#groups.get(groupId);

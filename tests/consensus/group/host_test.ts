@@ -241,7 +241,8 @@ Deno.test("many groups share one timer and one frame a turn, and close without a
   const deadlineMs = Infinity;
   await Promise.all(groups.map((group) => group.propose((out) => out.latin1("a"), { deadlineMs })));
   equal(host.statistics().groupCount, 20);
-  await host.removeGroup(7);
+  await host.closeGroup(7);
+  await log.removeGroup(7);
   equal(log.storedLog(7).hardState, undefined);
   await host.close();
   await log.close();
