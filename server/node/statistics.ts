@@ -76,17 +76,7 @@ export interface ShardStatistics {
 }
 
 /** Progress of one shard on this node. */
-export interface ShardProgress {
-  readonly groupId: number;
-  readonly isLeader: boolean;
-  readonly voters: readonly number[];
-  readonly term: number;
-  readonly lastIndex: number;
-  readonly appliedIndex: number;
-  readonly closedVersion: number;
-  readonly watermark: number;
-  readonly locks: ShardParts["replica"]["locks"];
-}
+export type ShardProgress = ReturnType<typeof shardProgress>;
 
 /** Memory that all trees share. */
 export interface MemoryStatistics {
@@ -274,7 +264,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
 /** Returns the place of one shard in its log and in time. */
 export function shardProgress(
   { groupId, group, replica: { closedVersion, watermark, locks } }: ShardParts,
-): ShardProgress {
+) {
   const { term, lastIndex, appliedIndex } = group.statistics();
   const { isLeader } = group;
   return {

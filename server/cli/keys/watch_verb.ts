@@ -21,7 +21,7 @@ import { parseExactJson } from "../../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError, oneLine, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { shownKey, shownValue } from "../support/entry_text.ts";
+import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { type OutputForm, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -50,14 +50,10 @@ interface WatchVerbOptions extends ServerVerbOptions, KeyFormOptions {
 }
 
 /** The fields of an event. */
-interface EventData {
-  readonly key?: string;
-  readonly keyBase64?: string;
+interface EventData extends EntryFields {
   /** A drop has these in place of a key. */
   readonly prefix?: string;
   readonly prefixBase64?: string;
-  readonly value?: unknown;
-  readonly valueBase64?: string;
   readonly versionstamp?: string;
   readonly cluster?: string;
   readonly prev?: EventData | null;
