@@ -41,6 +41,12 @@ export const warningLengthMax = 400;
 const quotedLengthMax = 60;
 const unsafe = /[^\x20-\x7e]|,(?= [a-z_]+: )/g;
 
+/** A mutation, or an operation of a batch, as warnings examine it. */
+export interface Write {
+  readonly op: string;
+  readonly key?: string;
+}
+
 /** The warnings of one response: distinct, and bounded in number and length. */
 export class Warnings {
   readonly #lines: string[] = [];

@@ -9,14 +9,8 @@
 import type { Exchange } from "../../middleware/exchange.ts";
 import { isLinked, linksOf, policyOf, traitsOf } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
-import { excerpt } from "../../wire/warnings.ts";
+import { excerpt, type Write } from "../../wire/warnings.ts";
 import { CatalogCache } from "./catalog_cache.ts";
-
-/** A mutation, or an operation of a batch. */
-interface Write {
-  readonly op: string;
-  readonly key?: string;
-}
 
 const linkCache = new CatalogCache(
   (catalog) => linksOf(catalog),

@@ -11,15 +11,9 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { Mark, newValueOf, type Patch, traitsOf } from "../../node/mod.ts";
 import { firstJsonByteOf } from "../../wire/json_validity.ts";
 import { keyText } from "../../wire/keys.ts";
-import { excerpt } from "../../wire/warnings.ts";
+import { excerpt, type Write } from "../../wire/warnings.ts";
 import { mayHavePaths, warnOfPaths } from "./merge_paths.ts";
 import { isMerge, isPlainMerge } from "./mutations.ts";
-
-/** A mutation, or an operation of a batch. */
-interface Write {
-  readonly op: string;
-  readonly key?: string;
-}
 
 /** A merge that has committed. */
 interface Merged {

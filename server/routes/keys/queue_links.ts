@@ -14,16 +14,10 @@ import { keyShown } from "../../wire/keys.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
 import { isItem, parseItemName } from "../../wire/queue_item.ts";
 import { described, objectSchema } from "../../wire/schemas.ts";
-import { excerpt } from "../../wire/warnings.ts";
+import { excerpt, type Write } from "../../wire/warnings.ts";
 import { explainOutage } from "./queue_outage.ts";
 import { prefixInPath } from "./queue_requests.ts";
 import { storeOf } from "./queue_store.ts";
-
-/** A mutation, or an operation of a batch. */
-interface Write {
-  readonly op: string;
-  readonly key?: string;
-}
 
 const readCountAtOnce = 256;
 
