@@ -5,11 +5,14 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import { prefixRange } from "../../../server/node/mod.ts";
+import { allKeys, scanToLimit } from "../scan_to_limit.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { whyNotSerializable } from "../shards/list_append.ts";
 import { whyNotWatched } from "../shards/watch_order.ts";
 import { type ClusterNotes, counterKey, setPrefix } from "./cluster_clients.ts";
 import { judgeWatchers, type WatcherNotes } from "./cluster_watchers.ts";
+import { finalRead } from "./final_read.ts";
 import { whyNotInOneOrder } from "./linearizable.ts";
 import { listPrefix, readFinalLists } from "./list_clients.ts";
 import { compareLogs } from "./log_agreement.ts";
@@ -179,25 +182,27 @@ async function judgeData(
   member: SimMember,
   notes: ClusterNotes,
 ): Promise<ReadonlyMap<string, number>> {
-  const { name, node } = member;
-  ok(node !== undefined, `${name} is down`);
-  const found = new Map<string, number>();
-  const end = `${setPrefix}\xff`;
-  for (let start = setPrefix;;) {
-    const options = { ...member.deadline(readMs), limit: 1_000, keysOnly: true };
-    const page = await node.database.scan({ start, end }, options);
-    for (const { key, version } of page.entries) found.set(key, version);
-    const last = page.entries.at(-1);
-    if (!page.hasMore || last === undefined) break;
-    start = `${last.key}\0`;
-  }
+  const { name } = member;
+  const { entries } = await finalRead(
+    member,
+    (database, deadline) =>
+      scanToLimit(database, prefixRange(setPrefix), {
+        ...deadline,
+        limit: allKeys,
+        keysOnly: true,
+      }),
+  );
+  const found = new Map(entries.map(({ key, version }) => [key, version]));
   const lost = [...notes.added].filter((key) => !found.has(key));
   equal(lost.length, 0, `${name} has lost ${lost.length} of ${notes.added.size}: ${lost[0]}`);
   const strange = [...found.keys()].filter((key) =>
     !notes.added.has(key) && !notes.perhapsAdded.has(key)
   );
   equal(strange.length, 0, `${name} has ${strange[0]}, which nobody added`);
-  const { value } = await node.database.get(counterKey, member.deadline(readMs));
+  const { value } = await finalRead(
+    member,
+    (database, deadline) => database.get(counterKey, deadline),
+  );
   const count = value === undefined ? 0 : Number(new TextDecoder().decode(value.bytes));
   ok(
     count >= notes.counted && count <= notes.counted + notes.perhapsCounted,

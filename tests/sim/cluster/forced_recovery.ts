@@ -33,6 +33,7 @@ import { user } from "../../support/sharding/unique_users.ts";
 import { numbersTo } from "../../support/share.ts";
 import type { ShardProgress } from "../../../server/node/statistics.ts";
 import { note } from "../nemesis.ts";
+import { scanToLimit } from "../scan_to_limit.ts";
 import { SimClock } from "../sim_clock.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
@@ -248,7 +249,7 @@ export class ForcedRecovery {
     const catalog = await this.#builtCatalog();
     for (const prefix of [kept, moved]) {
       const { entries } = await this.#ask((node, soon) =>
-        node.database.scan(prefixRange(prefix), { ...soon, limit: 100 })
+        scanToLimit(node.database, prefixRange(prefix), { ...soon, limit: 100 })
       );
       const valueCount = new Set(entries.map(({ bytes }) => bytes.toHex())).size;
       const index = findIndex(catalog, { prefix, fields: "v" });

@@ -11,6 +11,7 @@
 import { ok } from "node:assert/strict";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
 import { type ClusterStage, drawRegister, sleep, think } from "./cluster_clients.ts";
+import { finalRead } from "./final_read.ts";
 import { type Broken, HttpConnections, type HttpRequest } from "./http_door.ts";
 import type { SimMember } from "./sim_member.ts";
 
@@ -82,11 +83,9 @@ export async function runHttpClient(stage: ClusterStage, id: number): Promise<Ht
 
 /** Checks the counters of a client at any node that is well. @throws if something happened twice, or is lost. */
 export async function judgeHttp(id: number, notes: HttpNotes, member: SimMember): Promise<void> {
-  const { node } = member;
-  ok(node !== undefined, `${member.name} is down`);
   const tallies = [[keyOfOnce(`h${id}`), notes.once], [keyOfRepeated(`h${id}`), notes.repeated]];
   for (const [key, { doneCount, perhapsCount }] of tallies as [string, Tally][]) {
-    const { value } = await node.database.get(key, member.deadline(20_000));
+    const { value } = await finalRead(member, (database, deadline) => database.get(key, deadline));
     const count = value === undefined ? 0 : Number(new TextDecoder().decode(value.bytes));
     const isRight = count >= doneCount && count <= doneCount + perhapsCount;
     ok(isRight, `${key} is ${count}, after ${doneCount} additions and perhaps ${perhapsCount}`);

@@ -8,7 +8,7 @@ import type { Check, CommandResult, StoredValue } from "../../../server/node/mod
 import { prefixRange } from "../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../shards/list_append.ts";
 import { drawSize, drawSome } from "../configuration.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { allKeys, scanToLimit } from "../scan_to_limit.ts";
 import {
   ask,
   askInTime,
@@ -20,6 +20,7 @@ import {
   text,
   write,
 } from "./cluster_clients.ts";
+import { finalRead } from "./final_read.ts";
 import type { SimMember } from "./sim_member.ts";
 
 export const listPrefix = "list/";
@@ -256,7 +257,7 @@ function noteRead(
   });
 }
 
-/** Reads all lists that ever were, page by page at one version, once no client asks any more. */
+/** Reads all lists that ever were, at one version, once no client asks any more. */
 export async function readFinalLists(
   member: SimMember,
   { scheduler, events }: {
@@ -264,22 +265,15 @@ export async function readFinalLists(
     readonly events: readonly AppendEvent[];
   },
 ): Promise<AppendEvent> {
-  const { node } = member;
   const startMs = scheduler.nowMs;
   const reads: Record<string, string> = {};
   for (const { appends } of events) for (const key of Object.keys(appends)) reads[key] = "";
-  const { start, end } = prefixRange(listPrefix);
-  let from = start;
-  let at: number | undefined;
-  while (node !== undefined) {
-    const options = { ...member.deadline(20_000), limit: 100, at };
-    const page = await node.database.scan({ start: from, end }, options);
-    Object.assign(reads, textsOf(page.entries.map(({ key }) => key), page.entries));
-    at = page.version;
-    const last = page.entries.at(-1);
-    if (!page.hasMore || last === undefined) break;
-    from = `${last.key}\0`;
-  }
+  const { entries, version } = await finalRead(
+    member,
+    (database, deadline) =>
+      scanToLimit(database, prefixRange(listPrefix), { ...deadline, limit: allKeys }),
+  );
+  Object.assign(reads, textsOf(entries.map(({ key }) => key), entries));
   const endMs = scheduler.nowMs;
-  return { client: 0, reads, appends: {}, outcome: "done", startMs, endMs, version: at };
+  return { client: 0, reads, appends: {}, outcome: "done", startMs, endMs, version };
 }

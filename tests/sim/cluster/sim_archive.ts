@@ -14,6 +14,7 @@ import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { allKeys, scanToLimit } from "../scan_to_limit.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { SimClock } from "../sim_clock.ts";
 import { ask, type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
@@ -26,14 +27,13 @@ const lossyShare = 4;
 /** Of so many archives one has only a few seconds that must stay. */
 const expiringShare = 3;
 const keptMs = 2_000;
-const pageSize = 1_000;
 /** States that are read in a run, and jobs, about. */
 const stateCount = 5;
 const jobCount = 6;
 const awayMsMax = 4_000;
 /** Longest pause after the end of the stage: in a run of an hour, pauses take many minutes. */
 const restMsMax = 5_000;
-const readMs = 2_000;
+const readMs = 8_000;
 
 /** Name of the archive on all members. */
 export const archiveTarget = "s3://backup";
@@ -128,21 +128,13 @@ export async function readState(
   archive: SimArchive,
   member: SimMember,
 ): Promise<SeenState | undefined> {
-  const entries = new Map<string, string>();
-  let at: number | undefined;
-  for (let start = "";;) {
-    const options = { ...member.deadline(readMs), limit: pageSize, at };
-    const page = await ask(stage, member, (node) => node.database.scan({ start }, options));
-    if (page === undefined) return undefined;
-    for (const { key, version, bytes } of page.entries) {
-      entries.set(key, `${version} ${crc32(bytes)}`);
-    }
-    at = page.version;
-    const last = page.entries.at(-1);
-    if (!page.hasMore || last === undefined) break;
-    start = `${last.key}\0`;
-  }
-  const state = { version: at, entries };
+  const options = { ...member.deadline(readMs), limit: allKeys };
+  const read = await ask(stage, member, (node) => scanToLimit(node.database, {}, options));
+  if (read === undefined) return undefined;
+  const entries = new Map(
+    read.entries.map(({ key, version, bytes }) => [key, `${version} ${crc32(bytes)}`]),
+  );
+  const state = { version: read.version, entries };
   archive.seen.push(state);
   return state;
 }

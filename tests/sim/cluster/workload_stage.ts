@@ -4,9 +4,10 @@
  * @module
  */
 import { prefixRange, type StoredEntry } from "../../../server/node/mod.ts";
+import { allKeys, scanToLimit } from "../scan_to_limit.ts";
 import { ask, type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
 
-const requestMs = 3_000;
+const readMs = 8_000;
 const apartKeyCount = 6;
 
 /** Returns a view of a stage with its own random numbers, so that one workload does not shift the draws of another. */
@@ -31,23 +32,17 @@ export function keyApart(stage: ClusterStage, prefix: string, other: string): st
   return keys.find((key) => map?.shardOf(key) !== map?.shardOf(other)) ?? keys[0];
 }
 
-/** Reads all entries under a prefix, and retries until it succeeds. */
+/** Reads all entries under a prefix at one version, and retries until it succeeds. */
 export async function readPrefix(stage: ClusterStage, prefix: string): Promise<StoredEntry[]> {
-  const entries: StoredEntry[] = [];
-  const range = { ...prefixRange(prefix) };
-  for (;;) {
+  for (;; await sleep(stage, 100)) {
     const member = memberOf(stage);
-    const page = member && await ask(
+    if (member === undefined) continue;
+    const options = { ...member.deadline(readMs), limit: allKeys };
+    const read = await ask(
       stage,
       member,
-      (node) => node.database.scan({ ...range }, { ...member.deadline(requestMs), limit: 10_000 }),
+      (node) => scanToLimit(node.database, prefixRange(prefix), options),
     );
-    if (page === undefined) {
-      await sleep(stage, 100);
-      continue;
-    }
-    entries.push(...page.entries);
-    if (!page.hasMore) return entries;
-    range.start = `${page.entries.at(-1)?.key}\0`;
+    if (read !== undefined) return [...read.entries];
   }
 }

@@ -74,10 +74,7 @@ export async function failOver(stage: Stage, faults: Faults): Promise<void> {
   if (!isSplitBrain) faults.strike(standby);
   await promote(stage);
   await faults.settle();
-  const readLost = () => standby.insist(({ database }) => Promise.resolve(database.abandoned));
-  let lost = await readLost();
-  // A node that has just restarted may not have applied the promotion yet.
-  if (lost === undefined) await sites.until(async () => (lost = await readLost()) !== undefined);
+  const lost = await standby.currentState(({ database }) => database.abandoned);
   ok(lost !== undefined && lost.after >= archivedVersion, "The failover has lost archived writes");
   clients.noteLoss(lost);
   await clock.sleep((cause === "without a majority" ? noticedMs : 0) + random.below(2_000));

@@ -59,7 +59,7 @@ export class Restores {
   /** Removes from the record what the last failover has abandoned. */
   async noteFailover(): Promise<void> {
     const { primary, standby } = this.#stage;
-    const span = await primary.insist(({ database }) => Promise.resolve(database.abandoned));
+    const span = await primary.currentState(({ database }) => database.abandoned);
     ok(span !== undefined);
     this.#abandoned.push(span);
     this.#snapshots = this.#snapshots.filter(({ version }) => version <= span.after);

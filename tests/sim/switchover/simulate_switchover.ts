@@ -23,7 +23,7 @@ import { Faults } from "./faults.ts";
 import { Operator } from "./operator.ts";
 import { drawPlan, strikeNames } from "./plan.ts";
 import { Restores } from "./restores.ts";
-import { onArchiver, policyOf, setPolicy } from "./policy.ts";
+import { policyOf, setPolicy } from "./policy.ts";
 import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import type { Stage } from "./stage.ts";
@@ -187,7 +187,7 @@ async function checkPrimary({ sites, primary }: Stage, lease: string): Promise<v
   }
   equal(outcomes.indexOf(false), 1, "The unique index holds");
   equal(outcomes.lastIndexOf(false), 1, "All shards accept writes");
-  const [{ target }] = await onArchiver(primary, (archives) => Promise.resolve(archives.targets()));
+  const [{ target }] = await primary.currentState(({ archives }) => archives.targets());
   equal((await policyOf(primary, target)).values.keepMs, keepMs, "The policy is inherited");
   await checkIndexes(primary);
 }

@@ -347,6 +347,16 @@ export class Site {
     }
   }
 
+  /** Returns local state of a primary's node, after a linearizable read: one that has just restarted may be behind. */
+  currentState<State>(read: (node: Node) => State): Promise<State> {
+    return this.insist(async (node, options) => {
+      const { role } = node.clusterRole;
+      if (role !== "primary") throw new ShardError("standby", `The node has the role ${role}`);
+      await node.database.scan({}, { ...options, limit: 1 });
+      return read(node);
+    });
+  }
+
   /** The cluster as a switchover reaches it. */
   get peer(): SwitchoverPeer {
     const { clock } = this.#sites;

@@ -12,6 +12,7 @@
  */
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { ask, type ClusterStage, text, write } from "../cluster_clients.ts";
+import { scanToLimit } from "../../scan_to_limit.ts";
 import type { SimMember } from "../sim_member.ts";
 
 const prefix = "idle/";
@@ -159,7 +160,7 @@ export class IdleClients {
   list(member: SimMember): Promise<boolean> {
     return this.#read(member, { how: "a list", keys: idleKeys }, async ({ database }) => {
       const options = { ...member.deadline(readMs), limit: 100 };
-      const { entries } = await database.scan(prefixRange(prefix), options);
+      const { entries } = await scanToLimit(database, prefixRange(prefix), options);
       return entries.map((entry) => [entry.key, entry]);
     });
   }
