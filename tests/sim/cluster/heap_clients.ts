@@ -1,41 +1,26 @@
 /**
- * A client of a simulated cluster that fills and clears heaps: keys in several shards that come and go
- * together, by a transaction, a deletion of their range, or when their time has passed. Whoever looks, at any
- * node and any version, finds all of a heap or nothing.
+ * A program that fills and lists heaps through the real client. A heap is a group of keys in several shards that one
+ * transaction writes, and that a range delete or their TTL removes. Every list must find all of a heap or nothing.
  *
  * @module
  */
 import { prefixRange } from "../../../server/node/mod.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
-import {
-  ask,
-  type ClusterStage,
-  drawFreshness,
-  memberOf,
-  sleepToBeat,
-  text,
-  write,
-} from "./cluster_clients.ts";
-import type { SimMember } from "./sim_member.ts";
+import { type ClusterStage, memberOf, write } from "./cluster_clients.ts";
+import { callOptions, drawReadOptions, runProgram, type Step } from "./program.ts";
 
 const heapCount = 3;
 const ttlMsMax = 2_000;
 const requestMs = 3_000;
-const decoder = new TextDecoder();
 
-/** Fills, clears and looks until the stage is over. */
-export async function runHeapClient(stage: ClusterStage, id: number): Promise<void> {
-  const client = { session: 0 };
-  for (let count = 0; !stage.isOver; count++) {
-    await sleepToBeat(stage);
-    const member = memberOf(stage);
-    if (member === undefined) continue;
-    const heap = `heap/${stage.random.below(heapCount)}/`;
-    const choice = stage.random.below(8);
-    if (choice < 3) await fill(stage, member, { heap, value: `${id}.${count}` });
-    else if (choice < 4) await clear(stage, member, heap);
-    else await look(stage, member, { heap, client });
-  }
+/** Runs one program until the stage is over. */
+export function runHeapClient(stage: ClusterStage, id: number): Promise<void> {
+  return runProgram(stage, `heap ${id}`, (step) => {
+    const { random } = step.stage;
+    const prefix = `heap/${random.below(heapCount)}/`;
+    const choice = random.below(8);
+    if (choice < 3) return fill(step, prefix, `${id}.${step.number}`);
+    return choice < 4 ? clear(step, prefix) : check(step, prefix);
+  });
 }
 
 /** One key alone could not be torn. */
@@ -43,57 +28,34 @@ function heapSizeOf({ kind }: ClusterStage): number {
   return 1 + kind.keysPerTransactionMax;
 }
 
-async function fill(
-  stage: ClusterStage,
-  member: SimMember,
-  { heap, value }: { readonly heap: string; readonly value: string },
-): Promise<void> {
+async function fill({ stage, db }: Step, prefix: string, value: string): Promise<void> {
   const { random } = stage;
-  const ttlMicros = random.below(2) === 0 ? undefined : 1_000 * (1 + random.below(ttlMsMax));
-  const mutations = Array.from({ length: heapSizeOf(stage) }, (_, place) => {
-    return { op: "set" as const, key: `${heap}${place}`, value: { ...text(value), ttlMicros } };
-  });
-  await write(stage, member, (node) =>
-    node.database.run(
-      { kind: "transaction", checks: [], mutations, reads: [] },
-      member.deadline(requestMs),
-    ));
+  const ttl = random.below(2) === 0 ? undefined : `${1 + random.below(ttlMsMax)}ms` as const;
+  const atomic = db.atomic();
+  for (let at = 0; at < heapSizeOf(stage); at++) atomic.set(prefix + at, value, { ttl });
+  await atomic.commit(callOptions);
 }
 
-async function clear(stage: ClusterStage, member: SimMember, heap: string): Promise<void> {
-  const keyCount = heapSizeOf(stage);
-  let deletedCount = 0;
-  await write(stage, member, async (node) => {
-    const result = await node.database.run(
-      { kind: "delete_range", range: prefixRange(heap), keyCountMax: keyCount },
-      member.deadline(requestMs),
-    );
-    if (result.outcome === "committed") ({ deletedCount } = result);
+/** Calls a node directly, because the client's `deleteAll` may take several commits. */
+async function clear({ stage }: Step, prefix: string): Promise<void> {
+  const [member, keyCountMax] = [memberOf(stage), heapSizeOf(stage)];
+  if (member === undefined) return;
+  await write(stage, member, async ({ database }) => {
+    const command = { kind: "delete_range", range: prefixRange(prefix), keyCountMax } as const;
+    const result = await database.run(command, member.deadline(requestMs));
+    if (result.outcome === "committed" && ![0, keyCountMax].includes(result.deletedCount)) {
+      stage.notes.wrongs.push(
+        `${member.name} has deleted ${result.deletedCount} keys of ${prefix}`,
+      );
+    }
     return result;
   });
-  if (deletedCount === 0 || deletedCount === keyCount) return;
-  stage.notes.wrongs.push(`${member.name} has deleted ${deletedCount} keys of ${heap}`);
 }
 
-async function look(
-  stage: ClusterStage,
-  member: SimMember,
-  { heap, client }: { readonly heap: string; readonly client: { session: number } },
-): Promise<void> {
-  const keyCount = heapSizeOf(stage);
-  const freshness = drawFreshness(stage, client);
-  const options = { ...member.deadline(requestMs), freshness, limit: keyCount + 1 };
-  const page = await ask(
-    stage,
-    member,
-    (node) => scanToLimit(node.database, prefixRange(heap), options),
-  );
-  if (page === undefined) return;
-  client.session = Math.max(client.session, page.version);
+async function check({ stage, db }: Step, prefix: string): Promise<void> {
+  const entries = await db.list({ prefix }, drawReadOptions(stage)).toArray();
   stage.notes.wholeReadCount++;
-  const values = page.entries.map(({ bytes }) => decoder.decode(bytes));
-  const isWhole = values.length === keyCount && new Set(values).size === 1;
-  if (isWhole || values.length === 0) return;
-  const found = page.entries.map(({ key, version }, place) => `${key} ${values[place]} ${version}`);
-  stage.notes.wrongs.push(`${member.name} shows a part at ${page.version}: ${found.join(", ")}`);
+  const values = new Set(entries.map(({ value }) => value));
+  if (entries.length === 0 || (entries.length === heapSizeOf(stage) && values.size === 1)) return;
+  stage.notes.wrongs.push(`A list has a part of a heap: ${JSON.stringify(entries)}`);
 }

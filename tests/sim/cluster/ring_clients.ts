@@ -1,53 +1,32 @@
 /**
- * Clients of a simulated cluster that turn a ring of nodes over keys of all shards (`shards/ring.ts`).
+ * Programs that use the real client to turn a ring of nodes over keys of all shards (`shards/ring.ts`).
  * Whoever lists it finds it whole, at any node, page by page, and at any version since it was made.
  *
  * @module
  */
-import { prefixRange } from "../../../server/node/mod.ts";
-import {
-  firstRing,
-  type RingChange,
-  type RingPage,
-  ringPrefix,
-  turnRing,
-  whyNoRing,
-} from "../shards/ring.ts";
+import type { Entry, Page, Reading } from "../../../client/types.ts";
 import { drawSize } from "../configuration.ts";
-import {
-  ask,
-  type ClusterStage,
-  drawFreshness,
-  identityOf,
-  memberOf,
-  sleep,
-  sleepToBeat,
-  text,
-  write,
-} from "./cluster_clients.ts";
-import type { SimMember } from "./sim_member.ts";
+import { firstRing, type RingEntry, ringPrefix, turnRing, whyNoRing } from "../shards/ring.ts";
+import { versionOf } from "../switchover/ledger.ts";
+import { type ClusterStage, identityOf, memberOf, sleep, text, write } from "./cluster_clients.ts";
+import { callOptions, drawReadOptions, runProgram, type Step } from "./program.ts";
 
 const requestMs = 3_000;
-const decoder = new TextDecoder();
-
-/** A page with the version of each of its entries. */
-interface ReadPage extends RingPage {
-  readonly entries: readonly {
-    readonly key: string;
-    readonly text: string;
-    readonly version: number;
-  }[];
-}
 
 /** Makes the ring, before anybody else asks for it. */
 export async function makeRing(stage: ClusterStage, id: number): Promise<void> {
   const request = identityOf({ id, count: 0 });
+  const mutations = firstRing().map((node) => ({
+    op: "set" as const,
+    key: node.key,
+    value: text(node.text),
+  }));
   for (;;) {
     const member = memberOf(stage);
     if (member !== undefined) {
       const outcome = await write(stage, member, (node) =>
         node.database.run(
-          { kind: "transaction", checks: [], mutations: firstRing().map(mutationOf), reads: [] },
+          { kind: "transaction", checks: [], mutations, reads: [] },
           { ...member.deadline(requestMs), request },
         ));
       if (outcome === "done") return;
@@ -57,69 +36,44 @@ export async function makeRing(stage: ClusterStage, id: number): Promise<void> {
 }
 
 /** Lists and turns the ring until the stage is over. */
-export async function runRingClient(stage: ClusterStage): Promise<void> {
-  // None of its reads is older than the ring.
-  const client = { session: stage.notes.toldVersion };
-  while (!stage.isOver) {
-    await sleepToBeat(stage);
-    const member = memberOf(stage);
-    const pages = member === undefined ? undefined : await listRing(stage, member, client);
-    const turner = memberOf(stage);
-    if (pages === undefined || turner === undefined) continue;
+export function runRingClient(stage: ClusterStage, id: number): Promise<void> {
+  let hasSeenRing = false;
+  return runProgram(stage, `ring ${id}`, async (step) => {
+    // After one linearizable list, the session keeps stale reads from preceding the ring.
+    const pages = await listRing(step, hasSeenRing ? drawReadOptions(step.stage) : callOptions);
+    hasSeenRing = true;
     stage.notes.wholeReadCount++;
-    const wrong = whyNoRing(pages);
-    if (wrong === undefined) await turn(stage, turner, pages);
-    else stage.notes.wrongs.push(`${member?.name}: ${wrong}`);
-  }
+    const wrong = whyNoRing(
+      pages.map(({ version, entries }) => ({
+        version: versionOf(version),
+        entries: nodesOf(entries),
+      })),
+    );
+    if (wrong === undefined) await turn(step, pages.flatMap(({ entries }) => entries));
+    else stage.notes.wrongs.push(wrong);
+  });
 }
 
-/** Reads the ring; undefined where a page was refused. */
-async function listRing(
-  stage: ClusterStage,
-  member: SimMember,
-  client: { session: number },
-): Promise<ReadPage[] | undefined> {
-  const freshness = drawFreshness(stage, client);
+async function listRing({ stage, db }: Step, options: Reading): Promise<Page<string>[]> {
   const limit = drawSize(stage.random, 1, stage.kind.batchSizeMax);
-  const { start, end } = prefixRange(ringPrefix);
-  const pages: ReadPage[] = [];
-  for (let from = start;;) {
-    const options = { ...member.deadline(requestMs), freshness, limit, at: pages.at(0)?.version };
-    const page = await ask(
-      stage,
-      member,
-      (node) => node.database.scan({ start: from, end }, options),
-    );
-    if (page === undefined) return undefined;
-    const entries = page.entries.map(({ key, bytes, version }) => {
-      return { key, text: decoder.decode(bytes), version };
-    });
-    pages.push({ version: page.version, entries });
-    const last = entries.at(-1);
-    if (!page.hasMore || last === undefined) return pages;
-    from = `${last.key}\0`;
+  const pages: Page<string>[] = [];
+  for (let cursor: string | null | undefined; cursor !== null; cursor = pages.at(-1)?.cursor) {
+    pages.push(await db.page<string>({ prefix: ringPrefix }, { ...options, limit, cursor }));
   }
+  return pages;
 }
 
 /** Turns the ring if it is still as it was read. */
-async function turn(
-  stage: ClusterStage,
-  member: SimMember,
-  pages: readonly ReadPage[],
-): Promise<void> {
-  const entries = pages.flatMap((page) => page.entries);
-  const versions = new Map(entries.map(({ key, version }) => [key, version]));
-  const changes = turnRing(stage.random, entries);
-  const checks = changes.map(({ key }) => ({ key, version: versions.get(key) ?? null }));
-  await write(stage, member, (node) =>
-    node.database.run(
-      { kind: "transaction", checks, mutations: changes.map(mutationOf), reads: [] },
-      member.deadline(requestMs),
-    ));
+async function turn({ stage, db }: Step, entries: readonly Entry<string>[]): Promise<void> {
+  const atomic = db.atomic();
+  for (const { key, text } of turnRing(stage.random, nodesOf(entries))) {
+    atomic.check(key, entries.find((entry) => entry.key === key)?.version ?? null);
+    if (text === undefined) atomic.delete(key);
+    else atomic.set(key, text, { contentType: "text/plain" });
+  }
+  await atomic.commit(callOptions);
 }
 
-function mutationOf({ key, text: value }: RingChange) {
-  return value === undefined
-    ? { op: "delete" as const, key }
-    : { op: "set" as const, key, value: text(value) };
+function nodesOf(entries: readonly Entry<string>[]): RingEntry[] {
+  return entries.map(({ key, value }) => ({ key, text: value }));
 }

@@ -7,6 +7,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { runAccountProgram } from "./account_programs.ts";
 import { CheckingClients } from "./checking_clients.ts";
 import { type ClusterStage, setPrefix } from "./cluster_clients.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
@@ -66,7 +67,7 @@ const table = {
   "scans of a ring": {
     needsShards: true,
     prepare: (stage) => makeRing(stage, ringId),
-    start: (stage) => together([runRingClient(stage), runRingClient(stage)]),
+    start: (stage) => together([1, 2].map((id) => runRingClient(stage, id))),
   },
   "large transactions": {
     needsShards: true,
@@ -83,7 +84,10 @@ const table = {
   "range checks": { start: (stage) => judged(new CheckingClients(stage), "rangeCheckCount") },
   "queues": { start: (stage) => judged(new QueueClients(stage), "queueCount") },
   "queue workers": { start: (stage) => judged(new WorkerPrograms(stage), "handledCount") },
-  "client calls": { start: (stage) => together([1, 2].map((id) => runListProgram(stage, id))) },
+  "client calls": {
+    start: (stage) =>
+      together([runListProgram(stage, 1), runListProgram(stage, 2), runAccountProgram(stage)]),
+  },
   "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },
   "locks": { start: (stage) => judged(new LockClients(stage), "lockCount") },
   "elections": { start: (stage) => judged(new ElectionClients(stage), "electionCount") },

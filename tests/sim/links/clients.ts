@@ -19,6 +19,8 @@
 import type { Command, Mutation, StoredValue } from "../../../server/node/mod.ts";
 import { drawOne, drawSize, drawSubset } from "../configuration.ts";
 import { scanToLimit } from "../scan_to_limit.ts";
+import { Application } from "./application.ts";
+import { commitWithLabel, type WriteOutcome } from "./client_commit.ts";
 import type { Written } from "./oracle.ts";
 import { homedPrefix, mergedPrefix, prefixes, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
@@ -47,6 +49,7 @@ export function textOf(value: Pick<StoredValue, "bytes"> | undefined): string | 
 /** See the module. */
 export class Clients {
   readonly #stage: Stage;
+  readonly #application: Application;
   /** The number of the key of each slot, and its writes so far. */
   readonly #slots = new Map<string, { key: string; writeCount: number }>();
   /** The calm in which each transaction on keys of its own began, by their prefix. */
@@ -58,6 +61,7 @@ export class Clients {
 
   constructor(stage: Stage) {
     const { random, plan } = this.#stage = stage;
+    this.#application = new Application(stage, "writers");
     const optional: Record<string, (site: Site) => Promise<void>> = {
       "expiry": (site) => this.#change(site, "brief"),
       "blind puts": (site) => this.#blindPut(site),
@@ -299,6 +303,24 @@ export class Clients {
     return slot.key;
   }
 
+  /**
+   * Uses the real client where the oracle can judge the result. Only a transaction has a label to name its writer. A
+   * retry would apply again after a restore or a rollback, and might follow the removal of a link.
+   */
+  async #send(site: Site, command: Command, writer: string): Promise<WriteOutcome> {
+    const mayRetry = this.#stage.plan.upsets.every((upset) => upset === "long absence");
+    if (command.kind === "transaction" && mayRetry) {
+      this.#stage.count("transactions of the real client");
+      return await this.#application.call(site, (db) => commitWithLabel(db, command, writer)) ??
+        "unknown";
+    }
+    const result = await site.ask((node, options) =>
+      node.database.run(command, { ...options, writer })
+    );
+    if (result instanceof Failure) return result.isOpen ? "unknown" : "refused";
+    return result.outcome === "committed" ? result.version : "refused";
+  }
+
   /** Runs a command, and notes its writes unless it was refused. Its writer is the id of the whole. */
   async #write(site: Site, wishes: readonly Wish[], make: (ids: string[]) => Command) {
     const stage = this.#stage;
@@ -307,16 +329,13 @@ export class Clients {
     const writer = `${site.name}-${this.#idCount++}`;
     const ids = wishes.map(({ key }) => idOf(writer, key));
     const command = make(ids);
-    let now = 0;
-    const result = await site.ask((node, options) => {
-      now = node.database.versionNow;
-      return node.database.run(command, { ...options, writer });
-    });
-    const outcome = result instanceof Failure ? result.error.code : result.outcome;
-    stage.note(site.name, outcome, { writer, wishes });
-    if (result instanceof Failure ? !result.isOpen : result.outcome !== "committed") return;
-    stage.count(`writes ${outcome}`);
-    const version = "version" in result ? result.version : undefined;
+    const now = await site.ask((node) => Promise.resolve(node.database.versionNow));
+    if (now instanceof Failure) return;
+    const outcome = await this.#send(site, command, writer);
+    stage.note(site.name, "writes", { writer, outcome, wishes });
+    if (outcome === "refused") return;
+    const version = outcome === "unknown" ? undefined : outcome;
+    stage.count(version === undefined ? "writes with an unknown outcome" : "writes committed");
     const deed = {
       ...{ site: site.name, version, startMs },
       endMs: version === undefined ? Infinity : scheduler.nowMs,

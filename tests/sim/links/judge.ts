@@ -75,7 +75,9 @@ export async function whyNotAgreed(stage: Stage): Promise<string | undefined> {
       const { site, version, values, conflicts } = reading;
       const sources = sourcesOf(plan, site, key);
       const shown = values.get(key)?.text ?? null;
-      const lost = (conflicts.get(key) ?? []).map(({ lost }) => idOf(lost.token, key));
+      const lost = (conflicts.get(key) ?? []).map(({ lost }) =>
+        idOf(lost.label ?? lost.token, key)
+      );
       const held = { site, key, shown, lost, sources, version, versionMax };
       const why = written.has(key) ? whyNotHeld(held, history) : undefined;
       if (why !== undefined) return `${why}\n${readings.map((one) => lineOf(one, key)).join("\n")}`;
@@ -93,8 +95,8 @@ export async function whyNotAgreed(stage: Stage): Promise<string | undefined> {
 function factsOf({ values, conflicts }: Reading, key: string): string {
   const { text, expiresAt } = values.get(key) ?? {};
   const losers = (conflicts.get(key) ?? []).map(({ name, shown, lost }) => {
-    const { op, cluster, version, rank, token, value } = lost;
-    return [name, op, cluster, version, rank, token, textOf(value), shown.op, shown.cluster];
+    const { op, cluster, version, rank, token, label, value } = lost;
+    return [name, op, cluster, version, rank, token, label, textOf(value), shown.op, shown.cluster];
   });
   return JSON.stringify([text, expiresAt, losers]);
 }
