@@ -12,6 +12,7 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 import { checkBugs } from "./check_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
+import { lockExpiryBugs } from "./leaderless_shard_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
@@ -58,6 +59,7 @@ const busyNames: ReadonlySet<string> = new Set([
   "checks: a range is checked in the home shard only",
   "checks: a range ignores expiries",
   "checks: conditions on a value always hold",
+  "read locks: a restart forgets when read locks expire",
 ]);
 
 export const simulatedBugs: readonly PlantedBug[] = [
@@ -65,7 +67,7 @@ export const simulatedBugs: readonly PlantedBug[] = [
     names,
     test: "tests/sim/cluster/simulate_cluster_test.ts",
   }),
-  ...simulated([...shardBugs, ...checkBugs], {
+  ...simulated([...shardBugs, ...checkBugs, ...lockExpiryBugs], {
     names: busyNames,
     test: "tests/sim/cluster/busy_shards_test.ts",
   }),

@@ -5,11 +5,20 @@
  * the end of a run. Instead, replicas that are seen at the same log index must have the same lock table, whether they
  * built it from the log or loaded it after a restart or a Raft snapshot.
  *
+ * A replica is rarely seen with locks that it has loaded. So each table is also written to a store in memory and loaded
+ * again. Reading the replica's own tree would disturb its caches, and meet its injected faults.
+ *
  * @module
  */
-import type { LockingAttempt, Locks } from "../../../sharding/shard/commands/locks.ts";
+import { ok } from "node:assert/strict";
+import {
+  type LockingAttempt,
+  type LockKind,
+  Locks,
+} from "../../../sharding/shard/commands/locks.ts";
 import type { ShardProgress } from "../../../server/node/statistics.ts";
-import { coverageMark } from "../../../storage/env/mod.ts";
+import { coverageMark, finishSteps } from "../../../storage/env/mod.ts";
+import { ModelStore } from "../../support/sharding/model_store.ts";
 import type { SimMember } from "./sim_member.ts";
 
 /** Remembers the first lock table that was seen at each log index. */
@@ -24,17 +33,41 @@ export class LockAgreement {
     // A forced recovery reuses indexes, in another term or cluster.
     const place =
       `entry ${appliedIndex} in term ${term} of group ${groupId} of ${identity.clusterId}`;
-    const attempts = locks.attempts.map((attempt) => describe(attempt, locks)).sort();
-    const table = `${locks.keyCount} keys locked by [${attempts}]`;
+    const table = describeTable(locks);
+    const loaded = locks.size === 0 || this.#seen.has(place)
+      ? table
+      : describeTable(reloaded(locks));
     const first = this.#seen.get(place) ?? { name, table };
     this.#seen.set(place, first);
+    if (loaded !== table) return `At ${place}, ${name} has ${table}, but would load ${loaded}`;
     coverageMark("locks of two replicas are compared", locks.size > 0 && first.name !== name);
     if (first.table === table) return undefined;
     return `At ${place}, ${name} has ${table}, but ${first.name} had ${first.table}`;
   }
 }
 
-function describe(attempt: LockingAttempt, locks: Locks): string {
+/** Returns the table as a restart would load it. */
+function reloaded(locks: Locks): Locks {
+  const [store, copy] = [new ModelStore(), new Locks()];
+  for (const attempt of locks.attempts) {
+    const keys = keysOf(attempt).map(([key, kind]) => ({ key, kind }));
+    finishSteps(copy.add(attempt, keys, { store, version: 1 }));
+  }
+  copy.reload(store);
+  return copy;
+}
+
+/** Returns the locked keys in the order in which they settle. The public type of an attempt omits them. */
+function keysOf(attempt: LockingAttempt): [string, LockKind][] {
+  ok("keys" in attempt && attempt.keys instanceof Map);
+  return [...attempt.keys];
+}
+
+function describeTable(locks: Locks): string {
+  return `${locks.keyCount} keys locked by [${locks.attempts.map(describe).sort()}]`;
+}
+
+function describe(attempt: LockingAttempt): string {
   const { name, version, firstKey, writer, readsExpireAt, range, readRanges = [] } = attempt;
   return JSON.stringify({
     name,
@@ -45,6 +78,6 @@ function describe(attempt: LockingAttempt, locks: Locks): string {
     requestId: attempt.requestId.join(),
     ranges: [range, ...readRanges].map((one) => one && [one.start ?? "", one.end]),
     declaration: attempt.declaration?.action,
-    writes: locks.writesOf(name)?.keys,
+    keys: keysOf(attempt),
   });
 }
