@@ -236,6 +236,8 @@ export async function compareReplicas(
   holders: readonly SimMember[],
   scheduler: Scheduler,
 ): Promise<number> {
+  const repairCount = (): number =>
+    holders.reduce((sum, { node }) => sum + (node?.statistics().damage.repairedCount ?? 0), 0);
   for (let tries = 0; tries < comparisonTriesMax; tries++) {
     const shards = holders.flatMap(({ node }) => node?.shardProgress() ?? []);
     const shardCount = new Set(shards.map(({ groupId }) => groupId)).size;
@@ -252,7 +254,10 @@ export async function compareReplicas(
     }
     const isWhole = comparedCount === shards.length - shardCount;
     if (isWhole && leaderlessCount === 0) return comparedCount;
+    const countBefore = repairCount();
     await new Promise<void>((resolve) => scheduler.after(500, resolve));
+    // A comparison stops at the first corrupt table, so the limit applies to each repair.
+    if (repairCount() > countBefore) tries = 0;
   }
   throw new Error("The replicas could not be compared");
 }
