@@ -20,7 +20,7 @@ const keptFraction = 7 / 8;
 
 /** A budget of bytes for entry caches. */
 export class EntryCacheBudget {
-  readonly capacityBytes: number;
+  capacityBytes: number;
   readonly #sizesBytes = new Map<EntryCache, number>();
   #usedBytes = 0;
   /** Bytes that were cached since the last eviction. */

@@ -1,5 +1,5 @@
 /**
- * Bounds the dead buffers of a thread once the process is large.
+ * Bounds the dead buffers of a thread once the process is large, and returns freed memory to the system.
  *
  * The buffers of a request that waits for admission or replication outlive the young generation. Under load V8 lets
  * them grow to several times the live size in every thread, and the allocator keeps that peak. Deno applies V8's
@@ -9,11 +9,15 @@
  */
 import { getHeapStatistics } from "node:v8";
 import { type Clock, collectGarbage, collectYoungGarbage } from "../../storage/env/mod.ts";
-import { memoryPlan } from "./memory_plan.ts";
+import type { MemoryPlan } from "../config/memory_plan.ts";
 
 const mebibyte = 1_048_576;
-/** Reading the resident size takes system calls, so a small process does it less often. */
-const smallCheckMs = 500;
+/** Reading the resident size takes system calls, so a process far from its limit does it less often. */
+const idleCheckMsMax = 500;
+/** The fastest growth that checks must keep up with. */
+const growthBytesPerMs = 4 * mebibyte;
+/** The pause between trims doubles while the process does not grow. */
+const trimPauseMs = { min: 1_000, max: 60_000 };
 /** Marking takes time in proportion to the heap, so the pause between collections does too. */
 const restMsPerHeapByte = 4 / mebibyte;
 /** The objects of many shards make the heap large, and V8 would let it grow to four times that. */
@@ -22,17 +26,8 @@ const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 
-/** From this part of a small limit, a thread blocks to collect. */
-const blockingRatio = 0.6;
-/** A blocking collection is costly. Below this part of a small limit, it waits for twice the growth. */
-const urgentRatio = 0.8;
 /** Part of the allowed growth that may survive a collection of the young generation. */
 const survivingRatioMax = 0.9;
-
-/** Returns the interval at which a thread should check its bound. */
-export function garbageCheckMs(memoryLimitBytes: number): number {
-  return memoryPlan(memoryLimitBytes).isSmall ? 20 : 100;
-}
 
 /** When a thread collects. */
 export interface GarbageLimits {
@@ -40,8 +35,6 @@ export interface GarbageLimits {
   readonly residentBytesMin: number;
   /** Growth of buffers since the last collection. */
   readonly growthBytesMax: number;
-  /** A small limit of the process lowers the others, so that it collects before it has to throttle. */
-  readonly memoryLimitBytes?: number;
 }
 
 /** Limits by kind of thread. A data thread has a larger heap to mark, and more memory to spare if it runs alone. */
@@ -76,25 +69,24 @@ export const ownHeap: Heap = {
   },
 };
 
-/** Returns a function that starts a collection if the limits are exceeded. */
+/** Returns a function that starts a collection if the limits, or those of the current plan, are exceeded. */
 export function garbageBound(
   clock: Pick<Clock, "monotonicMs">,
-  { memoryLimitBytes = Infinity, ...limits }: GarbageLimits,
+  { memory, ...limits }: GarbageLimits & { readonly memory: { readonly plan: MemoryPlan } },
   heap: Heap = ownHeap,
 ): () => void {
-  const residentBytesMin = Math.min(limits.residentBytesMin, memoryLimitBytes / 2);
-  const growthBytesMax = Math.min(limits.growthBytesMax, memoryLimitBytes / 16);
-  const heapGrowthBytes = Math.min(heapGrowthBytesMin, memoryLimitBytes / 16);
-  const { isSmall } = memoryPlan(memoryLimitBytes);
   let liveBytes = 0;
   let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
   let checkAtMs = -Infinity;
   /** Returns the growth of buffers and of objects, as parts of their limits. */
   const growthOf = (usage: Pick<Deno.MemoryUsage, "heapUsed" | "external">): [number, number] => [
-    (usage.external - liveBytes) / growthBytesMax,
+    (usage.external - liveBytes) / Math.min(limits.growthBytesMax, memory.plan.garbageBytes),
     (usage.heapUsed - liveHeapBytes) /
-    Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes),
+    Math.max(
+      Math.min(heapGrowthBytesMin, memory.plan.garbageBytes),
+      heapGrowthFraction * liveHeapBytes,
+    ),
   ];
   return () => {
     const nowMs = clock.monotonicMs();
@@ -103,14 +95,15 @@ export function garbageBound(
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
-    if (rss < residentBytesMin) {
-      checkAtMs = isSmall ? nowMs : nowMs + smallCheckMs;
+    const { collect, reclaim, throttle } = memory.plan.resident;
+    if (rss < Math.min(limits.residentBytesMin, collect)) {
+      checkAtMs = nowMs + Math.min(idleCheckMsMax, (collect - rss) / growthBytesPerMs);
       return;
     }
     const [buffers, objects] = growthOf({ heapUsed, external });
     // Incremental marking would finish too late.
-    if (isSmall && rss >= blockingRatio * memoryLimitBytes) {
-      const growthMax = rss < urgentRatio * memoryLimitBytes ? 2 : 1;
+    if (rss >= reclaim) {
+      const growthMax = rss < throttle ? 2 : 1;
       if (buffers + objects < growthMax) return;
       // Frequent full collections would delay the exchanges with peers until they time out.
       heap.collectYoung?.();
@@ -125,5 +118,30 @@ export function garbageBound(
     liveBytes = external;
     liveHeapBytes = heapUsed;
     restEndMs = nowMs + restMsPerHeapByte * heapUsed;
+  };
+}
+
+/** Returns a function that trims the allocator near the limit, which otherwise keeps the peak of every thread. */
+export function memoryTrim(
+  clock: Pick<Clock, "monotonicMs">,
+  memory: { readonly plan: MemoryPlan },
+  { heap = ownHeap, trim }: { readonly heap?: Heap; trim(): void },
+): () => void {
+  let lowestBytes = 0;
+  let trimmedAtMs = -Infinity;
+  let pauseMs = trimPauseMs.min;
+  return () => {
+    const nowMs = clock.monotonicMs();
+    const { rss } = heap.usage();
+    lowestBytes = Math.min(lowestBytes, rss);
+    if (rss < memory.plan.resident.reclaim) return;
+    const hasGrown = rss >= lowestBytes + memory.plan.garbageBytes;
+    if (nowMs - trimmedAtMs < (hasGrown ? trimPauseMs.min : pauseMs)) return;
+    pauseMs = hasGrown ? trimPauseMs.min : Math.min(2 * pauseMs, trimPauseMs.max);
+    lowestBytes = rss;
+    trimmedAtMs = nowMs;
+    // During growth, `garbageBound` collects.
+    if (pauseMs > 2 * trimPauseMs.min) heap.startCollection(true);
+    trim();
   };
 }

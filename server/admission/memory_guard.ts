@@ -1,24 +1,21 @@
 /**
- * Keeps the resident memory of the process below its limit.
+ * Holds the current memory plan, and guards against memory that no pool counts.
  *
- * | resident size          | action                                                        |
- * | ---------------------- | ------------------------------------------------------------- |
- * | from 80 %, and growing | admission is throttled by the bytes of requests and responses |
- * | from 95 %              | no request starts; after 2 s, requests are refused at once    |
- * | still so after 15 s    | the last resort; then throttled, until the size grows again   |
+ * | resident size (see the plan)  | action                                                        |
+ * | ----------------------------- | ------------------------------------------------------------- |
+ * | from `throttle`, and growing  | admission is throttled by the bytes of requests and responses |
+ * | from `stop`                   | no request starts; after 2 s, requests are refused at once    |
+ * | still so after 15 s           | the last resort; then throttled, until the size grows again   |
  *
  * The last resort drops the client connections, if their traffic preceded the growth. Requests have ended by then, and
- * `memory_trim.ts` has returned their memory. What remains may be in the runtime's buffers, which give no sign, and the
+ * `garbage_bound.ts` has returned their memory. What remains may be in the runtime's buffers, which give no sign, and the
  * runtime cannot close a single connection.
  *
  * @module
  */
-import { countBuffer, hasJustCollected } from "../../storage/env/mod.ts";
-import { type MemoryPlan, memoryPlan } from "./memory_plan.ts";
+import { collectGarbage, countBuffer, hasJustCollected } from "../../storage/env/mod.ts";
+import { type MemoryPlan, memoryPlan } from "../config/memory_plan.ts";
 
-const scarceRatio = 0.75;
-const throttleRatio = 0.8;
-const criticalRatio = 0.95;
 const refuseAfterMs = 2_000;
 const dropAfterMs = 15_000;
 /** Connections that have transferred less of the limit are not worth dropping. */
@@ -42,11 +39,10 @@ export interface MemoryStatus {
 export class MemoryGuard {
   /** Set while the last sample was near the limit. */
   isUnderPressure = false;
-  /** Set while the memory does not suffice for responses that nothing counts. */
-  isScarce: boolean;
-  readonly plan: MemoryPlan;
-  readonly #limitBytes: number;
-  readonly #stepBytes: number;
+  /** Set while threads block to collect garbage. */
+  isReclaiming = false;
+  /** Replaced when the limit changes. */
+  plan: MemoryPlan;
   readonly #readResidentBytes: () => number;
   #sampledAtMs = -Infinity;
   #transferredBytes = 0;
@@ -63,17 +59,17 @@ export class MemoryGuard {
 
   constructor(limitBytes: number, readResidentBytes = (): number => Deno.memoryUsage().rss) {
     this.plan = memoryPlan(limitBytes);
-    this.isScarce = this.plan.isSmall;
-    this.#limitBytes = limitBytes;
-    this.#stepBytes = stepRatio * limitBytes;
-    this.#readResidentBytes = limitBytes === Infinity ? () => 0 : readResidentBytes;
+    this.#readResidentBytes = () => this.plan.limitBytes === Infinity ? 0 : readResidentBytes();
+  }
+
+  get #stepBytes(): number {
+    return stepRatio * this.plan.limitBytes;
   }
 
   /** Counts the body of a request or a response. */
   count(sizeBytes: number): void {
     this.#transferredBytes += sizeBytes;
     this.#suspectBytes += sizeBytes;
-    if (!this.plan.isSmall) return;
     if (sizeBytes >= largeBodyBytes) this.#largeBodyAtMs = this.#sampledAtMs;
     countBuffer(sizeBytes);
   }
@@ -81,7 +77,7 @@ export class MemoryGuard {
   /** Tells whether another request may start. */
   allows(nowMs: number): boolean {
     // If every iteration of the event loop had a collection, exchanges with peers would time out.
-    if (this.plan.isSmall && hasJustCollected()) return false;
+    if (hasJustCollected()) return false;
     if (nowMs - this.#sampledAtMs < sampleMs) {
       if (this.isExhausted) return false;
       if (this.#transferredBytes < this.#stepBytes) return true;
@@ -97,9 +93,16 @@ export class MemoryGuard {
     return !this.isUnderPressure || this.#transferredBytes < this.#stepBytes;
   }
 
-  /** True if a small node has recently sent or received a large body. */
+  /** True if the node has recently sent or received a large body. */
   get hasLargeValues(): boolean {
     return this.#sampledAtMs - this.#largeBodyAtMs < largeValuesMs;
+  }
+
+  /** Collects garbage if it occupies memory that has been reserved, and is about to be used. */
+  prepareFor(sizeBytes: number): void {
+    const { garbageBytes, resident } = this.plan;
+    if (sizeBytes < garbageBytes || hasJustCollected()) return;
+    if (this.#readResidentBytes() + sizeBytes >= resident.stop) collectGarbage();
   }
 
   /** True while no request may start. */
@@ -122,7 +125,7 @@ export class MemoryGuard {
 
   status(nowMs: number): MemoryStatus {
     this.#sample(nowMs);
-    const memoryLimitBytes = this.#limitBytes === Infinity ? null : this.#limitBytes;
+    const memoryLimitBytes = this.plan.limitBytes === Infinity ? null : this.plan.limitBytes;
     return { memoryLimitBytes, memoryPressure: this.isUnderPressure };
   }
 
@@ -131,25 +134,24 @@ export class MemoryGuard {
     const hasGrown = residentBytes >= this.#grownToBytes + this.#stepBytes;
     if (hasGrown) this.#grownAtMs = nowMs;
     if (hasGrown || residentBytes < this.#grownToBytes) this.#grownToBytes = residentBytes;
-    const ratio = nowMs - this.#grownAtMs < calmMs ? throttleRatio : criticalRatio;
-    this.isUnderPressure = residentBytes >= ratio * this.#limitBytes;
-    const isFar = residentBytes < scarceRatio * this.#limitBytes;
-    this.isScarce = this.plan.isSmall || !isFar;
-    if (isFar) this.#suspectBytes = 0;
+    const { reclaim, throttle, stop } = this.plan.resident;
+    this.isUnderPressure = residentBytes >= (nowMs - this.#grownAtMs < calmMs ? throttle : stop);
+    this.isReclaiming = residentBytes >= reclaim;
+    if (!this.isReclaiming) this.#suspectBytes = 0;
     this.#trackExhaustion(residentBytes, nowMs);
   }
 
   #trackExhaustion(residentBytes: number, nowMs: number): void {
     this.#toleratedBytes = Math.min(this.#toleratedBytes, residentBytes);
     const boundBytes = Math.max(
-      criticalRatio * this.#limitBytes,
-      this.#toleratedBytes + suspectRatio * this.#limitBytes,
+      this.plan.resident.stop,
+      this.#toleratedBytes + suspectRatio * this.plan.limitBytes,
     );
     this.#exhaustedAtMs = residentBytes < boundBytes
       ? Infinity
       : Math.min(this.#exhaustedAtMs, nowMs);
     if (nowMs - this.#exhaustedAtMs < dropAfterMs) return;
-    this.#isDropDue = this.#suspectBytes >= suspectRatio * this.#limitBytes;
+    this.#isDropDue = this.#suspectBytes >= suspectRatio * this.plan.limitBytes;
     this.#suspectBytes = 0;
     this.#toleratedBytes = residentBytes;
     this.#exhaustedAtMs = Infinity;

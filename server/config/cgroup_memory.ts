@@ -18,7 +18,9 @@ const launcherVariable = "ANKYLO_CGROUP_LIMITS";
  */
 export function cgroupLimitBytes(read: (paths: string[]) => string = readFiles): number {
   const { state } = Deno.permissions.querySync({ name: "env", variable: launcherVariable });
-  const passed = state === "granted" ? Deno.env.get(launcherVariable) : undefined;
+  const passed = state === "granted" && !hasAllPermissions()
+    ? Deno.env.get(launcherVariable)
+    : undefined;
   const lines = passed?.split(" ") ?? read(limitFiles(read(["/proc/self/cgroup"]))).split("\n");
   const limits = lines.map((line) => /^(?:hierarchical_memory_limit )?([1-9]\d*)$/.exec(line)?.[1]);
   return Math.min(...limits.map((limit) => Number(limit ?? Infinity)));

@@ -686,7 +686,7 @@ const limitFields = [
   {
     name: "bodyMemoryMax",
     kind: "size",
-    description: "total memory for request bodies; excess requests receive 429",
+    description: "total memory for request bodies; excess requests wait, or receive 429",
     // Four of the largest batches by default, and at least one.
     default: 256 * mebibyte,
     bounds: [64 * mebibyte, 64 * gibibyte],

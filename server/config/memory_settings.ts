@@ -5,7 +5,8 @@
  */
 import process from "node:process";
 import { getHeapStatistics } from "node:v8";
-import { cgroupLimitBytes } from "./cgroup_memory.ts";
+import { memoryPlan } from "./memory_plan.ts";
+import { cgroupLimitBytes, hasAllPermissions } from "./cgroup_memory.ts";
 import { type NumberSettingName, settingBounds } from "./settings.ts";
 
 const mebibyte = 1_048_576;
@@ -21,13 +22,7 @@ type Component = keyof typeof fractions;
 const components = Object.keys(fractions) as Component[];
 /** Every component is kept within the bounds of `memoryBudget`, which are the narrowest. */
 const [componentBytesMin, componentBytesMax] = settingBounds("memoryBudget");
-const componentBytes = { min: componentBytesMin, max: componentBytesMax };
 
-/** The rest of the memory limit is for requests, garbage, the runtime and the page cache. */
-const defaultFraction = 1 / 4;
-/** Much of that rest does not shrink with the limit, so a small node gets two fifths of what exceeds this. */
-const fixedBytes = 384 * mebibyte;
-const defaultBytes = { min: 16 * mebibyte, max: 1_024 * mebibyte };
 /**
  * A default budget gives everything above this to table metadata. The other components fill whatever they get, for
  * little gain beside the page cache. Metadata takes only what the data needs, and is expensive to reload.
@@ -37,18 +32,19 @@ const defaultDividedBytesMax = 256 * mebibyte;
 /** The budget and its components in bytes, by the name of their setting. */
 export type MemorySettings = Record<Component | "storageMemory", number>;
 
-let cgroupBytes: number | undefined;
+/** The limits of all visible cgroups and of the process's own, when they were first read. */
+let first: { readonly allBytes: number; readonly ownBytes: number } | undefined;
 
-/** Returns the memory limit of the cgroup, or else the machine's memory; `Infinity` without the permission to ask. */
+/** Returns the current limit of the cgroup, or else the machine's memory; `Infinity` without the permission to ask. */
 export function hostMemoryLimitBytes(): number {
-  cgroupBytes ??= cgroupLimitBytes();
   const { state } = Deno.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
-  if (state !== "granted") return cgroupBytes;
-  return Math.min(
-    cgroupBytes,
-    process.constrainedMemory() || Infinity,
-    Deno.systemMemoryInfo().total,
-  );
+  const ownBytes = state === "granted"
+    ? Math.min(process.constrainedMemory() || Infinity, Deno.systemMemoryInfo().total)
+    : Infinity;
+  if (hasAllPermissions()) return Math.min(ownBytes, cgroupLimitBytes());
+  // Only the own limit can be read again. Another one still applies if it was lower.
+  first ??= { allBytes: cgroupLimitBytes(), ownBytes };
+  return first.allBytes < first.ownBytes ? Math.min(first.allBytes, ownBytes) : ownBytes;
 }
 
 /** Returns the memory limit of a node. */
@@ -74,11 +70,7 @@ export function memorySettings(
 ): MemorySettings {
   const limitBytes = Math.min(hostBytes, explicit("memoryLimit") ?? Infinity);
   const givenBytes = explicit("storageMemory");
-  const budgetBytes = givenBytes ??
-    wholeMebibytes(
-      Math.min(defaultFraction * limitBytes, (limitBytes - fixedBytes) / 2.5),
-      defaultBytes,
-    );
+  const budgetBytes = givenBytes ?? memoryPlan(limitBytes).parts.storage;
   const shareOf = (name: Component): number => {
     if (givenBytes === undefined) {
       const dividedBytes = Math.min(budgetBytes, defaultDividedBytesMax);
@@ -92,7 +84,7 @@ export function memorySettings(
   const sizes = Object.fromEntries(
     components.map((
       name,
-    ) => [name, explicit(name) ?? wholeMebibytes(shareOf(name), componentBytes)]),
+    ) => [name, explicit(name) ?? wholeMebibytes(shareOf(name))]),
   ) as Record<Component, number>;
   return { ...sizes, storageMemory: sumOf((name) => sizes[name]) };
 }
@@ -101,6 +93,6 @@ function sumOf(numberOf: (name: Component) => number): number {
   return components.reduce((sum, name) => sum + numberOf(name), 0);
 }
 
-function wholeMebibytes(sizeBytes: number, { min, max }: { min: number; max: number }): number {
-  return Math.max(min, Math.min(max, sizeBytes - sizeBytes % mebibyte));
+function wholeMebibytes(sizeBytes: number): number {
+  return Math.max(componentBytesMin, Math.min(componentBytesMax, sizeBytes - sizeBytes % mebibyte));
 }

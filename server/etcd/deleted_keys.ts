@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { type MemoryPool, Reservation } from "../../storage/env/mod.ts";
 
 /** Some compressed keys. */
 export interface KeyChunk {
@@ -17,18 +18,18 @@ export interface KeyChunk {
 /** Keeps one copy of each chunk, up to a total size. */
 export class DeletedKeys {
   readonly #chunks = new Map<string, KeyChunk>();
-  #freeBytes: number;
+  readonly #memory: Reservation;
 
-  constructor(sizeBytes: number) {
-    this.#freeBytes = sizeBytes;
+  constructor(pool: MemoryPool) {
+    this.#memory = new Reservation(pool);
   }
 
   /** Returns the chunk of a text, which the caller must release once. */
   keep(text: string): KeyChunk {
     const chunk = this.#chunks.get(text) ?? { text, userCount: 0 };
     if (chunk.userCount === 0) {
-      if (text.length > this.#freeBytes) return chunk;
-      this.#freeBytes -= text.length;
+      if (!this.#memory.pool.reserved.hasRoom("", text.length)) return chunk;
+      this.#memory.resize(this.#memory.sizeBytes + text.length);
       this.#chunks.set(text, chunk);
     }
     chunk.userCount++;
@@ -38,6 +39,6 @@ export class DeletedKeys {
   release(chunk: KeyChunk): void {
     if (chunk.userCount === 0 || --chunk.userCount > 0) return;
     this.#chunks.delete(chunk.text);
-    this.#freeBytes += chunk.text.length;
+    this.#memory.resize(this.#memory.sizeBytes - chunk.text.length);
   }
 }

@@ -67,7 +67,7 @@ export const kvMethods: readonly Method[] = [{
   workload: "transaction",
   async handle(call) {
     const requestDeleteRange = await call.read<DeleteRangeRequest>("DeleteRangeRequest");
-    using store = new RequestStore(call.exchange);
+    const store = new RequestStore(call.exchange);
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
     return await store.answer(call, "DeleteRangeResponse", async () => {
       const { revision, ...result } = await deleteRange(requestDeleteRange, store);
@@ -84,7 +84,7 @@ export const kvMethods: readonly Method[] = [{
   async handle(call) {
     const sizeBytesMax = Math.max(transactionSizeBytesMax, putSizeBytesMax(call));
     const txn = await call.read<TxnRequest>("TxnRequest", sizeBytesMax);
-    using store = new RequestStore(call.exchange);
+    const store = new RequestStore(call.exchange);
     return await store.answer(call, "TxnResponse", () => run(call, txn, store));
   },
 }, {
@@ -126,7 +126,7 @@ function whenRead<Message>(
 
 /** Answers a Range or a Put. */
 async function runAlone(call: Call, operation: RequestOp): Promise<Response> {
-  using store = new RequestStore(call.exchange);
+  const store = new RequestStore(call.exchange);
   const name = operation.requestRange === undefined ? "PutResponse" : "RangeResponse";
   return await store.answer(call, name, async () => {
     const [{ responseRange, responsePut }] = (await run(call, txnOf(operation), store)).responses;

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { countBuffer, Reservation } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
@@ -12,9 +13,6 @@ import type { RequestServer } from "../pipeline/serve.ts";
 import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
 
-/** The part of the node's memory for requests that connections may take, and its upper bound. */
-const memoryRatio = 0.25;
-const memoryBytesMax = 2 ** 31;
 const catchUpMs = 2_000;
 const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([["0.0.0.0", "127.0.0.1"], [
   "::",
@@ -58,11 +56,16 @@ export async function listenForEtcd(
     url,
     listener,
     open(server) {
-      listener.memory.limitBytes = Math.min(
-        Math.max(listener.memory.limitBytes, memoryRatio * server.memory.budgetBytes),
-        memoryBytesMax,
-      );
-      listener.memory.onChange = (addedBytes) => server.memory.countConnections(addedBytes);
+      const reservation = new Reservation(server.memory.etcd_connections);
+      const bytesMin = listener.memory.limitBytes;
+      listener.memory.onChange = (addedBytes) => {
+        reservation.resize(Math.max(0, reservation.sizeBytes + addedBytes));
+        countBuffer(Math.abs(addedBytes));
+        // Not the pool's current capacity: other clients' load must not close connections.
+        const { poolBytesMax } = server.admission.memory.plan;
+        listener.memory.limitBytes = Math.max(bytesMin, poolBytesMax.etcd_connections);
+      };
+      listener.memory.onChange(0);
       handle = etcdHandler(server);
       whenCaughtUp(server.context).then(() => listener.release(), server.context.onFatal);
       if (url === given) return;

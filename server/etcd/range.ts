@@ -5,13 +5,13 @@
  */
 import { Buffer } from "node:buffer";
 import { writeCountersOf } from "../node/mod.ts";
-import { pageSizeBytesMax } from "./read_limiter.ts";
 import { type KeyValue, type RangeRequest, sortFields, SortOrder } from "./requests.ts";
 import {
   contains,
   type Entry,
   keyValueOf,
   pageCountMax,
+  pageSizeBytesMax,
   type Snapshot,
   type Span,
   spanOf,
@@ -53,6 +53,7 @@ export async function readRange(
   const field = sortFields[request.sortTarget];
   const reverse = request.sortOrder === SortOrder.descend;
   const isInOrder = field === "key" && !isOverlaid;
+  const isPaged = isInOrder && limit < Infinity;
   const keysOnly = request.countOnly || (request.keysOnly && field !== "value");
   const options = isInOrder ? { keysOnly, reverse, wanted: limit + 1 } : { keysOnly };
   let kvs: KeyValue[] = [];
@@ -61,11 +62,19 @@ export async function readRange(
   const take = (entries: readonly Entry[]): void => {
     count += entries.length;
     if (request.countOnly) return;
-    const matching = entries.filter((entry) => matches(request, entry));
-    const sizeBytes = sizeOf(matching);
-    snapshot.store.shared?.reads.count(sizeOf(entries) - sizeBytes);
-    snapshot.store.keep(sizeBytes);
-    for (const entry of matching) kvs.push(keyValueOf(entry.key, detached(entry)));
+    let keptBytes = 0;
+    const freeBytes = isPaged ? snapshot.store.freeBytes ?? Infinity : Infinity;
+    for (const entry of entries) {
+      if (!matches(request, entry)) continue;
+      const sizeBytes = sizeOf([entry]);
+      // A page ends where the result would become too large.
+      if (keptBytes + sizeBytes > freeBytes && kvs.length > 0) limit = Math.min(limit, kvs.length);
+      kvs.push(keyValueOf(entry.key, detached(entry)));
+      // This entry only shows that there are more.
+      if (isInOrder && kvs.length > limit) break;
+      keptBytes += sizeBytes;
+    }
+    snapshot.store.keep(keptBytes);
   };
   const sign = reverse ? -1 : 1;
   const sort = (): KeyValue[] =>

@@ -6,32 +6,33 @@
  *
  * @module
  */
-import { runSteps } from "../../storage/env/mod.ts";
+import { type MemoryPool, runSteps } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
+import { expansions } from "../config/memory_plan.ts";
 import type { AppContext } from "../http/context.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
-import type { ResponseMemory } from "../middleware/response_memory.ts";
 import { RequestError } from "../wire/errors.ts";
-import { type Call, callMsDefault } from "./call.ts";
+import type { Call } from "./call.ts";
 import { encodeEntries, encodeInSteps, type ResponseName } from "./large_response.ts";
-import { ReadLimiter } from "./read_limiter.ts";
 import { SerializableReads } from "./serializable.ts";
 import type { Store } from "./snapshot.ts";
 import { Turns } from "./turns.ts";
 
 /** What the requests of one node share. */
 export interface SharedState {
-  readonly reads: ReadLimiter;
   /** By key. */
   readonly keyTurns: Turns;
-  /** By tenant. */
-  readonly memoryTurns: Turns;
   readonly serializable: SerializableReads;
 }
 
-/** Requests of one tenant that may wait for memory. */
-const waitingCountMax = 256;
-const memoryPollMs = 10;
+/** A smaller result needs no reservation. Its connection counts it once it is encoded. */
+export const smallResultBytesMax = 65_536;
+/** The entries of a larger result might not fit into the JavaScript heap. */
+const resultSizeBytesMax = 536_870_912;
+/** Lets the largest value be read with its key. */
+const entrySlackBytes = 4_096;
+/** A request that has committed cannot start again, so it may fill a pool to this multiple of its capacity. */
+const committedOverdraft = 1.5;
 
 const sharedStates = new WeakMap<AppContext, SharedState>();
 
@@ -39,11 +40,9 @@ const sharedStates = new WeakMap<AppContext, SharedState>();
 export function sharedStateOf(context: AppContext): SharedState {
   const known = sharedStates.get(context);
   if (known !== undefined) return known;
-  const { clock, onFatal, config } = context;
+  const { clock, onFatal } = context;
   const state = {
-    reads: new ReadLimiter(clock, config),
     keyTurns: new Turns(clock),
-    memoryTurns: new Turns(clock),
     serializable: new SerializableReads(onFatal),
   };
   sharedStates.set(context, state);
@@ -55,19 +54,24 @@ export class RequestStore implements Store {
   readonly database: Store["database"];
   readonly clock: Store["clock"];
   readonly shared: SharedState;
+  readonly reads: Store["reads"];
   /** The version of its commit, if any. */
   committedAt: number | undefined;
   encode: Store["encode"];
   readonly #exchange: MainExchange;
-  #memory: ResponseMemory | undefined;
+  readonly #sizeBytesMax: number;
   #keptBytes = 0;
-  /** The error with which `keep` last reported a lack of memory. */
-  #shortage: RequestError | undefined;
+  #isInPieces = false;
 
   constructor(exchange: MainExchange) {
     this.#exchange = exchange;
     ({ database: this.database, clock: this.clock } = exchange.context);
     this.shared = sharedStateOf(exchange.context);
+    this.reads = exchange.memoryPools.etcd_reads;
+    this.#sizeBytesMax = Math.min(
+      resultSizeBytesMax,
+      exchange.resources.resultSizeBytesMax + entrySlackBytes,
+    );
   }
 
   get deadlineMs(): number {
@@ -86,26 +90,36 @@ export class RequestStore implements Store {
     return result;
   }
 
+  get freeBytes(): number {
+    return this.#sizeBytesMax - this.#keptBytes;
+  }
+
   keep(sizeBytes: number): void {
     this.#keptBytes += sizeBytes;
-    this.shared.reads.count(sizeBytes);
-    if (this.#keptBytes <= this.shared.reads.unreservedBytesMax) return;
-    const memory = this.#memory ??= this.#exchange.resources.responseMemory();
-    if (this.#keptBytes > memory.sizeBytesMax) {
+    if (this.#keptBytes <= smallResultBytesMax) return;
+    if (this.freeBytes < 0) {
       throw new RequestError(
         "request_too_large",
-        `The request covers more than the ${memory.sizeBytesMax} bytes that this node has memory ` +
+        `The request covers more than the ${this.#sizeBytesMax} bytes that this node has memory ` +
           "for; read in pages with a limit, select fewer keys, or raise --memory-limit",
       );
     }
-    if (this.committedAt === undefined && !this.shared.reads.allowsGrowth(this.#keptBytes)) {
-      const advice = "retry later, read in pages with a limit, or raise --memory-limit";
-      throw new RequestError("overloaded", `The node is too near its memory limit; ${advice}`);
+    this.#isInPieces = true;
+    const { memory, memory: { work } } = this.#exchange.resources;
+    const neededBytes = expansions.etcdResult * this.#keptBytes;
+    // Doubling bounds the number of attempts.
+    const nextBytes = Math.min(2 * neededBytes, expansions.etcdResult * this.#sizeBytesMax);
+    if (this.committedAt === undefined) return memory.needForRead(neededBytes, nextBytes);
+    const isFull = (pool: MemoryPool): boolean =>
+      pool.usedBytes > committedOverdraft * pool.capacityBytes;
+    const totalBytes = Math.max(work.sizeBytes, memory.bodyBytes + neededBytes);
+    if (
+      isFull(this.#exchange.memoryPools.responses) ||
+      (!work.tryGrow(totalBytes) && isFull(work.pool))
+    ) {
+      throw new RequestError("overloaded", "Too many large responses are in flight");
     }
-    if (memory.tryReserve(this.#keptBytes)) return;
-    const message =
-      "Too many large responses are in flight; retry later, or read in pages with a limit";
-    throw this.#shortage = new RequestError("overloaded", message);
+    work.resize(totalBytes);
   }
 
   forget(): void {
@@ -114,54 +128,29 @@ export class RequestStore implements Store {
 
   /** Returns the response with the result of some work, which is repeated if it lacks memory before it commits. */
   async answer(call: Call, name: ResponseName, work: () => Promise<object>): Promise<Response> {
+    const { resources } = this.#exchange;
     this.encode = (kvs) => {
       // Only `encodeInSteps` knows encoded entries.
-      this.#memory ??= this.#exchange.resources.responseMemory();
+      this.#isInPieces = true;
       return encodeEntries(kvs, call.isJson);
     };
-    let fields: object;
-    try {
-      fields = await work();
-    } catch (error) {
-      if (!this.#canWaitAfter(error)) throw error;
-      fields = await this.#exchange.resources.wait(() => this.#whenMemoryIsFree(work));
-    }
-    const memory = this.#memory;
-    if (memory === undefined) return call.answer(name, fields);
-    const pieces = await runSteps(encodeInSteps(name, fields, call.isJson), this.clock);
-    this.#memory = undefined;
-    return this.#exchange.answer(200, call.contentType, memory.stream(pieces));
-  }
-
-  [Symbol.dispose](): void {
-    this.#memory?.release();
-  }
-
-  #canWaitAfter(error: unknown): boolean {
-    return error === this.#shortage && this.committedAt === undefined &&
-      this.shared.memoryTurns.lengthOf(this.#exchange.caller.tenant) <= waitingCountMax;
-  }
-
-  async #whenMemoryIsFree(work: () => Promise<object>): Promise<object> {
-    const { caller, request, startedAtMs, context: { clock, closing } } = this.#exchange;
-    // The rest of its time is for the work.
-    const untilMs = startedAtMs + Math.min(callMsDefault, 0.75 * (this.deadlineMs - startedAtMs));
-    using _turn = await this.shared.memoryTurns.take(caller.tenant, untilMs);
-    const memory = this.#memory as ResponseMemory;
-    while (clock.monotonicMs() < untilMs) {
-      if (request.signal.aborted || closing.aborted || caller.isEnded === true) break;
-      // Doubling bounds the number of attempts.
-      if (!memory.tryReserve(Math.min(2 * this.#keptBytes, memory.sizeBytesMax))) {
-        await clock.sleep(memoryPollMs);
-        continue;
-      }
+    const fields = await resources.memory.retrying(() => {
       this.forget();
-      try {
-        return await work();
-      } catch (error) {
-        if (!this.#canWaitAfter(error)) throw error;
-      }
-    }
-    throw this.#shortage;
+      return work();
+    });
+    if (!this.#isInPieces) return call.answer(name, fields);
+    const pieces = await runSteps(encodeInSteps(name, fields, call.isJson), this.clock);
+    return answerInPieces(call, pieces, this.#keptBytes);
   }
+}
+
+/** Returns a response that counts until it is read. @throws {ShortageError} */
+export function answerInPieces(
+  { exchange, contentType }: Call,
+  pieces: Iterator<Uint8Array<ArrayBuffer>>,
+  sizeBytes: number,
+): Response {
+  exchange.resources.countChunk(sizeBytes);
+  // The entries stay in memory beside their encoding.
+  return exchange.answer(200, contentType, exchange.resources.memory.stream(pieces, 2 * sizeBytes));
 }

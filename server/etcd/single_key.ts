@@ -9,14 +9,15 @@
 import { Buffer } from "node:buffer";
 import { ByteWriter, finishSteps } from "../../storage/env/mod.ts";
 import { type GetResult, type StoredValue, writeCountersOf } from "../node/mod.ts";
+import { ShortageError } from "../middleware/request_memory.ts";
 import { runCommand } from "../routes/keys/commands.ts";
 import { jsonStepSizeBytes } from "../wire/json_validity.ts";
 import { keySizeBytesMax } from "../wire/limits.ts";
 import { type Call, frameHeadSizeBytes } from "./call.ts";
 import { encodeInSteps } from "./large_response.ts";
-import { sharedStateOf } from "./request_store.ts";
+import { answerInPieces, smallResultBytesMax } from "./request_store.ts";
 import type { KeyValue, PutRequest, RangeRequest, RequestOp } from "./requests.ts";
-import { compactionKey, currentRevision, keyOf, keyValueOf } from "./snapshot.ts";
+import { compactionKey, currentRevision, keyOf, keyValueOf, limitedRead } from "./snapshot.ts";
 import { contentTypeOf } from "./txn.ts";
 import { writeBytes, writeInteger } from "./watch_events.ts";
 
@@ -55,23 +56,25 @@ export function readOneKey(
   exchange.touched = [key];
   if (request.serializable) exchange.stalenessMsMax = Infinity;
   exchange.caller.rights.checkKey("read", key);
-  const { reads } = sharedStateOf(exchange.context);
   const answer = ({ value, version }: GetResult): Response | Promise<Response> => {
     exchange.sawVersion(version, key);
-    if (value !== undefined && value.bytes.length > reads.unreservedBytesMax) {
+    if (value !== undefined && value.bytes.length > smallResultBytesMax) {
       const kvs = [keyValueOf(key, value)];
       const fields = { header: call.headers.of(version), kvs, count: 1n };
       return answerLarge(call, fields) ?? runAlone(call, { requestRange: request });
     }
-    reads.count(value?.bytes.length ?? 0);
     return answerValue(call, { key, keyBytes: request.key, value, revision: version });
   };
   // With several shards, the version of a key's shard is not the cluster's revision.
-  const found = cluster.shardMap.count === 1 && !reads.isPaused ? database.getNow(key) : undefined;
+  const found = cluster.shardMap.count === 1 ? database.getNow(key) : undefined;
   if (found !== undefined && found.version > 0) return answer(found);
   if (request.serializable) return undefined;
   return Promise.resolve(currentRevision({ database, deadlineMs })).then(async (at) => {
-    const { value } = await reads.run(() => database.get(key, { at, deadlineMs }));
+    const reads = exchange.memoryPools.etcd_reads;
+    const { value } = await limitedRead(
+      { reads, deadlineMs },
+      () => database.get(key, { at, deadlineMs }),
+    );
     return answer({ value, version: at });
   });
 }
@@ -99,16 +102,14 @@ function plainKeyOf({ isJson }: Call, bytes: Uint8Array): string | undefined {
 }
 
 /** Returns undefined if there is no memory for the value now. */
-function answerLarge(
-  { exchange, contentType }: Call,
-  fields: { readonly kvs: readonly KeyValue[] },
-): Response | undefined {
-  const { length } = fields.kvs[0].value;
-  const memory = exchange.resources.responseMemory();
-  sharedStateOf(exchange.context).reads.count(length);
-  if (!memory.tryReserve(length)) return undefined;
+function answerLarge(call: Call, fields: { readonly kvs: KeyValue[] }): Response | undefined {
   const pieces = finishSteps(encodeInSteps("RangeResponse", fields, false));
-  return exchange.answer(200, contentType, memory.stream(pieces));
+  try {
+    return answerInPieces(call, pieces, fields.kvs[0].value.length);
+  } catch (error) {
+    if (error instanceof ShortageError) return undefined;
+    throw error;
+  }
 }
 
 function answerValue(

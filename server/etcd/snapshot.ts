@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  latin1Bytes,
+  latin1Decode,
+  type MemoryPool,
+  Reservation,
+} from "../../storage/env/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
@@ -20,8 +26,8 @@ import {
   type StoredValue,
   writeCountersOf,
 } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import { etcdError } from "./errors.ts";
-import { pageSizeBytesMax, type ReadLimiter } from "./read_limiter.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
 
@@ -40,8 +46,12 @@ export interface Store {
   encode?(kvs: readonly KeyValue[]): Uint8Array;
   /** Notes that it has dropped all entries. Their memory stays reserved. */
   forget?(): void;
-  /** Limits the reads in progress on the node, and orders the transactions that conflict. */
-  readonly shared?: { readonly reads: ReadLimiter; readonly keyTurns: Turns };
+  /** How much more it may keep. */
+  readonly freeBytes?: number;
+  /** Limits the reads in progress on the node. */
+  readonly reads?: MemoryPool;
+  /** Orders the transactions that conflict. */
+  readonly shared?: { readonly keyTurns: Turns };
 }
 
 /** How a snapshot is read without a leader. */
@@ -61,6 +71,8 @@ export { compactionKey };
 
 /** The entries of a larger page would outlive the young generation. */
 export const pageCountMax = 512;
+/** The size of one read of a range, unless a value is larger. */
+export const pageSizeBytesMax = 1_048_576;
 
 const firstKey = `${compactionKey}\0`;
 
@@ -135,11 +147,17 @@ export class Snapshot {
 }
 
 /** Runs a read whose result has no memory reserved yet. */
-export function limitedRead<Result>(
-  { shared }: Store,
+export async function limitedRead<Result>(
+  { reads, deadlineMs }: Pick<Store, "reads" | "deadlineMs">,
   read: () => Promise<Result>,
 ): Promise<Result> {
-  return shared === undefined ? read() : shared.reads.run(read);
+  using page = reads && new Reservation(reads);
+  if (
+    page?.tryGrow(pageSizeBytesMax) === false && !await page.grow(pageSizeBytesMax, { deadlineMs })
+  ) {
+    throw new RequestError("overloaded", "Too many reads are running; retry later");
+  }
+  return await read();
 }
 
 /** Returns the revision that a linearizable read of all keys sees. Naming the range keeps it above 0. */

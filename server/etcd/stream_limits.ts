@@ -6,8 +6,8 @@
  *
  * @module
  */
+import { type MemoryPool, Shares } from "../../storage/env/mod.ts";
 import { Rates } from "../access/rates.ts";
-import { Shares } from "../middleware/shares.ts";
 import { pause } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -23,15 +23,6 @@ import {
 
 type Pool = "watches" | "keep-alives" | "probes";
 
-/** The parts of the memory limit for the open streams of each pool, for their backlog, and for deleted keys. */
-const memoryRatios = {
-  watches: 1 / 8,
-  "keep-alives": 1 / 12,
-  probes: 1 / 64,
-  backlog: 1 / 64,
-  deletedKeys: 1 / 20,
-} as const;
-const backlogBytesMax = 268_435_456;
 /** The resident memory of a quiet stream, which is twice its objects. */
 const streamSizeBytes = 40_960;
 /** Some clients open a stream for each renewal, so the rate applies only to a tenant with more open ones. */
@@ -50,22 +41,22 @@ export class StreamLimits {
   readonly #connectionIds = new WeakMap<object, string>();
 
   constructor(server: RequestServer) {
-    const { clock, closing, config: { memoryLimitBytes, watchCountMax } } = server.context;
+    const { clock, closing, config: { watchCountMax } } = server.context;
+    const { memory, admission } = server;
     const isShared = (): boolean => server.authenticator.isShared;
-    const pool = (name: Pool, counts = new Shares(watchCountMax, isShared)) => (
-      { counts, budget: new StreamBudget(memoryRatios[name] * memoryLimitBytes, isShared) }
+    const pool = (bytes: MemoryPool, counts = new Shares(watchCountMax, isShared)) => (
+      { counts, budget: new StreamBudget(bytes) }
     );
-    const backlogBytes = Math.min(backlogBytesMax, memoryRatios.backlog * memoryLimitBytes);
-    this.deletedKeys = new DeletedKeys(memoryRatios.deletedKeys * memoryLimitBytes);
+    this.deletedKeys = new DeletedKeys(memory.etcd_deleted_keys);
     this.#server = server;
     this.#memory = {
-      backlog: new StreamBudget(backlogBytes, isShared),
-      permits: new EncodingPermits(memoryLimitBytes, { clock, signal: closing }),
+      backlog: new StreamBudget(memory.etcd_backlog),
+      permits: new EncodingPermits(admission.memory, { clock, signal: closing }),
     };
     this.#pools = {
-      watches: pool("watches", server.watches),
-      "keep-alives": pool("keep-alives"),
-      probes: pool("probes"),
+      watches: pool(memory.etcd_watches, server.watches),
+      "keep-alives": pool(memory.etcd_keep_alives),
+      probes: pool(memory.etcd_probes),
     };
     this.#keepAliveRates = new Rates(clock);
   }

@@ -7,8 +7,14 @@
  *
  * @module
  */
-import { type Clock, PeriodicTask } from "../../storage/env/mod.ts";
-import { Shares } from "../middleware/shares.ts";
+import {
+  type Clock,
+  type MemoryPool,
+  PeriodicTask,
+  Reservation,
+  Shares,
+} from "../../storage/env/mod.ts";
+import type { MemoryPlan } from "../config/memory_plan.ts";
 import type { MessageStream } from "./stream.ts";
 
 /** Who is charged for a stream. */
@@ -28,30 +34,29 @@ const smallSizeBytesMax = 8_192;
 /** Assumed size of the first events of a watch that starts in the past. */
 const replaySizeBytes = 131_072;
 const roundMs = 5;
-/** The part of the memory limit for a round. An eighth of it per second leaves the garbage collector enough time. */
-const roundRatio = roundMs / 8_000;
 const roundSizeBytesMax = 16_777_216;
 /** The part of a round that stalled connections may take. */
 const stalledRatio = 1 / 128;
 
 /** Bytes of which a tenant and a connection may each hold only as many as are still free. */
 export class StreamBudget {
-  readonly #tenants: Shares;
+  readonly #pool: MemoryPool;
   readonly #connections: Shares;
 
-  constructor(sizeBytes: number, isShared: () => boolean) {
-    this.#tenants = new Shares(sizeBytes, isShared);
-    this.#connections = new Shares(sizeBytes, () => true);
+  constructor(pool: MemoryPool) {
+    this.#pool = pool;
+    this.#connections = new Shares(() => pool.capacityBytes, () => true);
   }
 
   /** Reserves memory until the returned function is called; undefined if it does not fit. */
   reserve({ tenant, connection }: StreamClient, sizeBytes: number): (() => void) | undefined {
-    if (!this.#tenants.hasRoom(tenant, sizeBytes)) return undefined;
+    if (!this.#pool.reserved.hasRoom(tenant, sizeBytes)) return undefined;
     if (!this.#connections.hasRoom(connection, sizeBytes)) return undefined;
-    this.#tenants.take(tenant, sizeBytes);
+    const reservation = new Reservation(this.#pool, tenant);
+    reservation.resize(sizeBytes);
     this.#connections.take(connection, sizeBytes);
     return () => {
-      this.#tenants.give(tenant, sizeBytes);
+      reservation.resize(0);
       this.#connections.give(connection, sizeBytes);
     };
   }
@@ -68,26 +73,28 @@ export class EncodingPermits {
   readonly #lastTurns = new Map<string, Promise<void>>();
   readonly #clock: Clock;
   readonly #rounds: PeriodicTask;
-  readonly #roundSizeBytes: number;
+  readonly #memory: { readonly plan: MemoryPlan };
   /** Negative after a response that is larger than a round. */
   #leftBytes: number;
   #stalledLeftBytes = 0;
 
   constructor(
-    memoryLimitBytes: number,
+    memory: { readonly plan: MemoryPlan },
     { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
   ) {
     this.#clock = clock;
-    this.#leftBytes = this.#roundSizeBytes = Math.min(
-      roundSizeBytesMax,
-      roundRatio * memoryLimitBytes,
-    );
+    this.#memory = memory;
+    this.#leftBytes = this.#roundSizeBytes;
     this.#rounds = new PeriodicTask({
       clock,
       signal,
       periodMs: roundMs,
       run: () => this.#runRound(),
     });
+  }
+
+  get #roundSizeBytes(): number {
+    return Math.min(roundSizeBytesMax, roundMs * this.#memory.plan.encodedBytesPerMs);
   }
 
   isStalled({ buffers }: StreamClient): boolean {

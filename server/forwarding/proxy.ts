@@ -22,7 +22,6 @@
  */
 import { type CallEffect, isUncertain, retry, ShardError, untilReplaced } from "../node/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
-import { bodyExpansions } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -120,7 +119,7 @@ export class Proxy {
     const limits = {
       sizeBytesMax: batchSizeBytesMax,
       code: "request_too_large",
-      expansion: bodyExpansions.passed,
+      isPassed: true,
     } as const;
     const waitMs = traits.isLongPoll ? waitMsIn(exchange.query) : 0;
     if (waitMs > 0) {

@@ -3,7 +3,7 @@
  * buckets of rates (`rates.ts`). They lie in shared memory.
  *
  * ```
- * memory   two counts | ended leases | a bucket for each cell | for each thread and supply: an amount for each cell
+ * memory   two counts | limit | ended leases | a bucket for each cell | for each thread and supply: an amount for each cell
  * cell     0 stands for all clients; the main thread gives the others to tenants and tokens
  * ```
  *
@@ -13,11 +13,13 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, type OtherThreads } from "../../storage/env/mod.ts";
+import { poolNames } from "../config/memory_plan.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
-const supplyCount = 9;
+/** Requests, streams and watches, and three for each memory pool. */
+const supplyCount = 3 + 3 * poolNames.length;
 const threadLength = supplyCount * cellCount;
 /** Leases that an operator has ended last. */
 const endedCount = 256;
@@ -28,14 +30,6 @@ export interface Buckets {
   get(id: string): number | undefined;
   /** @returns `false` if it has no place for this one. */
   set(id: string, fullAtMs: number): boolean;
-}
-
-/** The other threads of the node, which take from the same supply. */
-export interface OtherThreads {
-  /** Returns the amount that a client has there; without one, that of all clients. */
-  used(client?: string): number;
-  /** Tells them the amounts of a client and of all clients in this thread. */
-  tell(client: string, amount: number, used: number): void;
 }
 
 /** Returns the memory for a main thread and its fronts. */
@@ -50,6 +44,8 @@ export class Commons implements Buckets {
   cells: ReadonlyMap<string, number> = new Map();
   /** Time by which the monotonic clock of the main thread is ahead of this one's. */
   aheadMs = 0;
+  /** One number: the memory limit in bytes, or 0 until it changes. */
+  readonly memoryLimit: Float64Array;
   readonly #thread: number;
   readonly #changes: Int32Array;
   readonly #ended: Float64Array;
@@ -63,6 +59,7 @@ export class Commons implements Buckets {
     this.memory = memory;
     this.#thread = thread;
     this.#changes = new Int32Array(memory, 0, 2);
+    this.memoryLimit = new Float64Array(memory, 64, 1);
     this.#ended = new Float64Array(memory, 128, endedCount);
     this.#buckets = new Float64Array(memory, headSizeBytes, cellCount);
     this.#amounts = new Float64Array(memory, headSizeBytes + 8 * cellCount);
@@ -116,6 +113,13 @@ export class Commons implements Buckets {
           if (at !== own) sum += amounts[at + cell];
         }
         return sum;
+      },
+      largest: () => {
+        let largest = 0;
+        for (let at = first; at < amounts.length; at += threadLength) {
+          if (at !== own) largest = Math.max(largest, amounts[at]);
+        }
+        return largest;
       },
       tell: (client, amount, used) => {
         const cell = this.cells.get(client);

@@ -14,7 +14,6 @@
  */
 import { type ProblemBody, problemOf } from "../wire/errors.ts";
 import { forwardedHeader } from "../forwarding/passed_requests.ts";
-import { answerSizeBytesSmall } from "../middleware/answer_memory.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
 
@@ -66,7 +65,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
 
   async start(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
     const { context: { logger }, requestId } = this.#exchange;
-    const giveBack = this.#exchange.resources.keepPlace();
+    const release = this.#exchange.resources.keepPlace();
     const { promise, resolve: tellStatus } = Promise.withResolvers<number>();
     this.#exchange.resources.isUnsheddable = true;
     this.#exchange.lateStatus = promise;
@@ -85,7 +84,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
       if (isTrouble(problem)) return controller.error(error);
       // The client takes an empty message for a refusal.
     } finally {
-      giveBack(status);
+      release(status);
     }
     if (this.#pieces === undefined && !this.#isGone) controller.close();
   }
@@ -115,7 +114,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
       try {
         const bytes = await run();
         if (this.#isGone) return;
-        if (bytes.length <= answerSizeBytesSmall) controller.enqueue(bytes);
+        if (!exchange.resources.mustHold(bytes.length)) controller.enqueue(bytes);
         else this.#pieces = exchange.resources.held(bytes).getReader();
         return;
       } catch (error) {

@@ -39,13 +39,11 @@ export const readCall: Call = async (exchange) => {
   exchange.resources.isPostedRead = true;
   return async () => {
     exchange.resources.countOperations(ranges.length);
-    exchange.resources.admitAnswer();
     const count = ranges.reduce((sum, { limit }) => sum + limit, 0);
-    const found = await exchange.resources.inTurn(
-      { count, sizeBytesMax: answerSizeBytesMax },
-      async () => await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges),
+    await exchange.resources.reserveRead(count, answerSizeBytesMax);
+    return rangesAnswer(
+      await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges),
     );
-    return rangesAnswer(found);
   };
 };
 
@@ -132,8 +130,8 @@ async function scan(
     }
     if (!hasMore || found.length === limit) return found;
     // Fewer entries than asked for would mean to Deno that there are no more.
-    if (entries.length < wanted || room.sizeBytes <= 0) refuseSize(exchange);
-    // Keys of other clients were among them.
+    if (room.sizeBytes <= 0) refuseSize(exchange);
+    // Keys of other clients were among them, or another node has shortened the page.
     range = rest(range, entries[entries.length - 1], reverse);
     at = snapshot === undefined ? version : undefined;
     await slices.next();

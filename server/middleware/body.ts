@@ -10,10 +10,8 @@
  */
 import { type Clock, countBuffer, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
-import { bodyExpansions } from "../admission/request_memory.ts";
 import { RequestError } from "../wire/errors.ts";
 import { readWholeBody, takeBufferedBody } from "../wire/fast_request.ts";
-import type { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 
 /** A body, or a promise if it has not arrived yet or waits for admission. */
@@ -24,8 +22,8 @@ export interface BodyLimits {
   readonly sizeBytesMax: number;
   /** Code of the error for a larger body. */
   readonly code: "value_too_large" | "request_too_large";
-  /** Peak memory for each of its bytes; `bodyExpansions.stored` by default. */
-  readonly expansion?: number;
+  /** Set if it is forwarded or consumed in bounded parts, and so needs no memory for work. */
+  readonly isPassed?: boolean;
   /** Set if many connections send large bodies. */
   readonly isCrowded?: boolean;
   /** Set if the protocol declares no length even for small bodies, as in gRPC. */
@@ -39,14 +37,12 @@ export interface BodyOwner {
   readonly startedAtMs: number;
   /** End of the request's time, on the monotonic clock. */
   readonly deadlineMs: number;
-  /** Memory reserved for the body: `release` gives it back. */
-  reservedSizeBytes: number;
   readonly caller: Pick<Caller, "tenant" | "isEnded">;
   header(name: string): string | null;
   /** Returns the size of the largest body that fits within the memory limit. */
   fittingSizeBytes?(limits: BodyLimits): number;
-  /** Raises the memory reserved for processing the body to a total, or throws. */
-  reserveMemory?(totalBytes: number): void;
+  /** Reserves memory for the body so far. If it has to wait, it waits for the largest size that the body can have. */
+  reserveUpload?(sizeBytes: number, sizeBytesMax: number): Promise<void> | undefined;
   /** May delay the result of `read`. A callback, because a further promise is measurable on a put. */
   bodyReceived?(
     bytes: Uint8Array<ArrayBuffer>,
@@ -58,16 +54,13 @@ const smallSizeBytes = 65_536;
 /** A larger body is joined in time slices: page faults make a copy into new memory slow. */
 const joinedAtOnceSizeBytesMax = 2_097_152;
 
-/** Reads bodies, and counts the memory of large ones. */
+/** Reads bodies. */
 export class BodyReader {
   readonly #timeouts: Timeouts;
-  readonly #memory: Shares;
   readonly #clock: Clock;
 
-  /** @param memory Bytes for all bodies together. */
-  constructor(timeouts: Timeouts, memory: Shares, clock: Clock) {
+  constructor(timeouts: Timeouts, clock: Clock) {
     this.#timeouts = timeouts;
-    this.#memory = memory;
     this.#clock = clock;
   }
 
@@ -77,13 +70,8 @@ export class BodyReader {
    */
   listenerClosedAtMs = -Infinity;
 
-  /** Memory reserved by the requests in work. */
-  get sizeBytesInFlight(): number {
-    return this.#memory.used;
-  }
-
   /**
-   * Reads a body. `release` must follow once the request has been answered.
+   * Reads a body.
    *
    * @throws {RequestError} `value_too_large` or `request_too_large`, `overloaded`,
    * `request_timeout`, `unauthorized`, `unsupported_media_type`; `invalid_request` if the client breaks it off,
@@ -109,19 +97,13 @@ export class BodyReader {
     );
   }
 
-  /** Gives back the memory of a request's body. */
-  release(owner: BodyOwner): void {
-    this.#memory.give(owner.caller.tenant, owner.reservedSizeBytes);
-    owner.reservedSizeBytes = 0;
-  }
-
   async #readChunks(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { body } = owner.request;
     if (body === null) return received(owner, new Uint8Array(0));
     const fittingBytes = owner.fittingSizeBytes?.(limits) ?? Infinity;
     const declaredBytes = Number(owner.header("content-length"));
     if (declaredBytes > fittingBytes) throw beyondMemory(fittingBytes, `${declaredBytes} bytes`);
-    const { expansion = bodyExpansions.stored } = limits;
+    const expectedBytes = declaredBytes || Math.min(limits.sizeBytesMax, fittingBytes);
     const reader = limits.isCrowded === true ? smallReads(body, declaredBytes) : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
     const chunks: Uint8Array[] = [];
@@ -137,8 +119,8 @@ export class BodyReader {
         if (sizeBytes > fittingBytes) {
           throw beyondMemory(fittingBytes, `more than ${fittingBytes} bytes`);
         }
-        this.#reserve(owner, value.length);
-        owner.reserveMemory?.(expansion * sizeBytes);
+        const waiting = owner.reserveUpload?.(sizeBytes, Math.max(sizeBytes, expectedBytes));
+        if (waiting !== undefined) await waiting;
       } catch (error) {
         // The runtime then discards the rest. Many clients read no response until they have sent it all.
         cancel();
@@ -156,14 +138,6 @@ export class BodyReader {
     }
     if (sizeBytes <= joinedAtOnceSizeBytesMax) return received(owner, joinBytes(chunks, sizeBytes));
     return received(owner, await runSteps(joinInSteps(chunks), this.#clock));
-  }
-
-  #reserve(owner: BodyOwner, sizeBytes: number): void {
-    if (!this.#memory.hasRoom(owner.caller.tenant, sizeBytes)) {
-      throw new RequestError("overloaded", "Too many request bodies are in flight; retry later");
-    }
-    this.#memory.take(owner.caller.tenant, sizeBytes);
-    owner.reservedSizeBytes += sizeBytes;
   }
 
   /** Resolves with `work`, or rejects at the deadline of the request. @param finish Must not throw. */

@@ -62,3 +62,22 @@ export class GzipPieces {
     return new Uint8Array(trailer.buffer);
   }
 }
+
+/** The largest piece of a body: compressing one takes a millisecond or two. */
+export const pieceSizeBytes = 262_144;
+
+/** Yields copies of the pieces of a body, compressed by `gzip` if given, and returns the last. */
+export function* piecesOf(
+  bytes: Uint8Array,
+  sizeBytesMax: number,
+  gzip?: GzipPieces,
+): Iterator<Uint8Array<ArrayBuffer>> {
+  // The runtime takes a first piece even if it cannot send it.
+  const stepBytes = Math.min(pieceSizeBytes, sizeBytesMax, Math.ceil(bytes.length / 2));
+  for (let end = stepBytes;; end += stepBytes) {
+    const plain = bytes.subarray(end - stepBytes, end);
+    const piece = gzip?.next(plain, end >= bytes.length) ?? new Uint8Array(plain);
+    if (end >= bytes.length) return piece;
+    yield piece;
+  }
+}

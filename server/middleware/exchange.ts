@@ -334,6 +334,10 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     return this.#host.authenticator.isShared;
   }
 
+  get memoryPools(): ResourcePools["memory"] {
+    return this.#host.memory;
+  }
+
   /** The quotas of all requests. */
   get quotas(): QuotaLimits {
     return this.#host.quotas;

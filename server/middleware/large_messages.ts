@@ -13,7 +13,6 @@ import {
   runSteps,
   type Steps,
 } from "../../storage/env/mod.ts";
-import { bodyExpansions } from "../admission/request_memory.ts";
 import { BodySurvey, type SurveyLimits } from "../wire/body_survey.ts";
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
@@ -56,8 +55,8 @@ export function parseLargeMessage(
   bytes: Uint8Array,
   shape: MessageShape = { hasIndependentItems: true },
 ): Message | Promise<Message> {
-  if (bytes.length > Math.min(smallSizeBytesMax, exchange.resources.unscannedBytesMax)) {
-    return parseInSlices(exchange, bytes, shape);
+  if (bytes.length > exchange.resources.unscannedBytesMax) {
+    return exchange.resources.memory.retrying(() => parseInSlices(exchange, bytes, shape));
   }
   // Even a small body needs several steps if it has thousands of long numbers.
   let rest: Steps<unknown> | undefined;
@@ -89,10 +88,8 @@ async function parseInSlices(
   const survey = new BodySurvey({
     ...shape,
     valueSizeBytesMax,
-    reserve: (heapBytes) =>
-      exchange.resources.reserveMemory(bodyExpansions.stored * bytes.length, heapBytes),
+    reserve: (heapBytes) => exchange.resources.memory.needForBody(bytes.length, heapBytes),
   });
-  exchange.resources.checkResidentMemory();
   // This turn may already have copied the body.
   await clock.yield();
   if (form === "msgpack") await runSteps(surveyMessagePack(bytes, survey), clock);
@@ -108,15 +105,13 @@ export interface ListResponse<Item> {
   readonly items: readonly Item[];
   /** Returns the bytes that an item adds to the response. */
   sizeOf(item: Item): number;
-  /** Set if the request has changed nothing, so that it may still be refused. */
-  readonly isRead: boolean;
   build(isLarge: boolean): Steps<Response>;
 }
 
-/** Builds a small response at once, and a large one in its turn. @throws {RequestError} `overloaded`. */
+/** Builds a small response at once, and a large one in its turn. */
 export function answerInSlices<Item>(
   exchange: Exchange,
-  { items, sizeOf, isRead, build }: ListResponse<Item>,
+  { items, sizeOf, build }: ListResponse<Item>,
 ): Response | Promise<Response> {
   let sizeBytes = 0;
   for (const item of items) sizeBytes += itemSizeBytes + sizeOf(item);
@@ -124,7 +119,6 @@ export function answerInSlices<Item>(
   const { context } = exchange;
   const response = Promise.resolve(queues.get(context)).then(async () => {
     await context.clock.yield();
-    if (isRead) exchange.resources.admitAnswer();
     return await runSteps(build(true), context.clock);
   });
   queues.set(context, response.then(() => {}, () => {}));

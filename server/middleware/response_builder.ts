@@ -10,8 +10,13 @@ import type { RequestHeaders } from "../wire/fast_request.ts";
 import { appendGenerated, okResponse } from "../wire/fast_response.ts";
 import { wellFormedJson } from "../wire/portable_json.ts";
 import { versionstampText } from "../wire/times.ts";
-import { pieceSizeBytes } from "./answer_memory.ts";
-import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
+import {
+  GzipPieces,
+  isCompressible,
+  pieceSizeBytes,
+  plainSizeBytesMax,
+  takesGzip,
+} from "./compression.ts";
 import type { RequestResources } from "./request_resources.ts";
 import type { SharedBody } from "./shared_body.ts";
 

@@ -81,6 +81,7 @@ export type ShardProgress = ReturnType<typeof shardProgress>;
 /** Memory that all trees share. */
 export interface MemoryStatistics {
   readonly memtableBytes: number;
+  readonly forwardedBytes: number;
   readonly memtableBytesMax: number;
   readonly frozenBytes: number;
   readonly blockCacheBytes: number;
@@ -166,6 +167,7 @@ export interface StatisticsSources {
   readonly log: NodeLog;
   readonly memory: MemoryBudget;
   readonly blockCache: BlockCache;
+  readonly calls: { readonly budget?: { readonly usedBytes: number } };
   readonly raftCache: EntryCacheBudget;
   readonly host: GroupHost;
   readonly channel: PeerChannel;
@@ -226,6 +228,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       former?.commands,
     ),
     memory: {
+      forwardedBytes: sources.calls.budget?.usedBytes ?? 0,
       memtableBytes: memory.usedBytes,
       memtableBytesMax: memory.capacityBytes,
       frozenBytes: memory.frozenBytes,

@@ -5,7 +5,7 @@
  */
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
-import { memoryPlan } from "../admission/memory_plan.ts";
+import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { ConfigError, type ServerConfig } from "../config/config.ts";
 import { frontModule } from "./fronts.ts";

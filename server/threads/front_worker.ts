@@ -7,6 +7,7 @@
  */
 import { garbageChecks, onBrokenInvariant, SystemClock } from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
+import { memoryPlan } from "../config/memory_plan.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
@@ -34,7 +35,7 @@ function run({ setup, ends, address }: FrontStart): void {
   const ports = ends.map((end) => new Port(end, onFatal));
   const [port] = ports;
   const front = new Front({ setup, ports, clock, meter: new ThreadMeter(clock), onFatal });
-  const { bodies, context: { logger, config: { memoryLimitBytes } } } = front.server;
+  const { bodies, admission: { memory }, context: { logger, commons } } = front.server;
   // A port may be in the middle of a message.
   onBrokenInvariant((error) => queueMicrotask(() => onFatal(error)));
   for (const kind of ["error", "unhandledrejection"] as const) {
@@ -43,9 +44,11 @@ function run({ setup, ends, address }: FrontStart): void {
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memoryLimitBytes });
+  const boundGarbage = garbageBound(clock, { ...garbageLimits.http, memory });
   garbageChecks.add(boundGarbage);
   setInterval(() => {
+    const limitBytes = commons?.memoryLimit[0] || memory.plan.limitBytes;
+    if (limitBytes !== memory.plan.limitBytes) memory.plan = memoryPlan(limitBytes);
     if (!front.server.hasNewFigures) return;
     front.tellFigures();
     boundGarbage();
@@ -56,8 +59,7 @@ function run({ setup, ends, address }: FrontStart): void {
   port.handle("descriptors", (has: boolean) => hasDescriptors = has);
   port.handle("listen", async (tls: ListenerTls) => {
     const reserve = { fill: () => hasDescriptors, release: () => false };
-    const isOutOfMemory = (): boolean =>
-      front.server.admission.memory.mustDropConnections(clock.monotonicMs());
+    const isOutOfMemory = (): boolean => memory.mustDropConnections(clock.monotonicMs());
     const options = { ...address, tls, reserve, isOutOfMemory, directory: "", isShared: true };
     const handle = keepEventSources(front.handle);
     listener = front.ready

@@ -17,14 +17,13 @@
  */
 import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
 import { type NodeId, PeerCallError, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { type Clock, type Reservation, type Timer } from "../../storage/env/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
 import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import type { ShardCall } from "../shard/reads/dispatcher.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
-import type { Grant } from "../shard/rpc/peer_budget.ts";
 import { withSpareMarks } from "./byte_order_marks.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
@@ -75,7 +74,7 @@ type Told = Uint8Array | readonly [number: number, sizeBytes: number];
 /** An answer that waits to be fetched. */
 interface Kept {
   readonly bytes: Uint8Array;
-  readonly grant?: Grant;
+  readonly grant?: Reservation;
   timer?: Timer;
 }
 
@@ -86,11 +85,11 @@ const packr = new Packr({
   useBigIntExtension: true,
 });
 const pieceSizeBytes = 1_048_576;
-/** A small node has larger answers fetched, so that it reads at the pace of the asker. */
-const pushedSizeBytesMax = 65_536;
+/** An answer above this size and this part of its pool is fetched, so that the node reads at the pace of the asker. */
+const pushed = { sizeBytes: 65_536, poolRatio: 1 / 128 };
 /** Time for which a large answer waits for the next piece to be fetched. */
 const keptMs = 10_000;
-/** After this time it stops counting on a small node, so that a lost asker holds up no other reads. */
+/** After this time it stops counting, so that a lost asker holds up no other reads. */
 const countedMs = 2_000;
 const restKind = kindOf<readonly [number: number, start: number], Uint8Array>("rest");
 const cancelKind = kindOf<string, boolean>("cancel_read");
@@ -138,7 +137,8 @@ export class HolderCalls {
       try {
         const bytes = this.#encode(await this.#answer(call, options, id), source);
         budget.noteResponse(grant, bytes.length);
-        isKept = bytes.length > pushedSizeBytesMax;
+        const pushedBytes = Math.max(pushed.sizeBytes, pushed.poolRatio * budget.poolSizeBytes);
+        isKept = bytes.length > Math.min(pushedBytes, pieceSizeBytes);
         return isKept ? this.#announce({ bytes, grant }) : bytes;
       } finally {
         if (!isKept) budget.release(grant);

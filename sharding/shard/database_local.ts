@@ -343,14 +343,11 @@ export class LocalDatabase implements Database, ShardReader {
       reads.length * valueSizeBytesMax,
       isKeyed ? rememberedReadsSizeBytesMax : readsSizeBytesMax,
     );
-    // Every replica also stores the result of a keyed transaction, as one value.
-    const keyedBytesMax = Math.max(resultSizeBytesMax / 4, 2 * valueSizeBytesMax);
-    const limitBytes = Math.floor(Math.min(resultSizeBytesMax, isKeyed ? keyedBytesMax : Infinity));
-    if (mostBytes <= limitBytes || (!isKeyed && mutations.length === 0)) {
+    if (mostBytes <= resultSizeBytesMax || (!isKeyed && mutations.length === 0)) {
       return this.#runTransaction(command, options);
     }
     // Replicas cannot apply a limit of this node, so it measures the reads before it proposes them.
-    return this.#readTransaction({ kind, checks: [], mutations: [], reads }, options, limitBytes)
+    return this.#readTransaction({ kind, checks: [], mutations: [], reads }, options)
       .then((read) => {
         if (read.outcome !== "invalid") return this.#runTransaction(command, options);
         if (!isKeyed) return read;
@@ -514,13 +511,12 @@ export class LocalDatabase implements Database, ShardReader {
   #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
     options: Pick<ReadOptions, "deadlineMs" | "at">,
-    limitBytes: number = this.#config.resultSizeBytesMax ?? Infinity,
   ): Promise<CommandResult> {
     const unsupported = command.checks.some(isHolderCheck) &&
       this.#features.refusal("holderChecks");
     if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
-    const sizeBytesMax = Math.min(readsSizeBytesMax, limitBytes);
+    const sizeBytesMax = Math.min(readsSizeBytesMax, this.#config.resultSizeBytesMax ?? Infinity);
     return this.#readKeys(
       { ...options, keys },
       (at, context) => dispatch(transactionRead, { command, keys, at, sizeBytesMax }, context),

@@ -68,7 +68,7 @@ export interface CachedTable {
 
 /** Caches decoded blocks. Shared by all trees of a node. */
 export class BlockCache {
-  readonly capacityBytes: number;
+  capacityBytes: number;
   /** The indexes and filters of the same tables, with a capacity of their own. */
   readonly metadata: MetadataCache;
   /** Pairs of a block id and the miss count at its last miss, modulo 2^32. A collision forgets the older miss. */

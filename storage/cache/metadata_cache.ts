@@ -33,7 +33,7 @@ const overheadBytes = 1_024;
 
 /** Caches table metadata. Shared by all trees of a thread. */
 export class MetadataCache {
-  readonly capacityBytes: number;
+  capacityBytes: number;
   /** The next candidate for eviction comes first. */
   readonly #resident = new Set<MetadataEntry>();
   #sizeBytes = 0;

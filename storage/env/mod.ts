@@ -41,6 +41,8 @@ export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logg
 export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom, seedFromHost } from "./random_system.ts";
+export { MemoryPool, type PoolOptions, Reservation } from "./memory_pool.ts";
+export { type OtherThreads, Shares } from "./shares.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, Slices } from "./slices.ts";
 export * from "./steps.ts";

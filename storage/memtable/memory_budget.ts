@@ -28,7 +28,7 @@ interface Member {
 
 /** A budget of bytes. Shared by all trees of a node. */
 export class MemoryBudget {
-  readonly capacityBytes: number;
+  capacityBytes: number;
   readonly flushes: Semaphore = new Semaphore(flushCountMax);
   readonly deadRanges: DeadRangeBudget = new DeadRangeBudget();
   readonly #members = new Set<Member>();

@@ -6,6 +6,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { ShardError, type ShardErrorCode } from "../../server/node/mod.ts";
 import { harness, problem, put } from "../support/server/harness.ts";
+import { afterWaiting } from "../support/server/held_calls.ts";
 
 const tokens = [{ name: "app", token: "secret-1" }, { name: "ops", token: "secret-2" }];
 
@@ -166,7 +167,7 @@ Deno.test("bytes of bodies in memory are bounded, and given back", async () => {
   const first = h.send("POST", "/v1/batch", { body: text, headers });
   await entered.promise;
   const large = { body: "x".repeat(65_537), headers: { "content-length": "65537" } };
-  await problem(await h.send("PUT", "/v1/kv/a", large), 429, "overloaded");
+  await problem(await afterWaiting(h, h.send("PUT", "/v1/kv/a", large)), 429, "overloaded");
   gate.resolve();
   equal((await first).status, 200);
   equal((await h.send("PUT", "/v1/kv/a", large)).status, 200);

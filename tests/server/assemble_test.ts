@@ -211,16 +211,19 @@ function replaced<Whole extends object>(whole: Whole, parts: Partial<Whole>): Wh
 }
 
 Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks measure", () => {
-  const { tree, log, raft, watch, ...node } =
+  const { tree, log, raft, watch, resultSizeBytesMax, peerPoolSizeBytes, ...node } =
     nodeOptions(readConfig({ flags: { memoryLimit: "1GiB" } })) ?? {};
-  // The queues of watches follow the memory limit.
+  // These follow the memory limit.
+  const { inFlightSizeBytesMax, ...otherRaft } = raft ?? {};
+  const sizes = [resultSizeBytesMax, peerPoolSizeBytes, inFlightSizeBytesMax];
+  deepEqual(sizes.map((size) => Number(size) >> 20), [67, 22, 4]);
   deepEqual(watch, { queuesSizeBytesMax: 2 ** 30 / 32 });
   for (
     const [given, defaults] of [
       [node, nodeOptionsDefault],
       [tree, treeOptionsDefault],
       [log, nodeLogOptionsDefault],
-      [raft, raftGroupOptionsDefault],
+      [otherRaft, raftGroupOptionsDefault],
     ]
   ) deepEqual({ ...defaults, ...given }, defaults);
 });

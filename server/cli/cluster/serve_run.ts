@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { memoryPlan } from "../../admission/memory_plan.ts";
+import { memoryPlan } from "../../config/memory_plan.ts";
 import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
@@ -47,8 +47,8 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
     return await io.write(`${narrowest.command}\n`);
   }
-  // A small node blocks to collect garbage, and would then wait for threads that get no CPU time.
-  if (Deno.args[0] === "serve" && !memoryPlan(memoryLimitOf(config)).isSmall) {
+  // Without memory for further threads, a node often blocks to collect garbage, and then waits for the helpers.
+  if (Deno.args[0] === "serve" && memoryPlan(memoryLimitOf(config)).threadCount > 1) {
     await lowerHelperPriority();
   }
   const exitCode = await runServer({ config, io });

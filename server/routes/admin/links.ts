@@ -15,7 +15,6 @@ import { type LinksView, type LinkView, ShardError } from "../../node/mod.ts";
 import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
-import { bodyExpansions } from "../../admission/request_memory.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
@@ -254,7 +253,7 @@ export function linkRoutes(jobs: Jobs) {
         const limits = {
           sizeBytesMax: linkMessageSizeBytesMax,
           code: "request_too_large",
-          expansion: bodyExpansions.passed,
+          isPassed: true,
         } as const;
         const message = await exchange.resources.readBody(limits);
         const answer = await exchange.resources.wait(() => answerPeer(exchange, message));

@@ -162,45 +162,38 @@ export const batchRoutes = [workerRoute({
     const finding = plainKeysOf(exchange, operations);
     const plain = finding && await finding;
     const count = operations.filter(({ op }) => op === "get").length;
-    if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);
     exchange.hasOnlyRead = count > 0 && count === operations.length;
     // A lone call of the client: one get needs no snapshot.
     const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
       request === undefined && freshness === undefined;
     const found = isLoneGet ? database.getNow(operations[0].key) : undefined;
-    if (found !== undefined) {
+    // Base64 and escapes enlarge the value.
+    if (found !== undefined && !exchange.resources.mustHold(2 * (found.value?.bytes.length ?? 0))) {
       return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
     }
-    // The turn lasts until the response counts against its own memory limit.
-    return await exchange.resources.inTurn(
-      { count, sizeBytesMax: batchAnswerSizeBytesMax },
-      async () => {
-        const refusalOf = refusingUnread(plain, editRefusalOf ?? exchange.quotas.refusalOf);
-        const results = await database.batch(operations, {
-          deadlineMs,
-          writer: caller.id,
-          plainKeys: plain?.keys,
-          request,
-          freshness,
-          refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
-        });
-        exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
-        const replacing = warnOfReplacingMerges(
-          exchange,
-          operations,
-          (at) => versionOf(results[at]),
-        );
-        if (replacing !== undefined) await replacing;
-        // Others may have taken the room meanwhile.
-        if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
-        if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
-        const settled = await settleQueueResults(exchange, operations, { results, request });
-        const final = ackedKeys &&
-          await orEarlierResults(exchange, ackedKeys, { request, results: settled });
-        return answerUnlessMismatch(exchange, asked, final ?? settled, shape);
-      },
+    if (count > 0) await exchange.resources.reserveRead(count, batchAnswerSizeBytesMax);
+    const refusalOf = refusingUnread(plain, editRefusalOf ?? exchange.quotas.refusalOf);
+    const results = await database.batch(operations, {
+      deadlineMs,
+      writer: caller.id,
+      plainKeys: plain?.keys,
+      request,
+      freshness,
+      refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
+    });
+    exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
+    const replacing = warnOfReplacingMerges(
+      exchange,
+      operations,
+      (at) => versionOf(results[at]),
     );
+    if (replacing !== undefined) await replacing;
+    if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
+    const settled = await settleQueueResults(exchange, operations, { results, request });
+    const final = ackedKeys &&
+      await orEarlierResults(exchange, ackedKeys, { request, results: settled });
+    return answerUnlessMismatch(exchange, asked, final ?? settled, shape);
   },
 })];
 
@@ -283,7 +276,6 @@ function answerResults(
   return answerInSlices(exchange, {
     items: results,
     sizeOf: (one) => one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0,
-    isRead: results.every(({ kind }) => kind === "read"),
     build: (isLarge) => buildResults(exchange, { asked, results, isLarge }, shape),
   });
 }

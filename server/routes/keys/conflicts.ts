@@ -41,12 +41,7 @@ import {
   word,
 } from "../../wire/fields.ts";
 import { checkKey, keyShown, packedKey, prefixDetails } from "../../wire/keys.ts";
-import {
-  conflictCountMax,
-  keySizeBytesMax,
-  pageEntryCountDefault,
-  pageSizeBytesMax,
-} from "../../wire/limits.ts";
+import { conflictCountMax, keySizeBytesMax, pageEntryCountDefault } from "../../wire/limits.ts";
 import { freshnessQuery, readRange } from "../../wire/parameters.ts";
 import {
   described,
@@ -163,16 +158,12 @@ export const conflictRoutes = tagged("Replication", [
         ? cutRange(exchange, readRange(query))
         : { start: key, end: `${key}\0` };
       const freshness = exchange.freshness(query);
-      exchange.resources.admitAnswer();
-      const { conflicts, hasMore, version } = await exchange.resources.inTurn({
-        count: limit,
-        sizeBytesMax: pageSizeBytesMax,
-      }, () =>
-        readsOf(exchange).read(
-          "conflicts",
-          { range, after, limit, sizeBytesMax: exchange.resources.pageSizeBytesMax },
-          { deadlineMs: exchange.deadlineMs, freshness },
-        ));
+      await exchange.resources.reserveRead(limit);
+      const { conflicts, hasMore, version } = await readsOf(exchange).read(
+        "conflicts",
+        { range, after, limit, sizeBytesMax: exchange.resources.pageSizeBytesMax },
+        { deadlineMs: exchange.deadlineMs, freshness },
+      );
       exchange.sawVersion(version, range);
       const cursor = hasMore ? idOf(conflicts[conflicts.length - 1]) : null;
       if (exchange.form === "msgpack") {
@@ -293,7 +284,7 @@ async function guardJob(
   for (;;) {
     const { conflicts, hasMore } = await readsOf(exchange).read(
       "conflicts",
-      { range, after, limit: conflictCountMax, sizeBytesMax: pageSizeBytesMax },
+      { range, after, limit: conflictCountMax, sizeBytesMax: exchange.resources.pageSizeBytesMax },
       { deadlineMs: exchange.deadlineMs },
     );
     const { lost, shown } = conflicts.find((one) => one.name === name) ?? {};

@@ -38,11 +38,7 @@ import {
 } from "../../wire/fields.ts";
 import { keyDetails, packedKey } from "../../wire/keys.ts";
 import { leaseProblems } from "../../wire/leases.ts";
-import {
-  historyVersionCountDefault,
-  historyVersionCountMax,
-  pageSizeBytesMax,
-} from "../../wire/limits.ts";
+import { historyVersionCountDefault, historyVersionCountMax } from "../../wire/limits.ts";
 import { freshnessQuery } from "../../wire/parameters.ts";
 import {
   described,
@@ -117,32 +113,26 @@ export const historyRoutes = tagged("Keys", [
       const key = keyOfPath(exchange, pathPrefix, "read");
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
-      exchange.resources.admitAnswer();
-      return await exchange.resources.inTurn(
-        { count: limit, sizeBytesMax: pageSizeBytesMax },
-        async () => {
-          const history = await exchange.context.database.history(key, {
-            deadlineMs: exchange.deadlineMs,
-            freshness,
-            limit,
-            sizeBytesMax: exchange.resources.pageSizeBytesMax,
-            before,
-            withoutValues: !values,
-          });
-          exchange.sawVersion(history.version, key);
-          if (history.versions.length === 0 && before === undefined) {
-            const detail = "The key has no retained versions";
-            return exchange.problem("key_not_found", detail, keyDetails(key));
-          }
-          const shape = { isKeysOnly: !values, isExact: exact };
-          return answerInSlices(exchange, {
-            items: history.versions,
-            sizeOf,
-            isRead: true,
-            build: (isLarge) => answerHistory(exchange, { key, history, isLarge }, shape),
-          });
-        },
-      );
+      await exchange.resources.reserveRead(limit);
+      const history = await exchange.context.database.history(key, {
+        deadlineMs: exchange.deadlineMs,
+        freshness,
+        limit,
+        sizeBytesMax: exchange.resources.pageSizeBytesMax,
+        before,
+        withoutValues: !values,
+      });
+      exchange.sawVersion(history.version, key);
+      if (history.versions.length === 0 && before === undefined) {
+        const detail = "The key has no retained versions";
+        return exchange.problem("key_not_found", detail, keyDetails(key));
+      }
+      const shape = { isKeysOnly: !values, isExact: exact };
+      return answerInSlices(exchange, {
+        items: history.versions,
+        sizeOf,
+        build: (isLarge) => answerHistory(exchange, { key, history, isLarge }, shape),
+      });
     },
   }),
   workerRoute({

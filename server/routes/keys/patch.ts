@@ -104,7 +104,7 @@ export const patchRoutes = [workerRoute({
       ],
       body,
     }));
-    if (isReturned) exchange.resources.admitAnswer();
+    if (isReturned) await exchange.resources.reserveRead();
     const edits = checkJobEdits(exchange, [patch]);
     if (edits !== undefined) await edits;
     const dated = given === undefined ? await dateCondition(exchange, key) : undefined;

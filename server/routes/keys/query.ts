@@ -264,7 +264,9 @@ export class QueryPieces implements Pieces {
   async begin(): Promise<void> {
     const { query } = this.#request;
     if (query.order.length > 0 || queryHasPositions(query)) {
-      this.#first = await this.next(this.#exchange.deadlineMs);
+      this.#first = await this.#exchange.resources.memory.retrying(() =>
+        this.next(this.#exchange.deadlineMs)
+      );
     }
   }
 
@@ -371,7 +373,9 @@ async function run(
       sizeBytesMax: exchange.resources.pageSizeBytesMax,
       onStep: memory.need,
     };
-    const found = await readsOf(exchange).query(range, bounded);
+    const found = await exchange.resources.memory.retrying(() =>
+      readsOf(exchange).query(range, bounded)
+    );
     if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
     if (found.ignoresPositions) exchange.warn("positions_ignored", ignoredPositionsWarning);
     return found;

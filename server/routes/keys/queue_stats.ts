@@ -24,7 +24,7 @@ import {
 import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, text } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
-import { pageSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
+import { queueItemCountMax } from "../../wire/limits.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
@@ -110,12 +110,8 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
         );
         if (head.ready + head.delayed + head.leased + head.dead === 0) warnOfMistypedPath(exchange);
         if (limit === undefined) return exchange.answerObject(head);
-        exchange.resources.admitAnswer();
-        return await exchange.resources.inTurn(
-          { count: limit, sizeBytesMax: pageSizeBytesMax },
-          async () =>
-            answerItems(exchange, await shownItems(exchange, prefix, limit), { head, isExact }),
-        );
+        await exchange.resources.reserveRead(limit);
+        return answerItems(exchange, await shownItems(exchange, prefix, limit), { head, isExact });
       },
     }),
     route({

@@ -139,7 +139,7 @@ export function answerTotals(
     const texts = groups.values().map((group) => JSON.stringify(group));
     return yield* jsonAnswer(exchange, { groups: [], versionstamp }, { list: "groups", texts });
   }
-  return answerInSlices(exchange, { items: rows, sizeOf, isRead: true, build });
+  return answerInSlices(exchange, { items: rows, sizeOf, build });
 }
 
 /** Returns the error for a number that cannot be added exactly. */

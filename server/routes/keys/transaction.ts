@@ -164,7 +164,6 @@ export const transactionRoutes = [workerRoute({
     const edits = checkJobEdits(exchange, command.mutations);
     if (edits !== undefined) await edits;
     exchange.hasOnlyRead = command.mutations.length === 0;
-    if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({
         scope: ["POST", "/v1/txn", firstKey(command)],
@@ -173,18 +172,15 @@ export const transactionRoutes = [workerRoute({
       })),
       clock,
     );
-    return await exchange.resources.inTurn(
-      { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
-      async () => {
-        const result = await runEnqueuing(exchange, command, { request, label: fields.label })
-          .catch(explainUnreadable(exchange, command.checks, explainLostLock(command.checks)));
-        const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
-        if (replacing !== undefined) await replacing;
-        const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
-        if (warning !== undefined) await warning;
-        return answerCommitted(exchange, command, result, { isExact });
-      },
-    );
+    const readCount = command.reads.length;
+    if (readCount > 0) await exchange.resources.reserveRead(readCount, batchAnswerSizeBytesMax);
+    const result = await runEnqueuing(exchange, command, { request, label: fields.label })
+      .catch(explainUnreadable(exchange, command.checks, explainLostLock(command.checks)));
+    const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
+    if (replacing !== undefined) await replacing;
+    const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
+    if (warning !== undefined) await warning;
+    return answerCommitted(exchange, command, result, { isExact });
   },
 })];
 
@@ -194,8 +190,6 @@ function answerCommitted(
   { version, reads, numbers, enqueued, cancelled }: CommittedWithJobs,
   shape: EntryShape,
 ): Response | Promise<Response> {
-  // Others may have taken the room meanwhile.
-  if (reads.length > 0 && command.mutations.length === 0) exchange.resources.admitAnswer();
   const results = numbers &&
     resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);
@@ -223,8 +217,7 @@ function answerCommitted(
       ),
     });
   }
-  const isRead = command.mutations.length === 0;
-  return answerInSlices(exchange, { items: reads, sizeOf, isRead, build });
+  return answerInSlices(exchange, { items: reads, sizeOf, build });
 }
 
 /** Returns the results of the mutations that have one: a touch tells if there was a value. */

@@ -203,7 +203,10 @@ export function statusRoutes(server: RequestServer, queues: QueueGauges) {
 /** The parts of the server that cover the whole node. Any other part knows only the requests of the main thread. */
 type NodeTotals =
   & Parameters<typeof machineLoad>[0]
-  & Pick<RequestServer, "counts" | "statistics" | "admissionStatus" | "audit" | "quotas" | "proxy">;
+  & Pick<
+    RequestServer,
+    "counts" | "statistics" | "admissionStatus" | "audit" | "quotas" | "proxy" | "memory"
+  >;
 
 async function readMetrics(
   server: NodeTotals,
@@ -237,6 +240,11 @@ async function readMetrics(
     encryptionBytes: encryption.bytesByKeyId,
     role: server.counts.role,
     http: server.statistics(),
+    memoryPool: Object.fromEntries(
+      Object.entries(server.memory).map((
+        [name, pool],
+      ) => [name, { bytes: pool.usedBytes, bytesMax: pool.capacityBytes }]),
+    ),
     admission: server.admissionStatus(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),

@@ -1,13 +1,13 @@
 /**
- * Decides which forwarded commands wait for the memory of a small leader (`rpc/peer_budget.ts`), and in which pool.
+ * Decides which forwarded commands wait for the memory of the leader (`rpc/peer_budget.ts`), and in which pool.
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode, type Reservation } from "../../../storage/env/mod.ts";
 import { commandPolicyOf, decodeCommand } from "../commands/command.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import type { GroupCallHandler, GroupView } from "../rpc/group_calls.ts";
-import type { Demand, Grant, PeerBudget } from "../rpc/peer_budget.ts";
+import type { Demand, PeerBudget } from "../rpc/peer_budget.ts";
 
 /** Such a command takes no more memory than its place in a queue would. */
 const exemptSizeBytesMax = 1_024;
@@ -65,7 +65,7 @@ function needOf(
 async function releaseAfter<Answer extends AppliedResult | readonly unknown[]>(
   running: Promise<Answer>,
   budget: PeerBudget,
-  grant: Grant,
+  grant: Reservation,
 ): Promise<Answer> {
   try {
     const answer = await running;

@@ -1,29 +1,24 @@
 /**
- * Bounds the memory that a small node spends on requests that other nodes have admitted.
+ * Reserves the memory for requests that other nodes have admitted, in one pool for each kind of work.
  *
- * Each kind of work has a pool of bytes, and calls wait for it in order. A write waits without its body. In its turn,
- * its bytes are reserved and it is answered `not_leader`, upon which every release sends it again (`retry.ts`). So a
- * body travels twice, however long it waits.
+ * Raft shares their connection, so the node never stops reading it. A write therefore waits without its body. In its
+ * turn, its bytes are reserved and it is answered `not_leader`, upon which every release sends it again (`retry.ts`).
  *
  * Invariant: a call that is refused here has not started.
  *
  * @module
  */
 import { type NodeId, PeerCallError } from "../../../consensus/mod.ts";
-import type { Clock, Timer } from "../../../storage/env/mod.ts";
+import { type Clock, MemoryPool, PeriodicTask, Reservation } from "../../../storage/env/mod.ts";
 
-/** Time for a body to arrive again. */
-const reservedMs = 2_000;
-/** Work that takes this long may be waiting for a lock or a quorum. Other shards then get one call each. */
-const stalledMs = 1_000;
-const stalledExcessMax = 4;
-/** A waiting call is refused this long before its deadline, or after half of its time. */
-const workMs = 1_000;
-const sweepMs = 50;
+/** Work that takes a second may be waiting for a lock or a quorum. Other shards then get one call each. */
+const stalledOverdraft = { ratio: 4, afterMs: 1_000 };
+const lockOverdraft = { ratio: Infinity, afterMs: 0 };
 /** A response counts as the largest recent one, until its size is known. */
 const responseEstimate = { firstBytes: 1_048_576, bytesMin: 65_536, decay: 0.9 };
-/** A call without a response by then may be waiting for an unavailable shard, so only its body still counts. */
-const estimatedMs = 2_000;
+/** Time for a body to arrive again, or for a response to exist. Its sender or its shard may be gone after that. */
+const expectedMs = 2_000;
+const sweepMs = 50;
 
 /** Dependencies of a {@linkcode PeerBudget}. */
 export interface PeerBudgetConfig {
@@ -46,175 +41,103 @@ export interface Demand {
   readonly deadlineMs: number;
 }
 
-/** The memory of one call. */
-export interface Grant {
-  readonly pool: Pool;
-  readonly groupId: number;
-  readonly sinceMs: number;
-  sizeBytes: number;
-  /** The part of the size that is for a response which does not exist yet. */
-  estimatedBytes: number;
-}
-
-interface Pool {
-  /** Both oldest first. */
-  readonly grants: Set<Grant>;
-  readonly waiters: Set<Waiter>;
-  usedBytes: number;
-  responseBytes: number;
-}
-
-interface Waiter extends PromiseWithResolvers<Grant> {
-  readonly demand: Demand;
-  readonly refuseAtMs: number;
-}
-
 /** The pools of one data thread. */
 export class PeerBudget {
-  readonly poolSizeBytes: number;
+  poolSizeBytes: number;
   readonly #config: PeerBudgetConfig;
-  readonly #pools = new Map<string, Pool>();
-  /** Grants whose bodies are being sent again, with the IDs of their calls. */
-  readonly #reserved = new Map<Grant, string>();
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #pools = new Map<string, MemoryPool>();
+  readonly #responseBytes = new Map<MemoryPool, number>();
+  /** Reservations for bytes that do not exist yet: a response, or with `id` the body of that call. */
+  readonly #expected = new Map<Reservation, { sinceMs: number; keptBytes: number; id?: string }>();
+  readonly #sweep: PeriodicTask;
 
   constructor(config: PeerBudgetConfig) {
     this.#config = config;
     this.poolSizeBytes = config.poolSizeBytes;
+    this.#sweep = new PeriodicTask({ ...config, periodMs: sweepMs, run: () => this.#expire() });
+  }
+
+  get usedBytes(): number {
+    return this.#pools.values().reduce((sum, { usedBytes }) => sum + usedBytes, 0);
   }
 
   /** Takes memory, at once if possible. `release` must follow. @throws {PeerCallError} `overloaded`, `not_leader`. */
-  acquire(demand: Demand): Grant | Promise<Grant> {
-    if (this.#isStopped) return Promise.reject(sendAgain());
-    const pool = this.#poolOf(demand.pool);
-    if (pool.usedBytes < this.poolSizeBytes) return this.#grant(pool, demand);
-    const { clock } = this.#config;
-    const { deadlineMs } = demand;
-    const refuseAtMs = deadlineMs - Math.min(workMs, (deadlineMs - clock.monotonicMs()) / 2);
-    const waiter = { ...Promise.withResolvers<Grant>(), demand, refuseAtMs };
-    pool.waiters.add(waiter);
-    this.#timer ??= clock.setTimer(sweepMs, () => this.#sweep());
-    this.#startNext(pool);
-    return waiter.promise;
+  acquire(demand: Demand): Reservation | Promise<Reservation> {
+    if (this.#sweep.isStopped) return Promise.reject(sendAgain());
+    const { group, source, sizeBytes, returnsValues, deadlineMs } = demand;
+    const pool = this.#poolOf(demand);
+    const reservation = new Reservation(pool, String(group.groupId));
+    const recentBytes = this.#responseBytes.get(pool) ?? responseEstimate.firstBytes;
+    // An estimate leaves space for the bodies of stalled calls.
+    const responseBytes = Math.min(recentBytes, 0.75 * this.poolSizeBytes);
+    const totalBytes = sizeBytes + (returnsValues ? responseBytes : 0);
+    const start = (): Reservation =>
+      returnsValues ? this.#expect(reservation, sizeBytes) : reservation;
+    if (reservation.tryGrow(totalBytes)) return start();
+    const isCancelled = (): boolean =>
+      this.#sweep.isStopped || group.isLeader === false || !this.#config.isConnected(source);
+    return reservation.grow(totalBytes, { deadlineMs, isCancelled }).then((isGranted) => {
+      if (isGranted && !isCancelled()) return start();
+      reservation.resize(0);
+      throw isCancelled() ? sendAgain() : overloaded();
+    });
   }
 
   /** As `acquire`, but a call that has to wait is refused in its turn. Its next attempt must have the same ID. */
-  acquireOrDefer(demand: Demand, id: string): Grant | Promise<never> {
-    for (const [grant, reservedId] of this.#reserved) {
-      if (reservedId !== id) continue;
-      this.#reserved.delete(grant);
-      return grant;
+  acquireOrDefer(demand: Demand, id: string): Reservation | Promise<never> {
+    for (const [reservation, expected] of this.#expected) {
+      if (expected.id === id) return this.#expect(reservation, demand.sizeBytes);
     }
     const acquired = this.acquire(demand);
     if (!(acquired instanceof Promise)) return acquired;
-    return acquired.then((grant) => {
-      this.#reserved.set(grant, id);
+    return acquired.then((reservation) => {
+      this.#expect(reservation, 0, id);
       throw sendAgain();
     });
   }
 
-  /** Replaces the estimate of a grant by the size of its response. */
-  noteResponse(grant: Grant, sizeBytes: number): void {
-    const { pool } = grant;
-    const { bytesMin, decay } = responseEstimate;
-    pool.responseBytes = Math.max(bytesMin, sizeBytes, Math.floor(decay * pool.responseBytes));
-    resize(grant, sizeBytes);
-    this.#startNext(pool);
+  /** Replaces the estimate of a reservation by the size of its response. */
+  noteResponse(reservation: Reservation, sizeBytes: number): void {
+    const { firstBytes, bytesMin, decay } = responseEstimate;
+    const recentBytes = decay * (this.#responseBytes.get(reservation.pool) ?? firstBytes);
+    this.#responseBytes.set(reservation.pool, Math.max(bytesMin, sizeBytes, recentBytes));
+    this.release(reservation, sizeBytes);
   }
 
-  release(grant: Grant): void {
-    const { pool } = grant;
-    if (pool.grants.delete(grant)) pool.usedBytes -= grant.sizeBytes;
-    this.#startNext(pool);
+  release(reservation: Reservation, keptBytes = 0): void {
+    this.#expected.delete(reservation);
+    reservation.resize(keptBytes);
   }
 
   /** Sends all waiting calls back. */
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#sweep();
+    this.#sweep.stop();
+    for (const pool of this.#pools.values()) pool.review();
   }
 
-  #poolOf(name: string): Pool {
-    let pool = this.#pools.get(name);
-    if (pool === undefined) {
-      const responseBytes = responseEstimate.firstBytes;
-      pool = { grants: new Set(), waiters: new Set(), usedBytes: 0, responseBytes };
-      this.#pools.set(name, pool);
-    }
+  #poolOf({ pool: name, holdsLocks }: Demand): MemoryPool {
+    const pool = this.#pools.get(name) ?? new MemoryPool({
+      clock: this.#config.clock,
+      capacityBytes: () => this.poolSizeBytes,
+      overdraft: holdsLocks === true ? lockOverdraft : stalledOverdraft,
+    });
+    this.#pools.set(name, pool);
     return pool;
   }
 
-  #grant(pool: Pool, demand: Demand): Grant {
-    const estimatedBytes = demand.returnsValues ? pool.responseBytes : 0;
-    const sizeBytes = demand.sizeBytes + estimatedBytes;
-    const sinceMs = this.#config.clock.monotonicMs();
-    const grant = { pool, groupId: demand.group.groupId, sinceMs, sizeBytes, estimatedBytes };
-    pool.grants.add(grant);
-    pool.usedBytes += sizeBytes;
-    return grant;
+  #expect(reservation: Reservation, keptBytes: number, id?: string): Reservation {
+    this.#expected.set(reservation, { sinceMs: this.#config.clock.monotonicMs(), keptBytes, id });
+    this.#sweep.start();
+    return reservation;
   }
 
-  #startNext(pool: Pool): void {
-    if (pool.waiters.size === 0) return;
-    const [oldest] = pool.grants;
-    const isStalled = oldest !== undefined &&
-      this.#config.clock.monotonicMs() - oldest.sinceMs >= stalledMs;
-    const [{ demand: { holdsLocks } }] = pool.waiters;
-    const excessMax = holdsLocks === true ? Infinity : isStalled ? stalledExcessMax : 1;
-    const busyIds = new Set(
-      excessMax > 1 ? pool.grants.values().map(({ groupId }) => groupId) : [],
-    );
-    for (const waiter of pool.waiters) {
-      if (pool.usedBytes >= excessMax * this.poolSizeBytes) return;
-      const { groupId } = waiter.demand.group;
-      if (pool.usedBytes >= this.poolSizeBytes && busyIds.has(groupId)) continue;
-      if (this.#evict(pool, waiter)) continue;
-      busyIds.add(groupId);
-      pool.waiters.delete(waiter);
-      waiter.resolve(this.#grant(pool, waiter.demand));
+  #expire(): "idle" | undefined {
+    const nowMs = this.#config.clock.monotonicMs();
+    for (const [reservation, { sinceMs, keptBytes }] of this.#expected) {
+      if (nowMs - sinceMs >= expectedMs) this.release(reservation, keptBytes);
     }
+    return this.#expected.size === 0 ? "idle" : undefined;
   }
-
-  /** Refuses a call that can no longer run here. Returns true if it did. */
-  #evict(pool: Pool, waiter: Waiter): boolean {
-    const { clock, isConnected } = this.#config;
-    const { group, source } = waiter.demand;
-    const isObsolete = this.#isStopped || group.isLeader === false || !isConnected(source);
-    if (!isObsolete && clock.monotonicMs() < waiter.refuseAtMs) return false;
-    pool.waiters.delete(waiter);
-    waiter.reject(isObsolete ? sendAgain() : overloaded());
-    return true;
-  }
-
-  #sweep(): void {
-    const { clock } = this.#config;
-    this.#timer = undefined;
-    for (const grant of this.#reserved.keys()) {
-      if (clock.monotonicMs() - grant.sinceMs < reservedMs) break;
-      this.#reserved.delete(grant);
-      this.release(grant);
-    }
-    let isNeeded = this.#reserved.size > 0;
-    for (const pool of this.#pools.values()) {
-      // A grant may be about to become a reservation.
-      isNeeded ||= pool.grants.size > 0;
-      for (const grant of pool.grants) {
-        if (clock.monotonicMs() - grant.sinceMs < estimatedMs) break;
-        resize(grant, grant.sizeBytes - grant.estimatedBytes);
-      }
-      for (const waiter of pool.waiters) this.#evict(pool, waiter);
-      this.#startNext(pool);
-    }
-    if (isNeeded && !this.#isStopped) this.#timer = clock.setTimer(sweepMs, () => this.#sweep());
-  }
-}
-
-function resize(grant: Grant, sizeBytes: number): void {
-  grant.pool.usedBytes += sizeBytes - grant.sizeBytes;
-  grant.sizeBytes = sizeBytes;
-  grant.estimatedBytes = 0;
 }
 
 function sendAgain(): PeerCallError {

@@ -186,7 +186,6 @@ async function readEarly(
     let sizeBytes = 0;
     const { resultSizeBytesMax = Infinity } = target;
     const sizeBytesMax = Math.min(readsSizeBytesMax, resultSizeBytesMax);
-    const refusal = sizeBytesMax < readsSizeBytesMax ? responseFull : readsTooLarge;
     const stepCount = Math.min(
       readCountAtOnce,
       Math.ceil(resultSizeBytesMax / valueSizeBytesDefault),
@@ -199,7 +198,7 @@ async function readEarly(
       );
       for (const [place, index] of some.entries()) {
         const result = sizeBytes > sizeBytesMax
-          ? { kind: "failed" as const, error: refusal() }
+          ? { kind: "failed" as const, error: responseFull() }
           : found[place];
         if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
         results[index] = result;
@@ -350,12 +349,5 @@ function responseFull(): ShardError {
   return new ShardError(
     "overloaded",
     "Cannot read the value: the response size limit is reached; request it again",
-  );
-}
-
-function readsTooLarge(): ShardError {
-  return new ShardError(
-    "request_too_large",
-    `Cannot read: the gets of the batch exceed ${readsSizeBytesMax} bytes`,
   );
 }

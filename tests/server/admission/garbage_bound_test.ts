@@ -1,12 +1,17 @@
 import { deepEqual } from "node:assert/strict";
 import { garbageBound } from "../../../server/admission/garbage_bound.ts";
+import { memoryPlan } from "../../../server/config/memory_plan.ts";
 import { ManualClock } from "../../support/manual_clock.ts";
 
 Deno.test("garbageBound() collects when a large heap has grown by half", () => {
   const clock = new ManualClock();
   let heapUsed = 0;
   const collectedAt: number[] = [];
-  const bound = garbageBound(clock, { residentBytesMin: 400e6, growthBytesMax: 40e6 }, {
+  const bound = garbageBound(clock, {
+    residentBytesMin: 400e6,
+    growthBytesMax: 40e6,
+    memory: { plan: memoryPlan(Infinity) },
+  }, {
     usage: () => ({ rss: 500e6, heapUsed, external: 0 }),
     startCollection: () => void collectedAt.push(heapUsed),
   });
@@ -21,7 +26,11 @@ Deno.test("garbageBound() collects when a large process's buffers grow, and rest
   const clock = new ManualClock();
   let usage = { rss: 0, heapUsed: 0, external: 0 };
   const collectedAt: number[] = [];
-  const bound = garbageBound(clock, { residentBytesMin: 400e6, growthBytesMax: 40e6 }, {
+  const bound = garbageBound(clock, {
+    residentBytesMin: 400e6,
+    growthBytesMax: 40e6,
+    memory: { plan: memoryPlan(Infinity) },
+  }, {
     usage: () => usage,
     startCollection: () => void collectedAt.push(usage.external / 1e6),
   });
@@ -45,7 +54,11 @@ Deno.test("garbageBound() collects when a large process's buffers grow, and rest
 Deno.test("garbageBound() collects well below a small memory limit", () => {
   let [rss, collectedAt] = [0, 0];
   const clock = new ManualClock();
-  const limits = { residentBytesMin: 480e6, growthBytesMax: 56e6, memoryLimitBytes: 512e6 };
+  const limits = {
+    residentBytesMin: 480e6,
+    growthBytesMax: 56e6,
+    memory: { plan: memoryPlan(512e6) },
+  };
   const bound = garbageBound(clock, limits, {
     usage: () => ({ rss, heapUsed: 0, external: 40e6 }),
     startCollection: () => void (collectedAt = rss),
@@ -60,7 +73,11 @@ Deno.test("garbageBound() collects well below a small memory limit", () => {
 Deno.test("a small node blocks for a full collection only if the young generation frees too little", () => {
   for (const [survivingMebibytes, expectedCount] of [[2, 0], [18, 1]]) {
     let [external, fullCount] = [20 * 2 ** 20, 0];
-    const limits = { residentBytesMin: 0, growthBytesMax: Infinity, memoryLimitBytes: 2 ** 28 };
+    const limits = {
+      residentBytesMin: 0,
+      growthBytesMax: Infinity,
+      memory: { plan: memoryPlan(2 ** 28) },
+    };
     garbageBound({ monotonicMs: () => 0 }, limits, {
       usage: () => ({ rss: 220 * 2 ** 20, heapUsed: 0, external }),
       collectYoung: () => void (external = survivingMebibytes * 2 ** 20),

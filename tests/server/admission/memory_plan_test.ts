@@ -1,9 +1,11 @@
+import { Reservation } from "../../../storage/env/mod.ts";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
+import { guaranteedBytes, memoryPlan, poolNames } from "../../../server/config/memory_plan.ts";
 import { frontCountOf } from "../../../server/threads/front_count.ts";
 import { servingCount } from "../../support/server/application.ts";
 import { harness, problem } from "../../support/server/harness.ts";
-import { heldUp, settled } from "../../support/server/held_calls.ts";
+import { afterWaiting, heldUp, settled } from "../../support/server/held_calls.ts";
 import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { TestNode } from "../../support/sharding/test_node.ts";
 
@@ -17,6 +19,50 @@ function residentSize(rss: number): Disposable {
   Deno.memoryUsage = () => ({ ...memoryUsage(), rss });
   return { [Symbol.dispose]: () => void (Deno.memoryUsage = memoryUsage) };
 }
+
+Deno.test("the parts of the memory plan add up to every limit", () => {
+  const sum = (sizes: number[]): number => sizes.reduce((sum, size) => sum + size, 0);
+  for (let limitBytes = memoryLimitBytes; limitBytes <= 2 ** 44; limitBytes *= 1.05) {
+    const plan = memoryPlan(limitBytes);
+    const { parts, poolBytesMax } = plan;
+    ok(Math.abs(sum(Object.values(parts)) - limitBytes) < 1, `${limitBytes}`);
+    ok(sum(poolNames.map((name) => guaranteedBytes(plan, name))) <= parts.pools);
+    ok(parts.runtime + parts.storage + parts.headroom + poolBytesMax.work <= limitBytes + 1);
+    equal(guaranteedBytes(plan, "etcd_keep_alives"), poolBytesMax.etcd_keep_alives);
+  }
+});
+
+Deno.test("the memory plan keeps the released sizes of results and pages", () => {
+  for (
+    const [limit, result, page] of [[256, 4.79, 2.39], [512, 25, 12], [1_024, 64, 16], [
+      2_048,
+      150,
+      16,
+    ], [Infinity, 512, 16]]
+  ) {
+    const { resultBytes, windowBytes } = memoryPlan(limit * 2 ** 20);
+    ok(resultBytes >= result * 2 ** 20 && windowBytes >= page * 2 ** 20, `${limit} MiB`);
+  }
+});
+
+Deno.test("a pool borrows only what the others leave unused, and keeps its guarantee", () => {
+  const { memory: { work, responses }, admission } = harness({ memoryLimitBytes }).server;
+  const { plan } = admission.memory;
+  equal(work.capacityBytes, plan.poolBytesMax.work);
+  new Reservation(responses).resize(plan.parts.pools);
+  equal(work.capacityBytes, Math.floor(guaranteedBytes(plan, "work")));
+});
+
+Deno.test("a keyed transaction may read as much as one without a key", async () => {
+  await using node = await TestNode.open({ resultSizeBytesMax: 8_000, valueSizeBytesMax: 1_024 });
+  const request = { id: new Uint8Array(16), fingerprint: new Uint8Array(16) };
+  await node.database.run(putText("k", "x".repeat(900)), { deadlineMs: Infinity });
+  const command = transaction({
+    reads: Array(8).fill("k"),
+    mutations: [{ op: "delete", key: "k" }],
+  });
+  equal((await node.database.run(command, { deadlineMs: Infinity, request })).outcome, "committed");
+});
 
 Deno.test("a small node works on few large writes at once, and lists them in short pages", async () => {
   using _ = residentSize(0);
@@ -51,6 +97,7 @@ Deno.test("a node without free memory refuses data requests until it has some", 
 Deno.test("a body that is refused while it arrives is cancelled, so that its client can finish sending", async () => {
   using _ = residentSize(0);
   const h = harness({ memoryLimitBytes });
+  new Reservation(h.server.memory.uploads).resize(15_000_000);
   let cancelCount = 0;
   const sent = [0, 1].map(() =>
     h.send("POST", "/v1/batch", {
@@ -61,7 +108,7 @@ Deno.test("a body that is refused while it arrives is cancelled, so that its cli
       }),
     })
   );
-  await problem(await Promise.race(sent), 429, "overloaded");
+  await problem(await afterWaiting(h, Promise.race(sent)), 429, "overloaded");
   equal(cancelCount, 1);
   h.clock.advance(60_000);
   await Promise.all(sent);

@@ -1,5 +1,6 @@
 import { deepEqual } from "node:assert/strict";
-import { memoryTrim } from "../../../server/admission/memory_trim.ts";
+import { memoryTrim } from "../../../server/admission/garbage_bound.ts";
+import { memoryPlan } from "../../../server/config/memory_plan.ts";
 
 Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely without it", () => {
   let second = 0;
@@ -9,7 +10,7 @@ Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely 
     heapUsed: 0,
     external: 0,
   });
-  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, 1e10, {
+  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, { plan: memoryPlan(1e10) }, {
     heap: { usage, startCollection() {} },
     trim: () => void trimmedAt.push(second),
   });
@@ -17,11 +18,11 @@ Deno.test("memoryTrim() trims after growth near the limit, and ever more rarely 
   deepEqual(trimmedAt, [2, 3, 5, 9, 17, 20]);
 });
 
-Deno.test("memoryTrim() trims at a size that keeps the largest body out", () => {
+Deno.test("memoryTrim() trims early under a low limit", () => {
   const trimmed: number[] = [];
   for (const mebibytes of [280, 340]) {
     const usage = () => ({ rss: mebibytes * 2 ** 20, heapUsed: 0, external: 0 });
-    memoryTrim({ monotonicMs: () => 0 }, 512 * 2 ** 20, {
+    memoryTrim({ monotonicMs: () => 0 }, { plan: memoryPlan(512 * 2 ** 20) }, {
       heap: { usage, startCollection() {} },
       trim: () => void trimmed.push(mebibytes),
     })();

@@ -1,3 +1,8 @@
+import { silentLogger } from "../../../storage/env/mod.ts";
+import process from "node:process";
+import { createServer } from "../../../server/mod.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
+import { until } from "../../cluster/cluster_life.ts";
 import { deepEqual, equal, match } from "node:assert/strict";
 import { nodeOptions } from "../../../server/assemble.ts";
 import { readConfig } from "../../../server/config/config.ts";
@@ -36,4 +41,40 @@ Deno.test("Data threads share every component of the memory budget", () => {
     [memoryBudgetBytes, blockCacheBytes, metadataCacheBytes, raftCacheBytes],
     [30, 20, 20, 10].map((size) => size * mebibyte),
   );
+});
+
+Deno.test("a running node adopts a changed memory limit", async () => {
+  const { constrainedMemory } = process;
+  using stack = new DisposableStack();
+  stack.defer(() => process.constrainedMemory = constrainedMemory);
+  process.constrainedMemory = () => 2 ** 30;
+  await withFolder(async (dataDir) => {
+    const flags = {
+      dataDir,
+      listen: "127.0.0.1:0",
+      peerListen: "127.0.0.1:0",
+      httpWorkers: "0",
+      raftCache: "9MiB",
+    };
+    const server = createServer({ config: readConfig({ flags }), parts: { logger: silentLogger } });
+    await server.start();
+    try {
+      const sizes = async (): Promise<number[]> => {
+        const text = await (await server.fetch(new Request("http://localhost/metrics"))).text();
+        return [
+          "limit_bytes",
+          'pool_bytes_max.pool="work".',
+          "memtable_bytes_max",
+          "raft_cache_bytes_max",
+        ]
+          .map((name) => Number(new RegExp(`memory_${name} (\\d+)`).exec(text)?.[1]) >> 20);
+      };
+      deepEqual(await sizes(), [1_024, 416, 96, 9]);
+      process.constrainedMemory = () => 2 ** 29;
+      await until("the new limit", async () => (await sizes())[0] === 512);
+      deepEqual(await sizes(), [512, 204, 19, 9]);
+    } finally {
+      await server.stop();
+    }
+  });
 });

@@ -1,3 +1,4 @@
+import { MemoryPool, SystemClock } from "../../../storage/env/mod.ts";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { DeletedKeys } from "../../../server/etcd/deleted_keys.ts";
@@ -68,7 +69,9 @@ for (const isPlaced of [false, true]) {
 }
 
 Deno.test("responses share the keys of a deletion, and count those that do not fit", async () => {
-  const deletedKeys = new DeletedKeys(1_200_000);
+  const deletedKeys = new DeletedKeys(
+    new MemoryPool({ clock: new SystemClock(), capacityBytes: () => 1_200_000 }),
+  );
   const eventsOf = (filler: string): WatchEvent[] =>
     numbersTo(1_000).map((at) => ({
       kind: at < 300 ? "expire" : "delete",

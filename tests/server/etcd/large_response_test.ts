@@ -9,11 +9,15 @@ import { simWorld } from "../../sharding/cluster/sim_members.ts";
 import { prefix } from "./gateway_client.ts";
 import { openPorts, type SimPort } from "./sim_port.ts";
 
-/** Returns a node with 40 values of 100 kB. It has memory for one result of 3 MiB, or for 4 MiB in all. */
+/** Returns a node with 40 values of 100 kB. It has memory for one result of 3 MiB. */
 async function filledPort(): Promise<SimPort> {
   const [port] = await openPorts(simWorld(), 1, {
     segmentSizeBytes: 1_048_576,
-    api: { memoryLimitBytes: 234 * 1_048_576, streamIdleMs: 20_000 },
+    api: {
+      memoryLimitBytes: 234 * 1_048_576,
+      streamIdleMs: 20_000,
+      answerSizeBytesInFlightMax: 8_100_000,
+    },
   });
   for (let at = 10; at < 50; at++) await port.member.put(`b/${at}`, "x".repeat(100_000));
   return port;
@@ -84,21 +88,32 @@ Deno.test("etcd: concurrent large reads wait for memory", async () => {
   deepEqual(await port.member.scheduler.until(Promise.all(counts)), Array(6).fill(25));
 });
 
-Deno.test("etcd: unread responses keep their memory until they are cancelled or time out", async () => {
+Deno.test("etcd: unread responses keep their memory until they stall", async () => {
   const port = await filledPort();
-  const { scheduler } = port.member;
-  const responses = await scheduler.until(
-    Promise.all(Array.from({ length: 60 }, () => range(port, "b/10"))),
-  );
-  const unread = responses.filter(({ headers }) => !headers.has("grpc-status"));
-  ok(unread.length > 30 && unread.length <= 42, String(unread.length));
+  const { member: { scheduler }, server: { memory } } = port;
+  const unread: Response[] = [];
+  for (let at = 0; at < 60; at++) range(port, "b/10").then((one) => unread.push(one));
+  await scheduler.run(1_000);
+  const count = unread.length;
+  ok(count >= 40 && count < 60, String(count));
   await port.put("small");
   equal(await scheduler.until(range(port, "small").then(countOf)), 1);
-  await unread[0].body?.cancel();
-  equal(await scheduler.until(range(port, "b/10").then(countOf)), 1);
+  await scheduler.run(6_000);
+  await rejects(unread[0].bytes(), /Timed out/);
+  equal(await scheduler.until(countOf(unread[59])), 1);
   await scheduler.run(21_000);
-  await rejects(unread[1].bytes(), /Timed out/);
-  equal(await scheduler.until(range(port, "b/", "b/40").then(countOf)), 30);
+  deepEqual([memory.responses.usedBytes, memory.work.usedBytes], [0, 0]);
+});
+
+Deno.test("etcd: a page that is too large for the node is shortened", async () => {
+  const port = await filledPort();
+  const request = { ...prefix("b/"), limit: 10_000 };
+  const first = await port.call("kv/range", request);
+  deepEqual([first.kvs.length, first.more, first.count], [31, true, "40"]);
+  const rest = await port.call("kv/range", { ...request, key: `${first.kvs.at(-1).key}\0` });
+  deepEqual([rest.kvs.length, rest.more ?? false, rest.count], [9, false, "9"]);
+  const reverse = await port.call("kv/range", { ...request, sort_order: "DESCEND" });
+  deepEqual([reverse.kvs.at(-1).key, reverse.more], ["b/19", true]);
 });
 
 Deno.test("etcd: many small entries take only their encoded size, and keep their order and limit", async () => {

@@ -3,8 +3,6 @@
  *
  * @module
  */
-import { ReadLimiter } from "../../../server/etcd/read_limiter.ts";
-import { sharedStateOf } from "../../../server/etcd/request_store.ts";
 import { etcdHandler } from "../../../server/etcd/service.ts";
 import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { openScratch } from "../../../server/node/mod.ts";
@@ -40,10 +38,7 @@ export class SimPort {
       onFatal: (error) => fatal.push(error),
     });
     // The resident size of the test runner must not count.
-    const { admission, context } = this.server;
-    const heap = { usage: () => ({ rss: 0, heapUsed: 0, external: 0 }), startCollection() {} };
-    admission.memory.allows = () => true;
-    Object.assign(sharedStateOf(context), { reads: new ReadLimiter(clock, context.config, heap) });
+    Object.assign(this.server.admission.memory, { allows: () => true, prepareFor() {} });
     this.#handle = etcdHandler(this.server);
   }
 

@@ -4,6 +4,7 @@ import { connect } from "../../../client/mod.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { grant } from "../access/made_tokens.ts";
 import { type Harness, harness, put } from "../../support/server/harness.ts";
+import { afterWaiting } from "../../support/server/held_calls.ts";
 import { settled } from "../../support/server/queue_client.ts";
 import { withNode } from "../cli/harness.ts";
 import { call, message, openKv, textKey, withKv } from "./kv_client.ts";
@@ -110,7 +111,7 @@ Deno.test("answerCall() keeps the place of a request until its work is done", as
 });
 
 Deno.test("answerCall() counts a large answer until it is read, and makes none without room", async () => {
-  const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
+  const h = harness({ answerSizeBytesInFlightMax: 900_000 });
   await put(h, "%02a%00", "x".repeat(900_000));
   const body = message([1, message([2, "\xff"], [3, 1])]);
   const read = () => h.send("POST", "/v2/snapshot_read", { body });
@@ -118,10 +119,10 @@ Deno.test("answerCall() counts a large answer until it is read, and makes none w
   equal((await (await readEarly(h)).bytes()).toBase64(), whole.toBase64());
   const unread = await readEarly(h);
   await settled();
-  equal(h.server.answers.sizeBytesInFlight, whole.length);
-  equal((await read()).status, 503);
+  equal(h.server.memory.responses.usedBytes, whole.length);
+  equal((await afterWaiting(h, read())).status, 503);
   await unread.body?.cancel();
-  equal(h.server.answers.sizeBytesInFlight, 0);
+  equal(h.server.memory.responses.usedBytes, 0);
 });
 
 Deno.test("answerCall() waits beyond the deadline for the body of a response that has begun", async () => {

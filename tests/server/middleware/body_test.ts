@@ -5,8 +5,8 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { BodyReader } from "../../../server/middleware/body.ts";
-import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
+import { afterWaiting, settled } from "../../support/server/held_calls.ts";
 import { ManualClock } from "../../support/manual_clock.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 
@@ -66,7 +66,8 @@ Deno.test("received bodies fill the memory for large ones, not for small ones", 
     return h.send("PUT", "/v1/kv/large", { body: new Uint8Array(65_537), headers });
   };
   const small = { body: new Uint8Array(65_536), headers: { "content-length": "65536" } };
-  await problem(await large(), 429, "overloaded");
+  await settled();
+  await problem(await afterWaiting(h, large()), 429, "overloaded");
   equal((await h.send("PUT", "/v1/kv/small", small)).status, 200);
   stop();
   await problem(await waiting, 400, "invalid_request");
@@ -110,7 +111,7 @@ Deno.test("a body that came over a listener closed since may be sent again, howe
 
 Deno.test("small reads deliver a body intact, whatever its size and declared length", async () => {
   const timeouts = new Timeouts(new ManualClock(), new AbortController().signal);
-  const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false), new ManualClock());
+  const bodies = new BodyReader(timeouts, new ManualClock());
   const limits = { sizeBytesMax: mebibyte, code: "request_too_large", isCrowded: true } as const;
   for (const size of [0, 1, 8_192, 20_000, 65_535, 65_536, 65_537, 131_072, 300_001]) {
     const sent = Uint8Array.from({ length: size }, (_, at) => at % 251);
@@ -122,13 +123,10 @@ Deno.test("small reads deliver a body intact, whatever its size and declared len
         }),
         startedAtMs: 0,
         deadlineMs: Infinity,
-        reservedSizeBytes: 0,
         caller: { tenant: "" },
         header: (name: string) => name === "content-length" ? declared?.toString() ?? null : null,
       };
       deepEqual(await bodies.read(owner, limits), sent, `${size} bytes, declared ${declared}`);
-      equal(bodies.sizeBytesInFlight, size);
-      bodies.release(owner);
     }
   }
 });
@@ -137,7 +135,7 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
   for (const outcome of ["received", "request_timeout", "unauthorized"]) {
     const clock = new ManualClock();
     const timeouts = new Timeouts(clock, new AbortController().signal);
-    const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false), new ManualClock());
+    const bodies = new BodyReader(timeouts, new ManualClock());
     const body = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
     const caller = { tenant: "", isEnded: false };
     let admittedCount = 0;
@@ -145,7 +143,6 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
       request: { bytes: () => body.promise } as Request,
       startedAtMs: clock.monotonicMs(),
       deadlineMs: clock.monotonicMs() + 1_000,
-      reservedSizeBytes: 0,
       caller,
       header: (name) => name === "content-length" ? "1" : null,
       bodyReceived(bytes) {
@@ -170,7 +167,7 @@ Deno.test("a large body is joined in time slices, and a small one at once", asyn
       yield: () => Promise.resolve(void pauseCount++),
     });
     const timeouts = new Timeouts(clock, new AbortController().signal);
-    const bodies = new BodyReader(timeouts, new Shares(8 * mebibyte, () => false), clock);
+    const bodies = new BodyReader(timeouts, clock);
     const chunks = Array.from({ length: count }, (_, at) => new Uint8Array(mebibyte).fill(at));
     const bytes = await bodies.read({
       request: new Request("http://localhost", {
@@ -179,7 +176,6 @@ Deno.test("a large body is joined in time slices, and a small one at once", asyn
       }),
       startedAtMs: 0,
       deadlineMs: Infinity,
-      reservedSizeBytes: 0,
       caller: { tenant: "" },
       header: () => null,
     }, { sizeBytesMax: 8 * mebibyte, code: "request_too_large" });

@@ -4,7 +4,8 @@
  * @module
  */
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import { Shares } from "../../../server/middleware/shares.ts";
+import { afterWaiting } from "../../support/server/held_calls.ts";
+import { Shares } from "../../../storage/env/shares.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { isLongRun, withShare } from "../../support/share.ts";
 import { servingCount } from "../../support/server/application.ts";
@@ -167,11 +168,15 @@ Deno.test("unread answers to the writes of one token stop no reads of another", 
   const unread = await Promise.all([1, 2, 3, 4].map(() => h.post("/v1/txn", body, alice)));
   deepEqual(unread.map(({ status }) => status), [200, 200, 200, 200]);
   await unread[0].body?.cancel();
-  await problem(await h.send("GET", "/v1/kv/large", { headers: alice }), 429, "overloaded");
+  await problem(
+    await afterWaiting(h, h.send("GET", "/v1/kv/large", { headers: alice })),
+    429,
+    "overloaded",
+  );
   const other = await h.send("GET", "/v1/kv/large", { headers: bob });
   equal(other.status, 200);
   for (const { body } of [...unread, other]) await body?.cancel();
-  equal(h.server.answers.sizeBytesInFlight, 0);
+  equal(h.server.memory.responses.usedBytes, 0);
 });
 
 // Guarantee: SEC-3

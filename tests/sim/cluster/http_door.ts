@@ -26,6 +26,8 @@ export interface DoorParts {
   readonly logger: Logger;
   readonly readPolicy: AppConfig["readPolicy"];
   readonly tokens?: readonly AccessToken[];
+  /** The drawn limit. It sizes the pool for work, whose estimates assume values of a mebibyte. */
+  readonly memoryLimitBytes?: number;
   /** Gets the function that replaces the tokens. */
   followTokens?(renew: (tokens: readonly AccessToken[]) => void): void;
   /** Lets go what the application has of the real process. */
@@ -36,9 +38,13 @@ export interface DoorParts {
 /** Answers a request, as the server's `handle` does. */
 export type HttpDoor = (request: Request) => Response | Promise<Response>;
 
+/** The memory pools of each node that has an application. */
+export const poolsOfNodes: WeakMap<Node, RequestServer["memory"]> = new WeakMap();
+
 /** Builds the application over an open node. */
 export function openDoor(
-  { node, nodeName, readPolicy, tokens = [], followTokens, ...parts }: DoorParts,
+  { node, nodeName, readPolicy, tokens = [], followTokens, memoryLimitBytes = Infinity, ...parts }:
+    DoorParts,
 ): HttpDoor {
   const server = new RequestServer({
     ...parts,
@@ -69,8 +75,15 @@ export function openDoor(
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
-    config: appConfig({ nodeName, readPolicy, tokens, slowRequestMs: Infinity }),
+    config: appConfig({
+      nodeName,
+      readPolicy,
+      tokens,
+      slowRequestMs: Infinity,
+      workSizeBytesInFlightMax: 64 * memoryLimitBytes,
+    }),
   });
+  poolsOfNodes.set(node, server.memory);
   followTokens?.((renewed) => server.authenticator.renew(renewed));
   const app = buildApp(server.context, server);
   return withEtcdPort(server, (request) => app.fetch(request));

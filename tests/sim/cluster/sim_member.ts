@@ -372,7 +372,14 @@ export class SimMember {
     const naming = secrets &&
       new TokenNaming({ ...secrets, node, clock, logger, disk, dataDirectory, onChange });
     const followTokens = (replace: typeof renew): void => void (renew = replace);
-    const settings = { nodeName: name, readPolicy, tokens: named(), followTokens };
+    const { memoryLimitBytes } = this.world.common;
+    const settings = {
+      nodeName: name,
+      memoryLimitBytes,
+      readPolicy,
+      tokens: named(),
+      followTokens,
+    };
     const random = this.#random.fork(`requests ${this.startCount}`);
     const door = openDoor({ node, ...settings, clock, random, logger, closing, onFatal });
     if (naming !== undefined) await naming.settle();

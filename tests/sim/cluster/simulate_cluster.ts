@@ -63,6 +63,7 @@ import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./la
 import { outlastLeaderlessShard } from "./leaderless_shard.ts";
 import { drawLeaderLayouts, runLayoutOperator } from "./leader_layouts.ts";
 import { judgeLogSizes } from "./log_bound.ts";
+import { judgeMemory } from "./memory_judge.ts";
 import { withRarities } from "./rarities.ts";
 import { administer, isWhole } from "./faults/fault.ts";
 import {
@@ -283,6 +284,7 @@ async function simulateBusy(
     calming.cancel();
   }
   await checkSpace(scheduler, nemesis.members);
+  await judgeMemory(nemesis.members, scheduler);
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
   const movedCount = movedCountOf(judge);

@@ -39,9 +39,12 @@ export function slowdownOf(kind: RunKind, { workloads }: Swarm): number {
 /** Draws the subsets of one run. */
 export function drawSwarm(random: Random, kind: RunKind): Swarm {
   const all = completeSwarm(kind);
+  const faults = drawSubset(random.fork("faults"), all.faults, { countMin: 3 });
+  // Floods make requests wait for memory, so a run with a limit draws them more often.
+  const floodCount = kind.memoryLimitBytes < Infinity ? Math.floor(faults.length / 8) : 0;
   return {
     workloads: drawSubset(random.fork("workloads"), all.workloads, { countMin: 1 }),
-    faults: drawSubset(random.fork("faults"), all.faults, { countMin: 3 }),
+    faults: [...faults, ...Array<string>(floodCount).fill("flood of requests")],
     lanes: lanes.filter((lane) => random.fork(`${lane} lane`).below(laneOffShare) > 0),
   };
 }

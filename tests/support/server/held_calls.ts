@@ -26,3 +26,13 @@ export function heldUp(
   });
   return calls;
 }
+
+/** Returns the response to a request after it has waited for memory in vain. */
+export async function afterWaiting(
+  h: Pick<Harness, "clock">,
+  sent: Response | Promise<Response>,
+): Promise<Response> {
+  await settled();
+  h.clock.advance(4_800);
+  return await sent;
+}

@@ -76,7 +76,7 @@ Deno.test("a page, a count and groups examine a bounded number of entries, and a
   equal((await ask(h, "select=n")).entries.length, 11);
   equal((await ask(h, "where=n>=8&limit=1")).entries[0].value.n, 8);
   match(await (await h.send("GET", "/v1/kv?where=n=10", stream)).text(), /^\{"key":"k00010".*\n$/);
-  deepEqual([h.server.queries.used, h.server.streams.used], [0, 0]);
+  deepEqual([h.server.memory.queries.usedBytes, h.server.streams.used], [0, 0]);
 });
 
 Deno.test("an order gives 10,000 results of any number of matches, and groups are as many", async () => {
@@ -112,7 +112,7 @@ Deno.test("a query ends without memory, without a client and with the server, an
   await problem(await h.send("GET", "/v1/kv?order=n&limit=2", gone), 408, "request_timeout");
   h.closing.abort();
   await problem(await h.send("GET", "/v1/kv?where=n=1"), 503, "stopping");
-  equal(h.server.queries.used, 0);
+  equal(h.server.memory.queries.usedBytes, 0);
 });
 
 Deno.test("explain tells what was read, and that a field has text or is not there", async () => {

@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { Reservation } from "../../../../storage/env/mod.ts";
+import { afterWaiting } from "../../../support/server/held_calls.ts";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { hourMicros, TestNode } from "../../../support/sharding/test_node.ts";
 import { keysIn } from "../../../sharding/router/placed_cluster.ts";
@@ -256,9 +258,10 @@ Deno.test("many workers get the items of one scan before the next is read", asyn
 Deno.test("no item is taken while too many answers wait to be read", async () => {
   const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
   await add(h, "a");
-  const unread = h.server.answers.hold("", new Uint8Array(1_048_577));
-  await problem(await h.send("POST", "/v1/queue/jobs/take"), 429, "overloaded");
-  await unread.cancel();
+  const unread = new Reservation(h.server.memory.responses);
+  unread.resize(1_048_577);
+  await problem(await afterWaiting(h, h.send("POST", "/v1/queue/jobs/take")), 429, "overloaded");
+  unread.resize(0);
   equal((await take(h))?.tries, 1);
 });
 

@@ -165,7 +165,7 @@ Deno.test("groups are limited in number, size and the work that arrays multiply"
   equal(JSON.parse(await ask(repeated, "group=a&sum=b")).groups.length, 10);
   const few = await filled(ten.map((n) => ({ n })), { queryEntryCountMax: 9 });
   equal((await tooLarge(few, "sum=n")).limit, 9);
-  equal(few.server.queries.used, 0);
+  equal(few.server.memory.queries.usedBytes, 0);
 });
 
 Deno.test("invalid totals are refused with their parameter", async () => {

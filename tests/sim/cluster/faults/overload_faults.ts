@@ -22,6 +22,18 @@ export async function statusOf(
   }
 }
 
+/** Returns a transaction that sets keys, and whose reads need much of a node's memory. */
+export function readingTransaction(keys: readonly string[], timeout: string): RequestInit {
+  const mutations = keys.map((key) => ({ op: "set", key, value: "x" }));
+  const body = JSON.stringify({ mutations, reads: Array(16).fill(keys[0] ?? "flood") });
+  const headers = {
+    "content-type": "application/json",
+    "content-length": String(body.length),
+    "ankylo-timeout": timeout,
+  };
+  return { method: "POST", headers, body };
+}
+
 export const overloadFaults: Faults = {
   "flood of requests": async (nemesis) => {
     const { random, scheduler } = nemesis;
@@ -29,9 +41,11 @@ export const overloadFaults: Faults = {
     const prefix = `/v1/kv/flood/${Math.floor(scheduler.nowMs)}/`;
     const requests = Array.from({ length: 150 + random.below(250) }, async (_, at) => {
       const headers = { "ankylo-timeout": `${50 + random.below(500)}ms`, "content-length": "1" };
-      if (await statusOf(member, prefix + at, { method: "PUT", headers, body: "x" }) !== 429) {
-        return;
-      }
+      const key = `${prefix}${at}`.slice("/v1/kv/".length);
+      const sent = at % 16 === 0
+        ? statusOf(member, "/v1/txn", readingTransaction([key], headers["ankylo-timeout"]))
+        : statusOf(member, prefix + at, { method: "PUT", headers, body: "x" });
+      if (await sent !== 429) return;
       await sleepExactly(nemesis, 600);
       if (await statusOf(member, prefix + at) === 200) {
         nemesis.wrong(`${prefix}${at} was shed, but applied`);

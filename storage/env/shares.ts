@@ -12,14 +12,23 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
-import type { OtherThreads } from "../http/commons.ts";
+import { invariant } from "./invariant.ts";
 
 const sweepCountMin = 1_024;
 
+/** The other threads of the node, which take from the same supply. */
+export interface OtherThreads {
+  /** Returns the amount that a client has there; without one, that of all clients. */
+  used(client?: string): number;
+  /** Returns the largest total of any one of them. */
+  largest(): number;
+  /** Tells them the amounts of a client and of all clients in this thread. */
+  tell(client: string, amount: number, used: number): void;
+}
+
 /** One supply, shared among clients. */
 export class Shares {
-  readonly #max: number;
+  readonly #max: () => number;
   readonly #isShared: () => boolean;
   readonly #others: OtherThreads | undefined;
   readonly #usedBy = new Map<string, number>();
@@ -27,9 +36,9 @@ export class Shares {
   #sweepCount = sweepCountMin;
 
   /** @param isShared Tells whether there are several clients. */
-  constructor(max: number, isShared: () => boolean, others?: OtherThreads) {
+  constructor(max: number | (() => number), isShared: () => boolean, others?: OtherThreads) {
     this.#others = others;
-    this.#max = max;
+    this.#max = typeof max === "number" ? () => max : max;
     this.#isShared = isShared;
   }
 
@@ -51,7 +60,7 @@ export class Shares {
   /** Tells whether an amount is within the share of a client. */
   hasRoom(client: string, amount = 1): boolean {
     const own = this.#isShared() ? this.usedBy(client) : 0;
-    return own + amount <= this.#max - this.used;
+    return own + amount <= this.#max() - this.used;
   }
 
   /** Takes an amount for a client. */

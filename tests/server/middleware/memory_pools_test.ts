@@ -1,21 +1,20 @@
 /**
- * Turns for requests that read many values, on each route that has them.
+ * Memory for requests that read many values, on each route that has them.
  *
  * @module
  */
-import { deepEqual, equal, rejects } from "node:assert/strict";
-import { ReadTurns } from "../../../server/middleware/read_turns.ts";
-import { Shares } from "../../../server/middleware/shares.ts";
+import { deepEqual, equal } from "node:assert/strict";
 import { grant } from "../access/made_tokens.ts";
-import { servingCount, withFronts } from "../../support/server/application.ts";
+import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
-import { heldUp, settled } from "../../support/server/held_calls.ts";
+import { afterWaiting, heldUp, settled } from "../../support/server/held_calls.ts";
 import { message } from "../kv_connect/kv_client.ts";
-import { ManualClock } from "../../support/manual_clock.ts";
 
 type Who = Record<string, string>;
 
 const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];
+/** Four of the largest batches. */
+const workSizeBytesInFlightMax = 768 * 1_048_576;
 const alice = { authorization: "Bearer a" };
 const bob = { authorization: "Bearer b" };
 const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
@@ -26,52 +25,11 @@ function batch(h: Harness, who: Who): Promise<Response> {
   return h.post("/v1/batch", { operations: [...gets, write] }, who);
 }
 
-async function statusesOf(answers: readonly Promise<Response>[]): Promise<Set<number>> {
+async function statusesOf(h: Harness, answers: readonly Promise<Response>[]): Promise<Set<number>> {
+  // A thread learns of memory that another has returned only from its timer.
+  while (!Array.isArray(await Promise.race([Promise.all(answers), settled()]))) h.clock.advance(40);
   return new Set((await Promise.all(answers)).map(({ status }) => status));
 }
-
-Deno.test("ReadTurns begins work in its order, as room comes back, also after a failure", async () => {
-  const memory = new Shares(10, () => false);
-  const clock = new ManualClock();
-  const turns = new ReadTurns({ clock, onFatal() {} }, memory);
-  const begun: PromiseWithResolvers<void>[] = [];
-  const runs = [6, 6, 1, 20].map((sizeBytes) =>
-    turns.run({ tenant: "a", sizeBytes, deadlineMs: clock.monotonicMs() + 1 }, () => {
-      begun.push(Promise.withResolvers());
-      return begun[begun.length - 1].promise;
-    })
-  );
-  const state = () => settled().then(() => [begun.length, memory.used]);
-  deepEqual(await state(), [1, 6]);
-  begun[0].reject(new Error("planted"));
-  await rejects(runs[0], /planted/);
-  deepEqual(await state(), [3, 7]);
-  for (const { resolve } of begun) resolve();
-  // The one beyond the share takes no room from others.
-  deepEqual(await state(), [4, 0]);
-  begun[3].resolve();
-  deepEqual(await state(), [4, 0]);
-  equal(clock.timerCount, 0);
-});
-
-Deno.test("ReadTurns leaves a request time for its work, and then those behind it need not wait", async () => {
-  for (const [timeMs, waitMs] of [[100, 50], [5_000, 4_000]]) {
-    const clock = new ManualClock();
-    const turns = new ReadTurns({ clock, onFatal() {} }, new Shares(10, () => false));
-    const seen: unknown[] = [];
-    for (const [sizeBytes, leftMs] of [[6, 60_000], [7, timeMs], [1, 60_000]]) {
-      const reader = { tenant: "a", sizeBytes, deadlineMs: clock.monotonicMs() + leftMs };
-      turns.run(reader, () => new Promise(() => seen.push(sizeBytes)))
-        .catch(({ code }) => seen.push(code));
-    }
-    clock.advance(waitMs - 1);
-    await settled();
-    deepEqual(seen, [6]);
-    clock.advance(1);
-    await settled();
-    deepEqual(new Set(seen), new Set([6, "overloaded", 1]));
-  }
-});
 
 const cases = [
   { name: "batches", method: "batch", turnCount: 2, send: batch },
@@ -103,54 +61,53 @@ const cases = [
 
 for (const { name, method, turnCount, send } of cases) {
   Deno.test(`${name} of one tenant wait beyond its share, and those of another do not`, async () => {
-    const h = harness({ tokens });
+    const h = harness({ tokens, workSizeBytesInFlightMax });
     await h.send("PUT", "/v1/kv/a", { body: "1", headers: bob });
     const calls = heldUp(h, method);
     const answers = Array.from({ length: 30 }, () => send(h, alice));
     await settled();
-    const begunCount = Math.max(turnCount, servingCount());
-    equal(calls.count, begunCount);
+    equal(calls.count, turnCount);
     answers.push(send(h, bob));
     await settled();
-    equal(calls.count, begunCount + 1);
+    equal(calls.count, turnCount + 1);
     calls.open();
-    deepEqual(await statusesOf(answers), new Set([200]));
+    deepEqual(await statusesOf(h, answers), new Set([200]));
   });
 }
 
 Deno.test(
-  "the fronts of a node count turns together, and none waits for another",
+  "the fronts of a node share one pool",
   withFronts(3, async () => {
-    const h = harness({ tokens });
+    const h = harness({ tokens, workSizeBytesInFlightMax });
     const calls = heldUp(h, "batch");
     const answers = Array.from({ length: 30 }, () => batch(h, alice));
     await settled();
-    equal(calls.count, 3);
+    equal(calls.count, 2);
     calls.open();
-    deepEqual(await statusesOf(answers), new Set([200]));
+    deepEqual(await statusesOf(h, answers), new Set([200]));
   }),
 );
 
 Deno.test(
-  "a tenant with a turn in each front leaves half of the room to others",
+  "a tenant with requests in each front leaves half of the room to others",
   withFronts(4, async () => {
-    const h = harness({ tokens });
+    const h = harness({ tokens, workSizeBytesInFlightMax });
     const calls = heldUp(h, "batch");
     const answers = Array.from({ length: 4 }, () => batch(h, alice));
     await settled();
     const body = { operations: gets.slice(0, 4) };
     answers.push(...Array.from({ length: 16 }, () => h.post("/v1/batch", body, bob)));
     await settled();
-    equal(calls.count, 20);
+    equal(calls.count, 18);
     calls.open();
-    deepEqual(await statusesOf(answers), new Set([200]));
+    deepEqual(await statusesOf(h, answers), new Set([200]));
   }),
 );
 
-Deno.test("small batches have many turns, and a lone get or a lone tenant needs none", async () => {
-  const cases = [[tokens, 4, 30], [tokens, 1, 200], [tokens.slice(0, 1), 100, 30]] as const;
+Deno.test("small batches have many turns, and a lone get needs none", async () => {
+  const cases = [[tokens, 4, 30], [tokens, 1, 200]] as const;
   for (const [tokens, getCount, count] of cases) {
-    const h = harness({ tokens });
+    const h = harness({ tokens, workSizeBytesInFlightMax });
     const calls = heldUp(h, "batch");
     const body = { operations: gets.slice(0, getCount) };
     const answers = Array.from({ length: count }, () => h.post("/v1/batch", body, alice));
@@ -162,15 +119,15 @@ Deno.test("small batches have many turns, and a lone get or a lone tenant needs 
     }
     equal(calls.count, count);
     calls.open();
-    deepEqual(await statusesOf(answers), new Set([200]));
+    deepEqual(await statusesOf(h, answers), new Set([200]));
   }
 });
 
 Deno.test("a batch does nothing if its time or its token ends before its turn", async () => {
-  const h = harness({ tokens });
+  const h = harness({ tokens, workSizeBytesInFlightMax });
   const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
   const calls = heldUp(h, "batch");
-  const first = Array.from({ length: Math.max(2, servingCount()) }, () => batch(h, shop));
+  const first = Array.from({ length: 2 }, () => batch(h, shop));
   await settled();
   const late = batch(h, { ...shop, "ankylo-timeout": "100ms" });
   const revoked = batch(h, shop);
@@ -187,12 +144,12 @@ Deno.test("a batch does nothing if its time or its token ends before its turn", 
 });
 
 Deno.test("a batch does nothing if its token expires before its turn, on a quiet node too", async () => {
-  const h = harness({ tokens, readSizeBytesInFlightMax: 1 });
+  const h = harness({ tokens, workSizeBytesInFlightMax: 1 });
   const expiresAtMicros = h.clock.wallMicros() + 10_000_000;
   const shop = await grant(h.cluster, { name: "shop", expiresAtMicros }, { "": "write" });
   const calls = heldUp(h, "batch");
   const send = () => batch(h, { ...shop, "ankylo-timeout": "1m" });
-  const first = Array.from({ length: servingCount() }, send);
+  const first = [send()];
   await settled();
   const expired = send();
   await settled();
@@ -202,14 +159,14 @@ Deno.test("a batch does nothing if its token expires before its turn, on a quiet
   h.clock.advance(5_000);
   calls.open();
   await Promise.all(first);
-  await problem(await expired, 401, "unauthorized");
+  await problem(await afterWaiting(h, expired), 401, "unauthorized");
   equal(calls.count, first.length);
 });
 
 Deno.test(
   "a page that waits is read though its cursor loses its lease meanwhile",
   withFronts(1, async () => {
-    const h = harness({ tokens, readSizeBytesInFlightMax: 1 });
+    const h = harness({ tokens, workSizeBytesInFlightMax: 1 });
     for (const key of "abc") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
     const headers = { ...alice, "ankylo-timeout": "2m" };
     const { cursor } = await (await h.send("GET", "/v1/kv?limit=2", { headers })).json();
@@ -222,22 +179,24 @@ Deno.test(
     await settled();
     h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
     calls.open();
-    deepEqual(await statusesOf([first, ...pages]), new Set([200]));
+    deepEqual(await statusesOf(h, [first, ...pages]), new Set([200]));
     await settled();
   }),
 );
 
 Deno.test("batches that wait are refused, and write nothing, while their tenant reads no answers", async () => {
-  const limits = { readSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
+  const limits = { workSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
   const h = harness({ tokens, ...limits });
   await h.send("PUT", "/v1/kv/k0", { body: new Uint8Array(600_000), headers: bob });
   const calls = heldUp(h, "batch");
-  const first = Array.from({ length: servingCount() }, () => batch(h, alice));
+  const first = [batch(h, alice)];
   await settled();
   const waiting = Array.from({ length: 6 }, () => batch(h, alice));
   await settled();
   h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
   calls.open();
+  await Promise.all(first);
+  await statusesOf(h, waiting);
   for (const answer of waiting) await problem(await answer, 429, "overloaded");
   equal(calls.count, first.length);
   for (const { body } of await Promise.all(first)) await body?.cancel().catch(() => undefined);

@@ -1,0 +1,56 @@
+/**
+ * Builds the pools of the memory plan for one thread.
+ *
+ * @module
+ */
+import { MemoryPool, type PoolOptions } from "../../storage/env/mod.ts";
+import {
+  guaranteedBytes,
+  type MemoryPlan,
+  type PoolName,
+  poolNames,
+} from "../config/memory_plan.ts";
+import type { WorkerContext } from "../http/context.ts";
+
+export type MemoryPools = Readonly<Record<PoolName, MemoryPool>>;
+
+/** The pools whose policy differs from fair shares among tenants. */
+const policies: Partial<Record<PoolName, Pick<PoolOptions, "overdraft" | "isShared">>> = {
+  // A tenant's reads may be waiting for a shard without a leader.
+  work: { overdraft: { ratio: 1.5, afterMs: 1_000 } },
+  // These two wait for clients. The owners of the second are connections.
+  responses: { overdraft: { ratio: 4, afterMs: 0 } },
+  http2_responses: { overdraft: { ratio: Infinity, afterMs: 0 }, isShared: () => true },
+  etcd_reads: { isShared: () => false },
+  etcd_deleted_keys: { isShared: () => false },
+};
+
+/** Returns pools that follow the current plan. @param isShared Tells whether there are several tenants. */
+export function memoryPools(
+  { clock, config, commons }: Pick<WorkerContext, "clock" | "config" | "commons">,
+  current: { readonly plan: MemoryPlan },
+  isShared: () => boolean,
+): MemoryPools {
+  const configuredBytes: Partial<Record<PoolName, number>> = {
+    uploads: config.bodySizeBytesInFlightMax,
+    work: config.workSizeBytesInFlightMax,
+    queries: config.querySizeBytesInFlightMax,
+    responses: config.answerSizeBytesInFlightMax,
+  };
+  const capacityOf = (name: PoolName): number => {
+    const { plan } = current;
+    let freeBytes = plan.parts.pools;
+    for (const other of poolNames) {
+      if (other === name) continue;
+      // Work soon returns what it has borrowed, so that is no reason to refuse a stream.
+      freeBytes -= other === "work" ? guaranteedBytes(plan, other) : pools[other].usedBytes;
+    }
+    const bytesMax = Math.min(plan.poolBytesMax[name], configuredBytes[name] ?? Infinity);
+    return Math.floor(Math.min(bytesMax, Math.max(guaranteedBytes(plan, name), freeBytes)));
+  };
+  const pools = Object.fromEntries(poolNames.map((name) => {
+    const options = { clock, isShared, threads: commons, ...policies[name] };
+    return [name, new MemoryPool({ ...options, capacityBytes: () => capacityOf(name) })];
+  })) as MemoryPools;
+  return pools;
+}

@@ -1,0 +1,223 @@
+/**
+ * The reservations of one request: for its body as it arrives, for its work, and for its response until that is read.
+ *
+ * Work reserves its memory beforehand if it can estimate it. Otherwise it reserves as it goes, and on a shortage drops
+ * what it has, waits, and runs again. A small request reserves nothing, because admission control bounds their number.
+ *
+ * @module
+ */
+import { countBuffer, coverageMark, Reservation } from "../../storage/env/mod.ts";
+import type { AdmissionController, Applicant, Workload } from "../admission/controller.ts";
+import { expansions } from "../config/memory_plan.ts";
+import type { WorkerContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
+import type { MemoryPools } from "./memory_pools.ts";
+import type { TimeLimited, Timeouts } from "./timeouts.ts";
+
+/** The runtime's view of one request. */
+export interface Delivery {
+  readonly remoteAddr: { readonly hostname: string; readonly port?: number };
+  /** Settles once a streamed response is sent or abandoned. Absent unless the request came from `Deno.serve`. */
+  readonly completed?: Promise<void>;
+}
+
+/** What reservations need of their thread. */
+export interface MemoryHost {
+  readonly context: WorkerContext;
+  readonly admission: AdmissionController;
+  readonly memory: MemoryPools;
+  readonly timeouts: Timeouts;
+}
+
+/** The request that is charged. `RequestResources` describes these members. */
+interface MemoryUser extends Applicant {
+  readonly workload: Workload | undefined;
+  readonly isRefusable: boolean;
+  readonly http2: Delivery | undefined;
+  checkToken(): void;
+}
+
+type Piece = Uint8Array<ArrayBuffer>;
+
+/** A response that has not been read for this long is cut off if others wait for its memory. */
+const stalledMs = 5_000;
+
+/** A reservation cannot grow without waiting. The client gets this error if the request cannot wait, or waits too long. */
+export class ShortageError extends RequestError {
+  readonly reservation: Reservation;
+  readonly wantedBytes: number;
+
+  constructor(reservation: Reservation, wantedBytes: number) {
+    super(
+      "overloaded",
+      "Other large requests or unread responses are using the memory; retry later",
+    );
+    this.reservation = reservation;
+    this.wantedBytes = wantedBytes;
+  }
+}
+
+/** The memory of one request. Its methods throw a {@linkcode RequestError} to refuse it. */
+export class RequestMemory {
+  readonly upload: Reservation;
+  readonly work: Reservation;
+  /** The part of `work` that is for the body. */
+  bodyBytes = 0;
+  readonly #host: MemoryHost;
+  readonly #request: MemoryUser;
+  /** For the response: of its HTTP/2 connection if it has one, and then of its tenant. */
+  #unsent: Reservation[] | undefined;
+  #isResponseAdmitted = false;
+
+  constructor(host: MemoryHost, request: MemoryUser) {
+    this.#host = host;
+    this.#request = request;
+    this.upload = new Reservation(host.memory.uploads, request.caller.tenant);
+    this.work = new Reservation(host.memory.work, request.caller.tenant);
+  }
+
+  /** Returns everything that no response has taken over. */
+  release(): void {
+    for (const one of [this.upload, this.work, ...this.#unsent ?? []]) one.resize(0);
+  }
+
+  /** Grows a reservation, or throws a shortage. @param nextBytes What to wait for before the next attempt. */
+  need(reservation: Reservation, totalBytes: number, nextBytes: number = totalBytes): void {
+    if (!reservation.tryGrow(totalBytes)) throw new ShortageError(reservation, nextBytes);
+  }
+
+  /** Runs work, and again after each shortage. It must have no effect before its last reservation. */
+  async retrying<Result>(work: () => Result | Promise<Result>): Promise<Result> {
+    for (;;) {
+      try {
+        return await work();
+      } catch (error) {
+        if (!(error instanceof ShortageError)) throw error;
+        await this.waitAfter(error);
+      }
+    }
+  }
+
+  /** Returns the memory of a failed attempt, and waits for what it lacked. */
+  async waitAfter(shortage: ShortageError): Promise<void> {
+    coverageMark("request waits for memory");
+    const { admission, context: { clock, closing } } = this.#host;
+    const resources = this.#request;
+    const { request, deadlineMs, workload } = resources;
+    const sinceMs = clock.monotonicMs();
+    this.#isResponseAdmitted = false;
+    this.work.resize(this.bodyBytes);
+    for (const one of this.#unsent ?? []) one.resize(0);
+    // Reads of small values share these admission windows.
+    if (workload === "read" || workload === "kvRead") admission.release(resources, sinceMs);
+    const isCancelled = (): boolean => closing.aborted || request.signal.aborted;
+    const isGranted = sinceMs < deadlineMs &&
+      await shortage.reservation.grow(shortage.wantedBytes, { deadlineMs, isCancelled });
+    // Otherwise a whole queue of local reads could run before the next Raft message.
+    await clock.yield();
+    admission.countWait(resources, clock.monotonicMs() - sinceMs);
+    resources.checkToken();
+    if (!isGranted || admission.memory.isExhausted) throw admission.shed(shortage.message);
+  }
+
+  /** Reserves the memory for processing a body. @param heapBytes Its parsed elements, as far as they are counted. */
+  needForBody(sizeBytes: number, heapBytes = 0): void {
+    const totalBytes = expansions.stored * sizeBytes + heapBytes;
+    const bytesMax = this.#host.admission.memory.plan.poolBytesMax.work;
+    if (totalBytes > bytesMax) {
+      throw new RequestError(
+        "request_too_large",
+        "Cannot accept the body: its elements do not fit within this node's memory limit; " +
+          "split the request, or raise the limit",
+      );
+    }
+    this.need(this.work, totalBytes, Math.min(totalBytes + heapBytes, bytesMax));
+    this.bodyBytes = totalBytes;
+  }
+
+  /** Reserves memory for reading, if the client is also reading its responses. The response is then not refused. */
+  needForRead(sizeBytes: number, nextBytes: number = sizeBytes): void {
+    this.need(this.work, this.bodyBytes + sizeBytes, this.bodyBytes + nextBytes);
+    const { responses, http2_responses: connections } = this.#host.memory;
+    if (!this.#isResponseAdmitted && responses.usedBytes + connections.usedBytes > 0) {
+      // The size is unknown, so any free memory will do. `work` bounds the excess.
+      for (const one of this.#responseReservations()) this.need(one, 1);
+      for (const one of this.#responseReservations()) one.resize(0);
+    }
+    this.#isResponseAdmitted = true;
+  }
+
+  /**
+   * Returns a body that counts until the client has read it, and fails if the client stops reading. The runtime
+   * would keep a whole body for as long as its connection is open.
+   */
+  stream(pieces: Iterator<Piece>, sizeBytes: number): ReadableStream<Piece> {
+    const { context: { clock, config }, timeouts, memory: { responses } } = this.#host;
+    const { caller: { tenant }, isRefusable, http2 } = this.#request;
+    const reservations = this.#responseReservations();
+    // Without a memory limit, nothing else bounds the responses that were admitted together.
+    const isExcessive = responses.reserved.usedBy(tenant) > 2 * config.answerSizeBytesInFlightMax;
+    if (isRefusable && (isExcessive || !this.#isResponseAdmitted)) {
+      for (const one of reservations) this.need(one, sizeBytes);
+    } else if (isExcessive) {
+      const error = new Error("Too many responses are waiting to be read");
+      return new ReadableStream({ start: (controller) => controller.error(error) });
+    }
+    this.#unsent = undefined;
+    for (const one of reservations) one.resize(sizeBytes);
+    const [ofTenant, ofConnection] = reservations.reverse();
+    // The runtime frees the buffers of an HTTP/2 stream only if its client reads or leaves.
+    http2?.completed?.catch(() => {}).then(() => ofConnection?.resize(0));
+    let readAtMs = clock.monotonicMs();
+    let reading: TimeLimited;
+    const end = (): void => {
+      // The runtime may keep the stream.
+      pieces = [].values();
+      timeouts.remove(reading);
+      ofTenant.resize(0);
+    };
+    return new ReadableStream({
+      start(controller): void {
+        reading = {
+          kind: "answer",
+          get endsAtMs(): number {
+            const isInTheWay = responses.hasWaiters &&
+              !responses.reserved.hasRoom(tenant, sizeBytes);
+            return readAtMs + Math.min(config.streamIdleMs, isInTheWay ? stalledMs : Infinity);
+          },
+          onTimeout(): void {
+            end();
+            controller.error(new Error("Timed out waiting for the client to read"));
+          },
+        };
+        timeouts.add(reading);
+      },
+      pull(controller): void {
+        readAtMs = clock.monotonicMs();
+        // An iterator may return its last piece, because the runtime asks for no more than a declared length.
+        const { done, value } = pieces.next();
+        if (value !== undefined) controller.enqueue(value);
+        if (done !== true) return countBuffer(value.length);
+        end();
+        controller.close();
+      },
+      cancel: end,
+    }, { highWaterMark: 0 });
+  }
+
+  #responseReservations(): Reservation[] {
+    if (this.#unsent !== undefined) return this.#unsent;
+    const { responses, http2_responses: connections } = this.#host.memory;
+    const { caller, http2 } = this.#request;
+    this.#unsent = [new Reservation(responses, caller.tenant)];
+    try {
+      const address = http2?.remoteAddr;
+      if (address) {
+        this.#unsent.unshift(new Reservation(connections, `${address.hostname} ${address.port}`));
+      }
+    } catch {
+      // The client has left.
+    }
+    return this.#unsent;
+  }
+}
