@@ -167,6 +167,8 @@ export const protocolSince = {
   backupPolicy: 18,
   /** A standby stores the archive that it has moved from. */
   lastArchiveMove: 18,
+  /** A node responds to a starting peer's fencing check even while its archive hangs. */
+  boundedFencingCheck: 18,
 } as const;
 
 /** The name of a protocol feature. */

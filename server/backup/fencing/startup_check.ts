@@ -9,18 +9,25 @@ import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
-import { checkMsMax } from "./promotion_watch.ts";
+import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig extends FencingContext {
   readonly watches: ArchiveWatches;
 }
 
-/** Asks a node to check some archives. The response is true if it awaits a fence. Since peer protocol 17. */
-const checkKind = jsonKind<readonly string[], boolean>("promotion_check", { isForMembers: true });
+/**
+ * Asks a node to check some archives. The response is true if it awaits a fence, and otherwise null if it lacks one of
+ * them. Since peer protocol 17, which has false in place of null.
+ */
+const checkKind = jsonKind<readonly string[], boolean | null>("promotion_check", {
+  isForMembers: true,
+});
 
 const pollMs = 20;
 const fencePollMs = 200;
+/** Longer than a peer's check, so that a hanging archive does not look like a silent peer. */
+const responseMsMax = 2 * checkMsMax;
 
 /** Runs the first check of one node. */
 export class StartupCheck {
@@ -30,11 +37,14 @@ export class StartupCheck {
 
   constructor(config: StartupCheckConfig) {
     this.#config = config;
-    config.calls.handle(checkKind, config.metaGroup, async (targets) => {
+    config.calls.handle(checkKind, config.metaGroup, async (targets, options) => {
       const watches = config.watches.current().filter(({ target }) => targets.includes(target));
-      if (watches.length > 0) await this.#refresh();
-      await Promise.all(watches.map((watch) => watch.check()));
-      return watches.some(({ isFencePending }) => isFencePending);
+      if (watches.length === 0) return null;
+      const refresh = (): Promise<void> => config.control.refreshAccess(options);
+      await config.calls.retry(refresh, { ...options, effect: "read" });
+      await this.#check(watches);
+      if (watches.some(({ isFencePending }) => isFencePending)) return true;
+      return watches.length < targets.length ? null : false;
     });
   }
 
@@ -49,14 +59,17 @@ export class StartupCheck {
   }
 
   async #run(): Promise<void> {
-    const { clock, watches } = this.#config;
     await this.#refresh();
-    const checks = Promise.all(watches.current().map((watch) => watch.check()));
-    await Promise.all([withTimeLimit(checks, { clock, limitMs: checkMsMax }), this.#awaitPeers()]);
+    await Promise.all([this.#check(this.#config.watches.current()), this.#awaitPeers()]);
     this.#isDone = true;
   }
 
-  /** Asks the data nodes to check the archives that this node lacks, and waits while any of them expects a fence. */
+  async #check(watches: readonly PromotionWatch[]): Promise<void> {
+    const checks = Promise.all(watches.map((watch) => watch.check()));
+    await withTimeLimit(checks, { clock: this.#config.clock, limitMs: checkMsMax });
+  }
+
+  /** Asks the data nodes to check the archives that this node lacks, and waits while any of them may expect a fence. */
   async #awaitPeers(): Promise<void> {
     const { machine, watches, identity, channel, calls, clock, signal } = this.#config;
     const question = machine.state.archives.map(({ target }) => target)
@@ -64,14 +77,21 @@ export class StartupCheck {
     if (question.length === 0) return;
     const call = { kind: checkKind, group: this.#config.metaGroup, question };
     while (!signal.aborted) {
-      const deadlineMs = clock.monotonicMs() + checkMsMax;
+      const deadlineMs = clock.monotonicMs() + responseMsMax;
       const asked = machine.state.members
         .filter(({ nodeId, role }) =>
           nodeId !== identity.nodeId && (role === "data" || role === "learner") &&
           channel.isConnected(nodeId) && peerSupports(channel, nodeId, "timelines")
         )
-        .map(({ nodeId }) => calls.atNode(nodeId, call, { deadlineMs }).catch(() => false));
-      if (!(await untilStopped(Promise.all(asked), signal))?.includes(true)) break;
+        .map(({ nodeId }) =>
+          calls.atNode(nodeId, call, { deadlineMs }).catch(() =>
+            // An older node is silent for as long as its archive hangs.
+            peerSupports(channel, nodeId, "boundedFencingCheck") ? "silent" : null
+          )
+        );
+      const responses = await untilStopped(Promise.all(asked), signal) ?? [];
+      const isUnchecked = responses.includes("silent") && !responses.includes(false);
+      if (!isUnchecked && !responses.includes(true)) break;
       await pause(fencePollMs, { clock, signal });
     }
     await this.#refresh();

@@ -4,6 +4,9 @@
  * The primary may crash, or lose the archive, at any step. The standby is promoted at any step, and its record may
  * reach the archive much later. An operator may override the fence.
  *
+ * The primary's nodes act as one. A node without the archive shares the check of a connected peer, and is cut off only
+ * if it has none.
+ *
  * Omitted: Raft, which orders the decisions of the nodes, and shard fences, which the switchover's model covers.
  *
  * @module

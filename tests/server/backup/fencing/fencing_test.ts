@@ -144,6 +144,24 @@ scenario("all nodes are fenced, also one without the archive, until an override"
   ok(east.members.values().some(({ node }) => node.archives.status(archiveUrl)?.rpoMs === 0));
 });
 
+// Guarantee: BAK-11
+scenario("nodes without the archive wait for a peer's slow check, but not for a hanging archive", {
+  east: { nodeCount: 3, options: {} },
+}, async ({ sites, east, west }) => {
+  const start = (): Promise<void[]> =>
+    Promise.all(east.names.map((name) => east.start(name, { isArchiving: name === "east2" })));
+  for (const name of east.names) east.kill(name);
+  east.archiveFault = "hanging";
+  await start();
+  deepEqual(await writeEverywhere(east), ["committed"]);
+  for (const name of east.names) east.kill(name);
+  await promote(west);
+  east.archiveFault = undefined;
+  east.beforeArchiveCall = () => sites.clock.sleep(2_000);
+  await start();
+  deepEqual(await writeEverywhere(east), ["read_only"]);
+});
+
 scenario("a node that was down does not fence a cluster that kept archiving", {
   east: { nodeCount: 3 },
 }, async ({ sites, east, west }) => {
