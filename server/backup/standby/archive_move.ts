@@ -3,12 +3,13 @@
  *
  * The cluster stores the URL that it follows. The worker's `--follow` replaces it only if the standby's timeline
  * extends at least as far there. An outage can hide how far that is, so each move is stored and can be undone.
+ * A promotion also checks the previous archive (`promotion_check.ts`).
  *
  * @module
  */
 import { ArchiveError, hasTimelineRecord, newestEndOf } from "../../../storage/mod.ts";
 import type { ReplayContext } from "./replay_context.ts";
-import { followTimeline, whyNoTimelines } from "./role_changes.ts";
+import { followTimeline } from "./role_changes.ts";
 import type { NamedArchive } from "./timeline_branches.ts";
 import { listHistoryFrom } from "./timeline_end.ts";
 
@@ -24,15 +25,15 @@ export async function followMovedArchive(
   end: number,
 ): Promise<string | undefined> {
   const { past: timeline, pendingLog, from, lastMove } = context.source;
-  const obstacle = pendingLog ? "a pending log is being replayed" : whyNoTimelines(context.node);
-  if (obstacle !== undefined) return obstacle;
+  const { features, config: { replica } } = context.node;
+  if (pendingLog !== undefined) return "a pending log is being replayed";
+  if (!features.isAvailable("lastArchiveMove")) return "all members must use peer protocol 18";
   try {
     if (!await hasTimelineRecord(store, timeline)) return `that archive lacks timeline ${timeline}`;
     const endMin = url === lastMove?.from ? Math.max(end, lastMove.end + 1) : end;
     const { segments } = await listHistoryFrom(store, { past: timeline, position: endMin });
     if (segments.length === 0) return `that archive has an older copy of timeline ${timeline}`;
-    const move = context.node.features.isAvailable("lastArchiveMove") &&
-      { lastMove: { from, end: newestEndOf(segments) } };
+    const move = { lastMove: { from, end: newestEndOf(segments), at: replica.versionNow } };
     // A move is stored as a timeline change with a new URL, but with the same timeline and branch point.
     const { position, ...branch } = context.source.branch ?? { position: 0, version: 0 };
     await followTimeline(context, { ...branch, ...move, from: url, timeline }, position);

@@ -1,7 +1,9 @@
 /**
  * Works out how far the promotion of a standby would replay, and which archived writes it would leave behind.
  *
- * Writes can be left behind in the standby's own timeline, in a pending log, or in a later timeline.
+ * Writes can be left behind in the standby's own timeline, in a pending log, in a later timeline, or in the archive
+ * from which the standby has moved.
+ *
  * The check changes nothing. It runs before a promotion is requested, and again before the shards are released.
  *
  * @module
@@ -10,6 +12,7 @@ import { type Clock, DiskError } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   fetchRoute,
+  hasTimelineRecord,
   hasWrites,
   listSegments,
   newestEndOf,
@@ -25,23 +28,30 @@ import {
   successorsOf,
   withPendingLog,
 } from "../../../storage/mod.ts";
-import type { PromotionRefusal, ReplayTarget, StandbyState } from "../../../sharding/backup/mod.ts";
+import type {
+  FeatureGate,
+  PromotionRefusal,
+  ReplayTarget,
+  StandbyState,
+} from "../../../sharding/backup/mod.ts";
 import { abortableStore, withCallTimeout } from "../abortable_store.ts";
 import { runScratchJob } from "../scratch_job.ts";
 import type { ReplayPosition } from "./shard_imports.ts";
-import { timelineEnd } from "./timeline_end.ts";
+import type { StandbyNode } from "./standby_node.ts";
+import { timelineEnd, writtenEnd } from "./timeline_end.ts";
 
 /** The promotion to check. */
 export interface CheckRequest {
+  readonly node: Pick<StandbyNode, "storeOf"> & {
+    readonly features: Pick<FeatureGate, "isAvailable">;
+  };
   /** The archive itself, not a view with a pending log. */
   readonly store: ObjectStore;
   readonly scratch: Scratch;
   readonly clock: Clock;
-  readonly standby: Pick<StandbyState, "past" | "pendingLog" | "until" | "isPaused">;
+  readonly standby: Pick<StandbyState, "past" | "pendingLog" | "until" | "isPaused" | "lastMove">;
   readonly replayed: ReplayPosition;
   readonly target: ReplayTarget;
-  /** False if a member is too old to read a pending log. */
-  readonly readsPendingLog: boolean;
 }
 
 /** The result of a check. */
@@ -67,6 +77,8 @@ export const stillWritingWarning =
 
 /** Segments that cannot be read in this time are judged by their names. The replay itself reads them all. */
 const verifyMsMax = 8_000;
+/** A previous archive may be gone for good, and must not hold up a failover. */
+const previousCallMsMax = 3_000;
 
 /** Checks a promotion. A failure of the archive is part of the result. */
 export function assessPromotion(request: CheckRequest): Promise<Assessment> {
@@ -180,21 +192,52 @@ class PromotionCheck {
       this.#omit(lostWrites({ from: base, to: end }, cause), base);
     }
     // A pending log that an earlier promotion selected hides what the timeline has received since.
-    const realEnd = pendingLog === undefined ? end : await this.#endOf(past, end);
+    const realEnd = pendingLog === undefined ? end : Math.max(
+      end,
+      newestEndOf((await listSegments(this.#store, `${past}/`, { above: end })).segments),
+    );
     if (realEnd > end) {
       this.#archiveEnd = Math.max(this.#archiveEnd, realEnd);
       const cause = "the timeline has gone on beyond the pending log that this standby replays: " +
         "a new standby or a restore recovers them";
       this.#omit(lostWrites({ from: end, to: realEnd }, cause), end);
     }
-    await this.#inspectSuccessors(realEnd);
+    await this.#inspectSuccessors(this.#store, realEnd);
+    await this.#inspectPreviousArchive(this.#archiveEnd);
+  }
+
+  /** The followed archive may be a stale copy of the one from which the standby has moved. */
+  async #inspectPreviousArchive(end: number): Promise<void> {
+    const { standby: { past, lastMove }, node, clock } = this.#request;
+    if (lastMove === undefined) return;
+    const store = withCallTimeout(node.storeOf(lastMove.from), clock, previousCallMsMax);
+    const cause = `the standby may follow a stale copy of ${lastMove.from}`;
+    try {
+      if (!await hasTimelineRecord(store, past)) {
+        throw new ArchiveError("store_unavailable", `it lacks timeline ${past}`);
+      }
+      // The followed archive is listed last, because both URLs may lead to one that is growing.
+      const to = await writtenEnd(store, { past, position: end });
+      const from = await writtenEnd(this.#store, { past, position: end });
+      if (to > from) this.#omit(lostWrites({ from, to }, cause), from);
+      await this.#inspectSuccessors(store, to);
+    } catch (error) {
+      if (!(error instanceof ArchiveError)) throw error;
+      // A segment from after the move shows that the primary's writes arrive in the followed archive.
+      if (end > Math.max(lastMove.end, lastMove.at)) return;
+      const reason = `any writes after ${exactTime(end)} are left behind ` +
+        `(${cause}, which cannot be read: ${error.message})`;
+      this.#omit({ code: "archive_unreadable", reason }, end);
+    }
   }
 
   /** Returns the name of the pending log that the promotion would read, and the logs that it would not. */
   async #choosePendingLog(): Promise<{ name?: string; unusable: readonly PendingLog[] }> {
-    const { standby: { past, pendingLog, until }, replayed, readsPendingLog } = this.#request;
+    const { standby: { past, pendingLog, until }, replayed, node } = this.#request;
     if (until !== undefined) return { name: pendingLog, unusable: [] };
     const { selected, ambiguous } = await selectPendingLogs(this.#store, { timeline: past });
+    // A member that is down does not rule out a pending log, because writes would be lost. An older one must then be upgraded.
+    const readsPendingLog = node.features.isAvailable("configurationImport");
     // Beyond a log's base, the standby may have replayed the writes of a clone.
     this.#nextLog = pendingLog === undefined && readsPendingLog
       ? selected.find(({ base }) => replayed.target <= base)
@@ -228,9 +271,9 @@ class PromotionCheck {
     }
   }
 
-  async #inspectSuccessors(end: number): Promise<void> {
+  async #inspectSuccessors(store: ObjectStore, end: number): Promise<void> {
     const { standby: { past }, replayed: { position } } = this.#request;
-    const successors = await successorsOf(this.#store, { timeline: past, end });
+    const successors = await successorsOf(store, { timeline: past, end });
     for (const { timeline, beganAt, parent, isConcurrent } of successors) {
       if (timeline === undefined || isConcurrent) continue;
       let cause = `they are in the newer timeline ${timeline}, which this standby does not follow`;
@@ -238,7 +281,7 @@ class PromotionCheck {
         cause += ` yet: it must first replay beyond ${exactTime(parent.version)}, so shorten any ` +
           "delay with ankylo standby resume --delay";
       }
-      const to = await this.#endOf(timeline, beganAt);
+      const to = await writtenEnd(store, { past: timeline, position: beganAt });
       this.#omit(lostWrites({ from: Math.min(beganAt, this.#reaches), to }, cause), beganAt);
     }
   }
@@ -248,12 +291,6 @@ class PromotionCheck {
     const { target } = this.#request;
     if (typeof target === "number" && target <= after) this.#skipped.push(omission.reason);
     else this.#losses.push(omission);
-  }
-
-  /** Returns the newest version of a timeline, but at least `above`. */
-  async #endOf(timeline: string, above: number): Promise<number> {
-    const { segments } = await listSegments(this.#store, `${timeline}/`, { above });
-    return Math.max(above, newestEndOf(segments));
   }
 
   /** Downloads a route to verify its checksums. If that is not possible, it relies on the listing. */

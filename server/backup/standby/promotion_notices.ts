@@ -52,6 +52,9 @@ export async function describeEffects({ config, replay }: StandbyNode): Promise<
         "when it returns (a --rehearsal does not affect it)",
     );
   }
+  if (replay.lastMove !== undefined) {
+    effects.push(`a primary that still archives only to ${replay.lastMove.from} is not fenced`);
+  }
   if (probed.canArchive) effects.push(`the promoted cluster archives to ${targets.join(" and ")}`);
   if (followed?.target !== undefined && !targets.includes(followed.target)) {
     warnings.push(

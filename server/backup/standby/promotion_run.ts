@@ -111,9 +111,8 @@ export class PromotionRun {
       throw new ArchiveError("not_covered", failure ?? "The archive has no data to promote with");
     }
     const target = targetOf(standby);
-    // A member that is down does not rule out a pending log, because writes would be lost. An older one must then be upgraded.
-    const readsPendingLog = node.features.isAvailable("configurationImport");
-    const request = { store, scratch, clock, standby, replayed, target, readsPendingLog };
+
+    const request = { store, scratch, clock, standby, replayed, target, node };
     const { reaches, pendingLog, skipped, losses: found } = await assessPromotion(request);
     if (pendingLog !== undefined && failure === undefined && isConsistent(replayed)) {
       // The worker's next attempt reads it.

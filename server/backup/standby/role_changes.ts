@@ -34,7 +34,7 @@ export async function enableTimelines(
 /** Returns why the feature `timelines` cannot be used yet. A member that is down may be too old for it. */
 export function whyNoTimelines({ config }: StandbyNode): string | undefined {
   const reason = isInUse(config, "timelines") ? undefined : whyUnconfirmed(config, "timelines");
-  return reason && `Following a new timeline or archive needs peer protocol 17, and ${reason}`;
+  return reason && `Following a new timeline needs peer protocol 17, and ${reason}`;
 }
 
 /** Stores the timeline that the worker's next attempt replays. @throws {ShardError} */

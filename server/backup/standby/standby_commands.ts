@@ -174,11 +174,10 @@ async function checkPromotion(
   const target = await resolveReplayTarget(node, standby, to);
   if (typeof target === "object") return target;
   const store = node.storeOf(standby.from);
-  const readsPendingLog = node.features.isAvailable("configurationImport");
   const directory = `${config.directory}/${scratchFolder}`;
   const assessment = await node.withScratchLock(() => {
     const scratch = openScratch({ disk, directory });
-    return assessPromotion({ store, scratch, clock, standby, replayed, target, readsPendingLog })
+    return assessPromotion({ store, scratch, clock, standby, replayed, target, node })
       .finally(() => removeFolder({ disk, clock, directory }));
   });
   const { archiveEnd, losses, skipped } = assessment;

@@ -9,6 +9,7 @@
  */
 import {
   ArchiveError,
+  ignoreArchiveError,
   listHistory,
   listingOf,
   listPendingLogs,
@@ -61,20 +62,23 @@ export function missingTimeline({ past, position }: TimelinePosition): string {
     "replayed from it: it may be unmounted, emptied or replaced by an older copy";
 }
 
-/** Returns the end of a timeline and its pending logs; undefined if it is not after the position, or unreadable. */
-export async function laterEnd(
+/** Returns the end of a timeline and its pending logs, but at least the position. */
+export async function writtenEnd(
   store: ObjectStore,
   { past, position }: TimelinePosition,
+): Promise<number> {
+  const { segments } = await listSegments(store, `${past}/`, { above: position });
+  const logs = await listPendingLogs(store, past);
+  return Math.max(position, newestEndOf(segments), ...logs.map(({ end }) => end));
+}
+
+/** Returns the {@linkcode writtenEnd}; undefined if it is not after the position, or unreadable. */
+export async function laterEnd(
+  store: ObjectStore,
+  known: TimelinePosition,
 ): Promise<number | undefined> {
-  try {
-    const { segments } = await listSegments(store, `${past}/`, { above: position });
-    const logs = await listPendingLogs(store, past);
-    const end = Math.max(newestEndOf(segments), ...logs.map(({ end }) => end));
-    return end > position ? end : undefined;
-  } catch (error) {
-    if (error instanceof ArchiveError) return undefined;
-    throw error;
-  }
+  const end = await writtenEnd(store, known).catch(ignoreArchiveError);
+  return end === known.position ? undefined : end;
 }
 
 /** Returns the newest version in the log segments among some segments; 0 if there are none. */

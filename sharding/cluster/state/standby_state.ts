@@ -58,8 +58,8 @@ export interface StandbyState extends FollowRequest {
   };
   /** Set at the end of a promotion. */
   readonly parent?: TimelineParent;
-  /** The previous URL of a moved archive, and the timeline's end at the new one at that time. Since version 18. */
-  readonly lastMove?: { readonly from: string; readonly end: number };
+  /** The previous URL of a moved archive, and the timeline's end at the new one at the time `at`. Since version 18. */
+  readonly lastMove?: { readonly from: string; readonly end: number; readonly at: number };
 }
 
 /** A switchover, as its standby records it. */

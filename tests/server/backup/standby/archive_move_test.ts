@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { getPromotion, registeredStandbys } from "../../../../storage/mod.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
@@ -30,7 +30,7 @@ for (const isOldGone of [false, true]) {
       await sites.clock.sleep(5_000);
       const { from, past: timeline = "" } = await stateOf(west) ?? {};
       deepEqual([from, (await west.contents()).get("k")], [movedUrl, "last"]);
-      await promote(west, {});
+      await promote(west, { force: isOldGone });
       equal((await getPromotion(moved, { timeline, number: 1 }))?.timeline, timeline);
       deepEqual(await registeredStandbys(moved, sites.clock.wallMicros()), []);
       const states = await west.insist(({ archives }) => Promise.resolve(archives.states()));
@@ -90,3 +90,37 @@ for (const kind of ["paused", "delayed"]) {
     },
   );
 }
+
+// Guarantee: BAK-7
+scenario("a promotion from a stale copy needs force, and names the previous archive", {
+  east: { options: {} },
+  west: { options: {} },
+}, async ({ sites, east, west }) => {
+  west.kill("west0");
+  await sites.copyArchive(movedUrl);
+  await commit(east, putText("k", "last"));
+  await sites.clock.sleep(2_000);
+  east.kill("east0");
+  sites.store.isAway = true;
+  await west.start("west0", { follow: movedUrl });
+  await sites.until(async () => (await stateOf(west))?.from === movedUrl);
+  await rejects(promote(west), /archive_unreadable.*s3:..backup/);
+  sites.store.isAway = false;
+  await rejects(promote(west), /writes_left_behind.*s3:..backup/);
+  match(String((await promote(west, { force: true })).notRestored), /left behind.*s3:..backup/);
+});
+
+scenario("a promotion needs no previous archive once the primary has written to the new one", {
+  east: { options: {} },
+  west: { options: {}, isArchiving: false },
+}, async ({ sites, east, west }) => {
+  east.kill("east0");
+  west.kill("west0");
+  await sites.copyArchive(movedUrl);
+  sites.store.isAway = true;
+  await west.start("west0", { follow: movedUrl });
+  await east.start("east0", { archive: movedUrl });
+  await assertFollow(sites, [east, west], 120_000);
+  east.kill("east0");
+  await promote(west);
+});

@@ -64,7 +64,12 @@ Deno.test("a promotion reports a single change of any kind exactly if it stops b
       for (const { stop, isStated } of promotions) {
         const position = isStated ? 10 : stop;
         const { reaches, losses, skipped } = await assessPromotion({
-          ...{ store, scratch, clock, readsPendingLog: true },
+          ...{
+            store,
+            scratch,
+            clock,
+            node: { storeOf: () => store, features: { isAvailable: () => true } },
+          },
           standby: { past, isPaused: true, pendingLog: undefined, until: undefined },
           replayed: { position, target: position },
           target: isStated ? stop : "current",
