@@ -18,6 +18,7 @@ const inTimeline: readonly string[] = [
   `log/${version}-${version}[.]sst`,
   `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
   `point/${label}`,
+  "aborted/[0-9]+",
   `(?:drill|config|clock)/${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
   `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,

@@ -24,7 +24,14 @@ import {
   type Segment,
   segmentName,
 } from "./segment.ts";
-import { isUnreadable, listTimelineRecords, longTermNameOf, timelineOf } from "./timeline.ts";
+import {
+  abortMarkerName,
+  isUnreadable,
+  listTimelineRecords,
+  longTermNameOf,
+  timelineOf,
+  type TimelineParent,
+} from "./timeline.ts";
 
 /** A backup, which may be unfinished or corrupt. */
 export interface ListedBackup {
@@ -47,6 +54,8 @@ export interface TimelineInventory {
   /** With a trailing "/". */
   readonly folder: string;
   readonly history: History;
+  /** The switchovers in the history that were aborted by force, so that the old primary accepted writes again. */
+  readonly aborted: readonly TimelineParent[];
   /** The versions that the whole history can restore, oldest first. */
   readonly restorableSpans: readonly Span[];
   /** The backups in this folder, oldest first. */
@@ -96,6 +105,8 @@ export async function readInventory(
     return {
       folder,
       history,
+      aborted: history.flatMap(({ parent }) => parent ?? [])
+        .filter((one) => listing.names.has(abortMarkerName(one.timeline, one.switchoverId))),
       restorableSpans: restorableSpansOf(segmentsOfHistory(history, usable)),
       backups: backups.filter(({ segment }) => segment.folder === folder),
       logEnd: newestEndOf(ownLog),

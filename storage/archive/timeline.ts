@@ -110,6 +110,11 @@ export async function deleteTimelineRecord(store: ObjectStore, name: string): Pr
   await store.delete(recordName(name));
 }
 
+/** Returns the name of the empty object which shows that a timeline's primary has aborted a switchover. */
+export function abortMarkerName(timeline: string, switchoverId = 0): string {
+  return `${timeline}/aborted/${switchoverId}`;
+}
+
 /** Returns the time at which a timeline came into use. The log of a promoted standby begins earlier, at the branch. */
 export function startOf({ beganAt, parent }: ListedTimeline): number {
   return Math.max(beganAt, parent?.promotedAt ?? 0);

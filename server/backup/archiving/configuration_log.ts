@@ -2,16 +2,18 @@
  * Queues changes of settings, quotas, tokens, features and the backup policy until the archiver writes them.
  *
  * The meta group has no versions, so a snapshot gets the version at which the archiver saw the change. It is written
- * before the log segment that covers that version.
+ * before the log segment that covers that version. So is the marker of an aborted switchover.
  *
  * @module
  */
 import {
+  abortMarkerName,
   configurationName,
   listRevocations,
   type ObjectStore,
   putMetadata,
   putRevocation,
+  timelineOf,
 } from "../../../storage/mod.ts";
 import {
   type Configuration,
@@ -23,7 +25,7 @@ import { archivedSettings } from "../policy/inheritance.ts";
 
 type ObservedState =
   & Pick<Configuration, "backupPolicy">
-  & Pick<MetaState, "settings" | "access" | "features" | "namingKey">;
+  & Pick<MetaState, "settings" | "access" | "features" | "namingKey" | "switchover">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
@@ -41,6 +43,8 @@ export class ConfigurationLog {
   /** The IDs of revoked tokens that have yet to be written, and of those that the archive already has. */
   readonly #unwrittenIds = new Set<string>();
   #writtenIds: Set<string> | undefined;
+  /** The ID of the last switchover whose abort this archiver has marked. */
+  #markedId = 0;
 
   /** The version of the last change; 0 before the first snapshot. */
   get version(): number {
@@ -53,8 +57,8 @@ export class ConfigurationLog {
     const isSame = state.settings === before?.settings && state.access === before.access &&
       state.features === before.features && state.namingKey === before.namingKey &&
       JSON.stringify(state.backupPolicy) === JSON.stringify(before.backupPolicy);
-    if (isSame) return;
     this.#observed = state;
+    if (isSame) return;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
     for (const id of revokedIds) this.#unwrittenIds.add(id);
     const features = inheritedFeatures.filter((name) => state.features?.includes(name));
@@ -83,11 +87,17 @@ export class ConfigurationLog {
     return this.#queue.some(({ version }) => version > from && version <= to);
   }
 
-  /** Writes the snapshots in (from, to] into a folder. @throws {ArchiveError} */
+  /** Writes the snapshots in (from, to] into a folder, and a missing abort marker. @throws {ArchiveError} */
   async write(
     store: ObjectStore,
     { folder, from, to }: { readonly folder: string; readonly from: number; readonly to: number },
   ): Promise<void> {
+    const { id = 0, phase, timeline } = this.#observed?.switchover ?? {};
+    const isAborted = phase === "aborting" || phase === "aborted";
+    if (isAborted && timeline === timelineOf(folder) && id !== this.#markedId) {
+      await store.put(abortMarkerName(timeline, id), new Uint8Array(0));
+      this.#markedId = id;
+    }
     for (const { version, configuration } of [...this.#queue]) {
       if (version <= from || version > to) continue;
       await putMetadata(store, configurationName(folder, version), configuration);

@@ -40,7 +40,7 @@ export interface RecoveryTarget {
   readonly version: number;
   /** For `latest`: descriptions of later writes that it lacks. */
   readonly missing: readonly string[];
-  /** Likewise, those of promoted standbys that do not archive here, and beside which the timeline went on. */
+  /** Likewise, those of a second primary: a promoted standby that archives elsewhere, or one after a forced abort. */
   readonly concurrent?: readonly string[];
 }
 
@@ -153,7 +153,10 @@ export class RecoveryTargets {
     const name = timelineOf(timeline.folder);
     const end = Math.max(version, timeline.logEnd);
     const missing: string[] = [];
-    const concurrent: string[] = [];
+    const concurrent = timeline.aborted.map((parent) =>
+      `any writes since ${versionName(parent.version)} in timeline ${parent.timeline}, ` +
+      "whose switchover was aborted by force"
+    );
     for (const next of timeline === own ? [] : await successorsOf(store, { timeline: name, end })) {
       const { parent, beganAt, isConcurrent } = next;
       const isChild = parent?.timeline === name;
@@ -225,7 +228,8 @@ export function restorableEnd({ restorableSpans }: TimelineInventory): number {
 /** Tells whether one timeline descends from another, which stopped at that promotion. */
 export function supersedes(later: TimelineInventory, earlier: TimelineInventory): boolean {
   return later.history.some(({ parent }) =>
-    parent?.timeline === timelineOf(earlier.folder) && !outlivesPromotion(earlier.logEnd, parent)
+    parent?.timeline === timelineOf(earlier.folder) && !outlivesPromotion(earlier.logEnd, parent) &&
+    !later.aborted.includes(parent)
   );
 }
 

@@ -8,6 +8,8 @@ import {
   transaction,
 } from "../../../support/sharding/entry_building.ts";
 import { scenario, write } from "./pair.ts";
+import { findMoment } from "../../../../server/cli/backup/archive_moment.ts";
+import { archiveUrl } from "../../../sim/switchover/sites.ts";
 
 const value = { bytes: new Uint8Array(1), contentType: "text/plain" };
 const acrossShards = transaction({
@@ -253,4 +255,27 @@ scenario("a node that was down during the switchover cannot accept writes", {
     ok(error instanceof ShardError);
     match(error.code, /^(read_only|standby)$/);
   }
+});
+
+// Guarantee: BAK-2
+scenario("latest never silently omits the writes after a forced abort", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  const latest = (past?: string): ReturnType<typeof findMoment> =>
+    findMoment({ store: sites.store, target: archiveUrl, past }, "latest");
+  const timeline = east.archiveStatus?.state.past;
+  const promotion = await pair.stopBefore("promote");
+  east.archiveFault = "failing";
+  await pair.send(west, promotion);
+  await west.backedUp();
+  west.kill("west0");
+  ok(await pair.abort(true));
+  east.archiveFault = undefined;
+  equal(await write(east), "committed");
+  const version = await east.insist(({ archives }, given) => archives.archived(archiveUrl, given));
+  east.kill("east0");
+  await rejects(latest(), /Ambiguous timeline/);
+  ok((await latest(timeline)).version >= version);
+  await west.start("west0");
+  await sites.clock.sleep(200_000);
+  ok((await latest()).missing.join().includes(`${timeline}, whose switchover was aborted`));
 });
