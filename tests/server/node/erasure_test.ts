@@ -2,10 +2,17 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
-import { createIndex, putJson } from "../../support/sharding/entry_building.ts";
+import {
+  createIndex,
+  identity,
+  putJson,
+  transaction,
+} from "../../support/sharding/entry_building.ts";
 import { scenario, write } from "../backup/switchover/pair.ts";
 import { withNode } from "../cli/harness.ts";
 import { breakDisks, openNodes } from "./failing_jobs.ts";
+import { LinkedClusters } from "../links/linked_clusters.ts";
+import type { Node } from "../../../server/node/node.ts";
 
 const secret = "Zq7wXk29vBn4Lp0sHd83";
 
@@ -19,6 +26,17 @@ function filesWithSecret(disk: Disk, directory = dataDirectory): string[] {
     file.close();
     return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
   });
+}
+
+const noHistory = {
+  kind: "retention",
+  prefix: "user/1",
+  rule: { kind: "duration", retentionMicros: 0 },
+} as const;
+
+async function vacuum({ node, soon }: { node: Node; soon: { deadlineMs: number } }): Promise<void> {
+  await node.vacuum();
+  equal(await node.purgeLog(soon), undefined);
 }
 
 Deno.test("the commands of the runbook erase a value from a node's files", async () => {
@@ -74,20 +92,65 @@ scenario(
     await write(east, putJson("user/1", secret));
     await sites.until(() => filesWithSecret(member.disk).length > 0);
     await write(east, { kind: "delete", key: "user/1" });
-    equal(
-      await write(east, {
-        kind: "retention",
-        prefix: "user/1",
-        rule: { kind: "duration", retentionMicros: 0 },
-      }),
-      "committed",
-    );
+    equal(await write(east, noHistory), "committed");
     await sites.clock.sleep(80_000);
-    await member.node.vacuum();
-    equal(await member.node.purgeLog(member.soon), undefined);
+    await vacuum(member);
     deepEqual(filesWithSecret(member.disk), []);
   },
 );
+
+scenario("a value that a transaction has returned is erased with its idempotency record", {
+  east: { options: {} },
+  west: { options: {} },
+}, async ({ sites, east, west }) => {
+  await write(east, putJson("user/1", secret));
+  const reading = transaction({ reads: ["user/1"], mutations: [{ op: "delete", key: "k" }] });
+  equal(await write(east, reading, identity(1, 2)), "committed");
+  await write(east, { kind: "delete", key: "user/1" });
+  await write(east, noHistory);
+  for (const [waitMs, isStored] of [[80_000, true], [600_000, false]] as const) {
+    await sites.clock.sleep(waitMs);
+    for (const member of [...east.members.values(), ...west.members.values()]) {
+      await vacuum(member);
+      equal(filesWithSecret(member.disk).length > 0, isStored, `${member.name} after ${waitMs} ms`);
+    }
+  }
+});
+
+for (const texts of [[secret, "other"], ["other", secret]]) {
+  Deno.test(`the ${texts[0] === secret ? "losing" : "winning"} value of a conflict is erased from linked clusters`, async () => {
+    const shape = { options: { retentionMs: 2_000 } };
+    await using all = await LinkedClusters.open({ east: shape, west: shape });
+    const sites = [...all.sites.values()];
+    const filesLeft = (): string[][] =>
+      sites.map(({ disks }) => [...disks.values()].flatMap((disk) => filesWithSecret(disk)));
+    await all.link("east", "west");
+    await all.settled();
+    all.cut("east", "west");
+    for (const [index, site] of sites.entries()) {
+      await site.put("user/1", texts[index]);
+      await all.clock.sleep(100);
+    }
+    all.heal();
+    await all.until("both have the value", () => filesLeft().every((files) => files.length > 0));
+    await all.settled();
+    const question = { range: {}, limit: 1, sizeBytesMax: 4_096 };
+    const { conflicts: [{ key, name }] } = await sites[0].database.read(
+      "conflicts",
+      question,
+      sites[0].soon,
+    );
+    await sites[0].run({ kind: "resolve", key, name, take: "shown" });
+    await sites[0].delete("user/1");
+    for (const site of sites) await site.run(noHistory);
+    await all.settled();
+    await all.until("the value is erased", async () => {
+      await all.clock.sleep(3_000);
+      for (const site of sites) await vacuum(site);
+      return filesLeft().flat().length === 0;
+    });
+  });
+}
 
 Deno.test("a purge that cannot create a log file says so, and loses no write", async () => {
   await using cluster = await openNodes("a");

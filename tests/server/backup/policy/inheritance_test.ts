@@ -9,8 +9,10 @@ import { listConfigurations, putMetadata, readInventory } from "../../../../stor
 import { onArchiver, policyOf, setPolicy } from "../../../sim/switchover/policy.ts";
 import { archiveUrl, type Site } from "../../../sim/switchover/sites.ts";
 import { TestStore } from "../archive_fixture.ts";
-import { isFenced, promote, whileDown } from "../fencing/failover.ts";
+import { isFenced, promote, standbyOf, whileDown } from "../fencing/failover.ts";
 import { assertFollow, type Pair, scenario, write } from "../switchover/pair.ts";
+import { commit } from "../switchover/continuity_fixture.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
 
 const dayMs = 86_400_000;
 const yearMs = 365 * dayMs;
@@ -216,3 +218,25 @@ for (const isStale of [false, true]) {
     },
   );
 }
+
+scenario("data threads keep archiving to an adopted archive, also after a restart", {
+  east: keepsYear,
+  west: { ...noFlags, isArchiving: false, hasThreads: true, shardCount: 2, replicaCount: 1 },
+}, async ({ sites, east, west }) => {
+  east.kill("east0");
+  const main = west.members.get("west0");
+  ok(main !== undefined);
+  ok((await standbyOf(main.node).promote(main.soon)).isDone);
+  await sites.until(() =>
+    west.members.values().every(({ node }) => node.shardProgress().length === 1)
+  );
+  for (const text of ["adopted", "restarted"]) {
+    if (text === "restarted") await west.restart(100);
+    for (const key of "abcdef") await commit(west, putText(key, text));
+    await sites.until(() => west.archiveStatus?.phase === "shipping");
+    await onArchiver(west, (archives) => archives.run(archiveUrl, "full"));
+    const report = await onArchiver(west, (archives) => archives.run(archiveUrl, "drill"));
+    deepEqual(report, { ...report, isPassed: true, keyCount: 7 });
+    equal((await policyOf(west)).values.keepMs, yearMs);
+  }
+});
