@@ -52,7 +52,7 @@ export {
 export { createLongTermBackup } from "./archive/long_term_backup.ts";
 export * from "./archive/object_store.ts";
 export * from "./archive/timeline.ts";
-export { getIntactMetadata, getMetadata, putMetadata } from "./archive/metadata_object.ts";
+export { getMetadata, putMetadata } from "./archive/metadata_object.ts";
 export {
   findRoute,
   isBaseBackup,
@@ -75,7 +75,7 @@ export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
 export { predecessorOf } from "./archive/ended_timelines.ts";
-export { verifyArchive, verifyBackup } from "./archive/verify.ts";
+export { verifyArchive, verifySegment } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";

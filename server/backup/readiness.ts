@@ -16,10 +16,11 @@ import { abortableStore, lazyStore } from "./abortable_store.ts";
 import type { ArchiveAdmin } from "./archiving/archives.ts";
 import type { ArchivingNode } from "./archiving/archive_context.ts";
 import { requireArchive } from "./archiving/mount_check.ts";
+import { promotionWarnings } from "./archiving/promotion_warnings.ts";
 
 /** Dependencies of a {@linkcode PromotionReadiness}. */
 export interface ReadinessConfig extends ArchivingNode {
-  readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion" | "policyWarnings">;
+  readonly archives: Pick<ArchiveAdmin, "targetsAfterPromotion">;
   /** Returns the store of any archive. If it cannot be opened, its calls fail. */
   storeOf(url: string): ObjectStore;
 }
@@ -160,7 +161,8 @@ export class PromotionReadiness {
     }
     const standby = this.#standby;
     if (standby === undefined) return [];
-    const comparing = archives.policyWarnings({ url: standby.from });
+    const comparing = archives.targetsAfterPromotion(standby.from)
+      .then((targets) => promotionWarnings(this.#config, targets));
     const [promotion, registration, warnings] = await Promise.all([
       this.#probePromotion(standby, limitMs),
       this.#probe("register", ifMounted(storeOf(standby.from), standby), limitMs),

@@ -162,7 +162,7 @@ export async function openParts(
   const archives = new Archives(archiving);
   opened.defer(() => archives.stop());
   const fencing: Fencing = new Fencing({
-    ...{ ...archiving, archives, holdsData, open: config.openArchive },
+    ...{ ...archiving, archives, holdsData, openArchive: config.openArchive },
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));

@@ -21,7 +21,7 @@ export interface ImportFeedConfig {
   readonly leader: Pick<Leader, "runStep">;
   readonly clock: Clock;
   /** The size at which an import is sent. It must leave space in a log entry for one more write. */
-  readonly importSizeBytes?: number;
+  readonly importSizeBytes: number;
   /** A fencing token: the shard refuses imports with a lower one than it has seen. */
   readonly worker: number;
   /** Aborted when this node is no longer the worker. */
@@ -38,7 +38,6 @@ export interface StepSpan {
   readonly historyFrom?: number;
 }
 
-const importSizeBytesDefault = 524_288;
 /** The encoding overhead of a write. */
 const writeSizeBytes = 32;
 /** The weight of a write in each of its indexes. It bounds the entries of one import, as `load.ts` does for others. */
@@ -96,8 +95,7 @@ export class ImportFeed {
     this.#writes.push(write);
     this.#sizeBytes += writeSizeBytes + (write.entry ?? write.key).length + write.value.length +
       indexCount * indexedSizeBytes;
-    const { importSizeBytes = importSizeBytesDefault } = this.#config;
-    return this.#sizeBytes < importSizeBytes ? undefined : this.#send("none");
+    return this.#sizeBytes < this.#config.importSizeBytes ? undefined : this.#send("none");
   }
 
   /**

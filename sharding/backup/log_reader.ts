@@ -101,12 +101,11 @@ export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
     const read = parts.filter((part) => part !== undefined);
     if (read.length < parts.length) return undefined;
     const through = Math.min(...read.map((part) => part.through));
-    const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
-    const all = mergeCatalogChanges(read.map((part) => part.changes));
-    const changes = changesWithin(all, { after: span.after, to: through });
+    const writes = read.flatMap((part) => part.writes);
+    const changes = mergeCatalogChanges(read.map((part) => part.changes));
     const records = read.every((part) => part.records !== undefined) &&
-      read.flatMap((part) => part.records ?? []).filter(({ version }) => version <= through);
-    return { writes, through, ...records && { records }, ...changes && { changes } };
+      read.flatMap((part) => part.records ?? []);
+    return cutPart({ writes, changes, ...records && { records } }, { ...span, through });
   },
 };
 
@@ -124,6 +123,17 @@ export async function readLog(
   const deadlineMs = clock.monotonicMs() + gatherMsMax;
   const context = { replica, clock, owner, share, placed: placed?.reads, deadlineMs };
   return await dispatch(logRead, span, context);
+}
+
+/** Returns the beginning of a part, up to the end of a span. */
+export function cutPart(
+  part: Pick<LogPart, "writes" | "records"> & { readonly changes?: Partial<CatalogChanges> },
+  { after, through }: LogSpan,
+): LogPart {
+  const writes = part.writes.filter(({ version }) => version <= through);
+  const records = part.records?.filter(({ version }) => version <= through);
+  const changes = changesWithin(part.changes, { after, to: through });
+  return { writes, through, ...records && { records }, ...changes && { changes } };
 }
 
 /** Tells whether a part has nothing to archive. A failed condition leaves a record, but no write. */
@@ -147,7 +157,9 @@ async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | 
     again?.release();
     if (again === undefined) return undefined;
     // If the pin has ended, the span is still available, but this read may have missed a part of it.
-    return hold.isEnded ? nothing : part && withChanges(part, span, reading);
+    if (hold.isEnded) return nothing;
+    const changes = reading.replica.horizons.catalog;
+    return part && cutPart({ ...part, changes }, { ...span, through: part.through });
   } catch (error) {
     // The shards were placed meanwhile.
     throw error instanceof ConsensusError ? toShardError(error) : error;
@@ -156,7 +168,7 @@ async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | 
   }
 }
 
-/** Adds the idempotency records. If they are large, the part ends earlier. */
+/** Adds the idempotency records. If they are large, the part ends earlier, and the caller must cut it. */
 async function withRecords(
   part: LogPart,
   span: LogSpan,
@@ -170,13 +182,7 @@ async function withRecords(
     sizeBytesMax: share * sizeBytesMax,
     isBacklog: part.through < span.through,
   });
-  if (found === undefined) return part;
-  return { ...found, writes: part.writes.filter(({ version }) => version <= found.through) };
-}
-
-function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext): LogPart {
-  const changes = changesWithin(replica.horizons.catalog, { after, to: part.through });
-  return changes === undefined ? part : { ...part, changes };
+  return { ...part, ...found };
 }
 
 async function readCommits(

@@ -151,6 +151,7 @@ export type RemoteShards = Pick<PlacedData, "isPlaced" | "reads" | "others" | "p
 
 export type { ReplicaView } from "../shard/replica/replica_view.ts";
 export {
+  cutPart,
   isEmptyPart,
   type LogPart,
   type LogReadOptions,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Disk, withFile } from "../../storage/env/mod.ts";
+import { type Disk, readFile } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
   folderLayouts,
@@ -68,7 +68,5 @@ function pathsIn(disk: Disk, directory: string, pattern: RegExp): readonly strin
 }
 
 function isMark(disk: Disk, path: string): boolean {
-  const head = new Uint8Array(32);
-  withFile(disk, path, (file) => file.readSync(head, 0));
-  return markPattern.test(new TextDecoder().decode(head));
+  return markPattern.test(new TextDecoder().decode(readFile(disk, path, 32)));
 }

@@ -19,7 +19,7 @@ import {
 import { listHistory, readHistory, type SegmentListing } from "./history.ts";
 import type { SegmentMetadata } from "./log_segment.ts";
 import type { ArchivedCluster } from "./manifest.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, asCorruption, type ObjectStore } from "./object_store.ts";
 import {
   findRoute,
   isBaseBackup,
@@ -68,7 +68,6 @@ export interface FetchedRoute extends Pick<PlannedRoute, "reached" | "leftOut"> 
   readonly metadata: Omit<SegmentMetadata, "changes"> | undefined;
   /** The catalog changes along the whole route. */
   readonly changes: CatalogChanges | undefined;
-  readonly readBytes: number;
   /** Removes the downloaded files. */
   remove(): Promise<void>;
 }
@@ -160,7 +159,7 @@ export async function fetchRoute(
     throw error;
   }
   const metadata = steps.at(-1)?.fetched.metadata;
-  return { steps, reached, leftOut, metadata, changes: changesOfSteps(steps), readBytes, remove };
+  return { steps, reached, leftOut, metadata, changes: changesOfSteps(steps), remove };
 }
 
 /** Checks that a route has reached its target. @throws {ArchiveError} `not_covered` */
@@ -221,12 +220,6 @@ function chooseRoute(listing: SegmentListing, request: RouteRequest): Route {
 function logBytesOf({ steps }: Route, { sizes }: SegmentListing): number {
   return steps.filter(({ job }) => job === undefined)
     .reduce((total, segment) => total + (sizes.get(segmentName(segment)) ?? 0), 0);
-}
-
-/** Returns an error about a corrupt or missing object, and throws any other. */
-function asCorruption(error: unknown): ArchiveError {
-  if (error instanceof ArchiveError && error.code === "object_damaged") return error;
-  throw error;
 }
 
 /** Downloads log segments before they are needed. Disposing of it removes those that were never taken. */

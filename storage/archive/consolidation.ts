@@ -19,7 +19,7 @@ import { listSegments } from "./history.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedSegment, fetchSegment, removeSegments } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, asCorruption, type ObjectStore } from "./object_store.ts";
 import { type Segment, segmentName } from "./segment.ts";
 import {
   entriesPerStep,
@@ -40,18 +40,6 @@ const spanMicrosMax = 86_400_000_000;
 const replacedMs = 3_600_000;
 /** The number of concurrent downloads. */
 const fetchCountMax = 4;
-
-/** The result of one run. */
-export interface ConsolidationOutcome {
-  /** The small segments that were merged. */
-  readonly consolidatedCount: number;
-  /** The merged segments that were written. */
-  readonly writtenCount: number;
-  /** Replaced segments that were deleted. */
-  readonly deletedCount: number;
-  /** An error message for each segment that is corrupt or missing. */
-  readonly damaged: readonly string[];
-}
 
 /** Dependencies of a {@linkcode LogConsolidator}. */
 interface ConsolidatorConfig {
@@ -79,31 +67,27 @@ export class LogConsolidator {
    * Deletes the segments that were replaced an hour ago, and merges the newer ones.
    *
    * @param options.position The version up to which the log is archived.
+   * @returns An error message for each segment that is corrupt or missing.
    * @throws {ArchiveError} If the store fails. @throws {StorageError} `disk_full`, `io` of the scratch folder.
    */
   async run(
     { position, signal }: { readonly position: number; readonly signal?: AbortSignal },
-  ): Promise<ConsolidationOutcome> {
+  ): Promise<readonly string[]> {
     const { segments, sizes } = await listSegments(this.#config.store, this.#config.folder);
     const damaged = new Map<Segment, string>();
     let log = segments.filter(({ job, to }) => job === undefined && to <= position);
-    const deletedCount = await this.#deleteReplaced(log, { damaged, signal });
-    const outcome = { consolidatedCount: 0, writtenCount: 0 };
+    await this.#deleteReplaced(log, { damaged, signal });
     for (;;) {
       log = log.filter((segment) => !damaged.has(segment));
       const group = groupsIn(coveringSegments(log), sizes, this.#sizeBytesMax).at(0);
-      if (group === undefined) break;
+      if (group === undefined) return [...damaged.values()];
       const merged = await this.#mergeGroup(group, { damaged, signal });
-      if (merged === undefined) continue;
-      log.push(merged);
-      outcome.consolidatedCount += group.length;
-      outcome.writtenCount++;
+      if (merged !== undefined) log.push(merged);
     }
-    return { ...outcome, deletedCount, damaged: [...damaged.values()] };
   }
 
   /** Deletes segments that have been replaced for an hour. Adds replacements that cannot be read to `damaged`. */
-  async #deleteReplaced(log: readonly Segment[], options: RunState): Promise<number> {
+  async #deleteReplaced(log: readonly Segment[], options: RunState): Promise<void> {
     const nowMs = this.#config.clock.monotonicMs();
     const covering = coveringSegments(log);
     const before = new Map(this.#replacedAtMs);
@@ -123,15 +107,12 @@ export class LogConsolidator {
       if (replaced === undefined) deletable.set(replacement, [segment]);
       else replaced.push(segment);
     }
-    let count = 0;
     for (const [replacement, replaced] of deletable) {
       const fetched = await this.#fetch(replacement, options);
       if (fetched === undefined) continue;
       fetched.remove();
       for (const segment of replaced) await this.#config.store.delete(segmentName(segment));
-      count += replaced.length;
     }
-    return count;
   }
 
   /** Merges a group and uploads the result. Returns undefined if one of its segments is corrupt. */
@@ -186,13 +167,10 @@ export class LogConsolidator {
     segment: Segment,
     { damaged, signal }: RunState,
   ): Promise<FetchedSegment | undefined> {
-    try {
-      return await fetchSegment(segment, { ...this.#config, signal });
-    } catch (error) {
-      if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-      damaged.set(segment, error.message);
-      return undefined;
-    }
+    const fetched = await fetchSegment(segment, { ...this.#config, signal }).catch(asCorruption);
+    if (!(fetched instanceof ArchiveError)) return fetched;
+    damaged.set(segment, fetched.message);
+    return undefined;
   }
 }
 

@@ -63,16 +63,12 @@ export class EntrySorter {
   async writeRun(): Promise<void> {
     const nextNumber = (): number => this.#scratch.reserve(1);
     const writer = new RunWriter(this.#scratch, { nextNumber, options: this.#options });
-    try {
+    const tables = await writer.write(() => {
       for (const { key, version, value } of this.takeBuffered()) {
         writer.add(key, version, EntryKind.value, value, 0, value.length);
       }
-      const tables = await writer.finish();
-      if (tables.length > 0) this.#runs.push(tables);
-    } catch (error) {
-      await writer.abandon();
-      throw error;
-    }
+    });
+    if (tables.length > 0) this.#runs.push(tables);
   }
 
   /** Returns all entries as an input of `SegmentMerge`. */

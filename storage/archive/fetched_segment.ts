@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { versionMax } from "../model/cursor.ts";
-import { type Clock, removeQuietly, Slices } from "../env/mod.ts";
+import { type Clock, removeQuietly, Slices, withFile } from "../env/mod.ts";
 import { asStorageError, isCorruption } from "../model/errors.ts";
 import { archiveSpace } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -172,15 +172,13 @@ async function fetchLog(segment: Segment, options: Download): Promise<SegmentMet
   const bytes = await fetchObject(name, options);
   const number = scratch.reserve(1);
   const path = await writeTableFile(scratch, number, bytes);
-  const file = scratch.disk.open(path, "read");
+  const given = { number, seed: segmentSeed(segment), keys: scratch.disk.keys };
   let meta: TableMeta;
   try {
-    meta = readTableMeta(file, { number, seed: segmentSeed(segment), keys: scratch.disk.keys });
+    meta = withFile(scratch.disk, path, (file) => readTableMeta(file, given));
   } catch (error) {
     scratch.disk.remove(path);
     throw error;
-  } finally {
-    file.close();
   }
   const table: FetchedTable = { tree: 0, level: 0, meta };
   tables.push(table);

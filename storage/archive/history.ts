@@ -128,6 +128,16 @@ export function listSegments(
   return listHistory(store, [{ folder, through: Infinity }], options);
 }
 
+/** Lists a timeline's own log segments that end after a version, with a single request. @throws {ArchiveError} */
+export async function listLogAfter(
+  { store, folder }: { readonly store: ObjectStore; readonly folder: string },
+  version: number,
+): Promise<SegmentListing> {
+  const prefix = `${folder}log/`;
+  const after = prefix + versionName(version + 1);
+  return listingOf((await store.list(prefix, { after })).filter(({ name }) => name > after));
+}
+
 /** Finds the segments among some objects, including those of pending logs. */
 export function listingOf(objects: readonly StoredObject[]): SegmentListing {
   const segments: Segment[] = [];

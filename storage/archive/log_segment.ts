@@ -13,7 +13,7 @@ import { attempt } from "../model/errors.ts";
 import { archiveSpace, type RetentionRule } from "../model/key_space.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
 import { tableFileName } from "../sstable/table_footer.ts";
-import { type Compression, treeOptionsDefault } from "../model/options.ts";
+import { treeOptionsDefault } from "../model/options.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { seedOf, type Segment, segmentName } from "./segment.ts";
 import type { Scratch } from "./scratch.ts";
@@ -42,8 +42,6 @@ export interface LogSegmentOptions {
   readonly scratch: Scratch;
   readonly clock: Clock;
   readonly metadata: SegmentMetadata;
-  /** zstd by default. */
-  readonly compression?: Compression;
 }
 
 /** The numbers of writes that are sorted, and that are added to the table, before the thread may be yielded. */
@@ -72,7 +70,7 @@ export function segmentSeed(segment: Segment): number {
  */
 export async function buildLogSegment(
   segment: Segment,
-  { scratch, clock, metadata, compression = "zstd" }: LogSegmentOptions,
+  { scratch, clock, metadata }: LogSegmentOptions,
   fill: (writer: SstableWriter) => Promise<void>,
 ): Promise<Uint8Array> {
   const { disk, directory } = scratch;
@@ -82,7 +80,7 @@ export async function buildLogSegment(
     isTemporary: true,
     path,
     tableNumber: segmentSeed(segment),
-    options: { ...archivedTableOptions, compression },
+    options: archivedTableOptions,
   });
   try {
     const value = new TextEncoder().encode(JSON.stringify(metadata));

@@ -17,7 +17,7 @@ import { fetchManifest } from "./fetched_segment.ts";
 import { type History, listHistoryConfigurations, readHistory } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import { listArchive } from "./inventory.ts";
-import { getIntactMetadata, putMetadata } from "./metadata_object.ts";
+import { getMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, ifIntact } from "./object_store.ts";
 import { checkPointName, getRestorePoint, putRestorePoint } from "./restore_points.ts";
 import { type Segment, segmentName, versionName } from "./segment.ts";
@@ -57,7 +57,7 @@ export async function createLongTermBackup(
   const parts = await copyRoute(history, request);
   const snapshot = (await listHistoryConfigurations(store, history, version))
     .findLast((listed) => listed.version <= version);
-  const content = snapshot && await getIntactMetadata<object>(store, snapshot.name);
+  const content = snapshot && await ifIntact(getMetadata<object>(store, snapshot.name));
   if (content) await putMetadata(store, configurationName(folder, snapshot.version), content);
   const parents = parts.slice(1).map(({ parent }) => parent).reverse();
   await putRestorePoint(store, folder, { name, version, ...parents.length > 0 && { parents } });

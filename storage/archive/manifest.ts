@@ -15,6 +15,7 @@ import type { TableMeta } from "../sstable/table_footer.ts";
 import { type CatalogChanges, isCatalogChanges } from "./catalog_changes.ts";
 import { ArchiveError, corrupt } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
+import { parseJsonObject } from "./metadata_object.ts";
 
 /** A table of a backup. */
 export interface ArchivedTable {
@@ -68,14 +69,7 @@ export function encodeManifest(name: string, backup: Backup): Uint8Array {
 
 /** Reads a manifest. @throws {ArchiveError} `object_damaged`, `invalid_archive` for a later format. */
 export function decodeManifest(name: string, bytes: Uint8Array): Backup {
-  let fields: { format?: unknown; checksum?: unknown; backup?: unknown };
-  try {
-    fields = Object(JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)));
-  } catch (error) {
-    if (!(error instanceof SyntaxError) && !(error instanceof TypeError)) throw error;
-    throw corrupt(name, "it is not JSON");
-  }
-  const { format, checksum, backup } = fields;
+  const { format, checksum, backup } = parseJsonObject(name, bytes);
   if (typeof format === "number" && format > manifestFormat) {
     const message = `Cannot read ${name}: its format is ${format}, expected ${manifestFormat}`;
     throw new ArchiveError("invalid_archive", message);

@@ -10,8 +10,9 @@
  *
  * @module
  */
-import { corrupt, ifIntact, type ObjectStore } from "./object_store.ts";
+import { corrupt, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./segment.ts";
+import { ignoring } from "../env/mod.ts";
 
 const namePattern = /^(?:past|promoted)\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
 
@@ -41,25 +42,17 @@ export async function getMetadata<Content>(
 
 /** Verifies the checksum, and returns the other fields unvalidated. @throws {ArchiveError} `object_damaged` */
 export function decodeMetadata<Content>(name: string, bytes: Uint8Array): Content {
-  const text = new TextDecoder().decode(bytes);
-  let fields: Record<string, unknown>;
-  try {
-    fields = JSON.parse(text);
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    throw corrupt(name, "it is not JSON");
-  }
-  if (!text.startsWith("{")) throw corrupt(name, "it is not a JSON object");
-  const { checksum, ...content } = fields;
+  const { checksum, ...content } = parseJsonObject(name, bytes);
   const wanted = checksumText(name, JSON.stringify(content));
   if (checksum === undefined || checksum === wanted) return content as Content;
   throw corrupt(name, `its checksum is ${String(checksum)}, want ${wanted}`);
 }
 
-/** Like {@linkcode getMetadata}, but treats a corrupt object as missing. */
-export function getIntactMetadata<Content>(
-  store: ObjectStore,
-  name: string,
-): Promise<Content | undefined> {
-  return ifIntact(getMetadata<Content>(store, name));
+/** Parses the content of a metadata object or a manifest. @throws {ArchiveError} `object_damaged` */
+export function parseJsonObject(name: string, bytes: Uint8Array): Record<string, unknown> {
+  const text = new TextDecoder().decode(bytes);
+  const fields = ignoring(SyntaxError, () => JSON.parse(text));
+  if (fields === undefined) throw corrupt(name, "it is not JSON");
+  if (!text.trimStart().startsWith("{")) throw corrupt(name, "it is not a JSON object");
+  return fields;
 }

@@ -81,10 +81,13 @@ export interface ObjectStore {
 
 /** Waits for a read; undefined if its object is corrupt. @throws {ArchiveError} Any other failure. */
 export function ifIntact<Result>(read: Promise<Result>): Promise<Result | undefined> {
-  return read.catch((error) => {
-    if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;
-    throw error;
-  });
+  return read.catch((error) => void asCorruption(error));
+}
+
+/** A `catch` handler that returns an error about a corrupt or missing object, and rethrows any other. */
+export function asCorruption(error: unknown): ArchiveError {
+  if (error instanceof ArchiveError && error.code === "object_damaged") return error;
+  throw error;
 }
 
 /** A `catch` handler for work that can do without the archive. It rethrows all other errors. */

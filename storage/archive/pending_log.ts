@@ -147,11 +147,12 @@ async function selectAmong(
     : { selected: [], ambiguous: [...rivals, newest] };
 }
 
-/** Returns a view of a store in which a pending log replaces all segments of its timeline after the base. */
+/** Returns a view of a store in which a pending log, if one is named, replaces all segments of its timeline after the base. */
 export function withPendingLog(
   store: ObjectStore,
-  { timeline, name: logName }: Pick<PendingLog, "timeline" | "name">,
+  { timeline, name: logName }: { readonly timeline: string; readonly name: string | undefined },
 ): ObjectStore {
+  if (logName === undefined) return store;
   const base = pendingBase(logName);
   const logFolder = `${timeline}/log/`;
   const folder = `${timeline}/pending/${logName}/`;

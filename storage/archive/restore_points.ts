@@ -7,8 +7,8 @@
  * @module
  */
 import { readHistory } from "./history.ts";
-import { getIntactMetadata, getMetadata, putMetadata } from "./metadata_object.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { getMetadata, putMetadata } from "./metadata_object.ts";
+import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
 
 /** A name for a version. On disk. */
 export interface RestorePoint {
@@ -51,7 +51,7 @@ export async function listRestorePoints(
 ): Promise<readonly RestorePoint[]> {
   const points: RestorePoint[] = [];
   for (const { name } of await store.list(`${folder}point/`)) {
-    const point = await getIntactMetadata<RestorePoint>(store, name);
+    const point = await ifIntact(getMetadata<RestorePoint>(store, name));
     if (point !== undefined) points.push(point);
   }
   return points;
@@ -82,7 +82,7 @@ export async function deleteRestorePoint(
     const path = `${folder}point/${name}`;
     if (!(await store.list(`${folder}point/`)).some((object) => object.name === path)) continue;
     // A point beyond the branch version belongs to the old primary.
-    const point = through < Infinity && await getIntactMetadata<RestorePoint>(store, path);
+    const point = through < Infinity && await ifIntact(getMetadata<RestorePoint>(store, path));
     if (point && point.version > through) continue;
     await store.delete(path);
     isDeleted = true;

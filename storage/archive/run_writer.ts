@@ -21,7 +21,7 @@ export interface RunDirectory {
   readonly isTemporary?: boolean;
 }
 
-/** Writes one run. The caller must call `finish` or `abandon`. */
+/** Writes one run. The caller must call `write`, `finish` or `abandon`. */
 export class RunWriter {
   readonly #location: RunDirectory;
   readonly #nextNumber: () => number;
@@ -76,6 +76,17 @@ export class RunWriter {
     // The next `#awaitPrevious` reports a failure.
     done.catch(() => {});
     this.#finishing = { writer, done };
+  }
+
+  /** Completes the run with the entries that `fill` adds, or abandons it after a failure. */
+  async write(fill: (writer: RunWriter) => void | Promise<void>): Promise<readonly TableMeta[]> {
+    try {
+      await fill(this);
+      return await this.finish();
+    } catch (error) {
+      await this.abandon();
+      throw error;
+    }
   }
 
   /** Completes the run. The caller must sync the directory. @throws {StorageError} `disk_full`, `io`, `sync_failed`. */

@@ -144,15 +144,7 @@ export class SegmentMerge {
     const { scratch } = options;
     const nextNumber = () => scratch.reserve(1);
     const writer = new RunWriter(scratch, { nextNumber, options: treeOptions });
-    try {
-      await copyEntries(this, writer, options);
-      return await writer.finish();
-    } catch (error) {
-      await writer.abandon();
-      throw error;
-    } finally {
-      this.close();
-    }
+    return await writer.write(() => copyEntries(this, writer, options)).finally(() => this.close());
   }
 
   /** True if a drop hides the current entry. `next` does not skip those, because millions in a row would block it. */

@@ -11,8 +11,8 @@
  *
  * @module
  */
-import { getIntactMetadata, putMetadata } from "./metadata_object.ts";
-import type { ObjectStore } from "./object_store.ts";
+import { getMetadata, putMetadata } from "./metadata_object.ts";
+import { ifIntact, type ObjectStore } from "./object_store.ts";
 import { promotionsOf } from "./promotion_records.ts";
 import { parseVersionName, versionName } from "./segment.ts";
 
@@ -83,7 +83,7 @@ export async function registeredStandbys(
   for (const position of await standbyPositions(store)) {
     if (nowMicros - position.publishedAt >= silenceMicrosMax) continue;
     const [details, promotions] = await Promise.all([
-      getIntactMetadata<StandbyDetails>(store, nameOf(position)),
+      ifIntact(getMetadata<StandbyDetails>(store, nameOf(position))),
       promotionsOf(store, position.timeline),
     ]);
     // A promoted standby may have failed to withdraw its registration.

@@ -102,8 +102,6 @@ export interface BuildOutcome {
   readonly entryCount: number;
   /** Bytes of the tables. */
   readonly sizeBytes: number;
-  /** Bytes that were fetched. */
-  readonly readBytes: number;
   /** A message for each corrupt or missing segment that the route has avoided. */
   readonly leftOut: readonly string[];
 }
@@ -133,7 +131,7 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
   const route = await fetchRoute({ ...given, from: 0 }, given);
   const trees: NewTree[] = [];
   try {
-    const { steps, metadata, changes, leftOut, readBytes } = route;
+    const { steps, metadata, changes, leftOut } = route;
     checkReached(route, to);
     const request = { ...given, drops: changes?.drops ?? [], entriesOf: given.derive?.(changes) };
     const reused = reusableTables(steps[0]?.fetched, request);
@@ -166,7 +164,6 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     return {
       entryCount: tables.reduce((total, { entryCount }) => total + entryCount, 0),
       sizeBytes: tables.reduce((total, { sizeBytes }) => total + sizeBytes, 0),
-      readBytes,
       leftOut,
     };
   } catch (error) {
@@ -308,20 +305,14 @@ class NewTree {
       this.#reused.push({ level, meta: { ...meta, number } });
       return;
     }
-    const writer = this.#writer(options);
-    try {
+    const copies = await this.#writer(options).write(async (writer) => {
       for (const range of [expiryIndexKeys, carriedKeys]) {
         const step = { fetched: { runs: [[meta]] }, after: -1, to };
         using merge = await SegmentMerge.open([step], { ...this.#request, keeps: "all", range });
         await copyEntries(merge, writer, this.#request);
       }
-      for (const copied of await writer.finish()) {
-        this.#reused.push({ level, meta: copied });
-      }
-    } catch (error) {
-      await writer.abandon();
-      throw error;
-    }
+    });
+    for (const copied of copies) this.#reused.push({ level, meta: copied });
   }
 
   /** Writes the manifest, and returns all tables of the tree. */

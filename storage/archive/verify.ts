@@ -27,6 +27,12 @@ export interface VerifyOptions extends Omit<FetchOptions, "prefix"> {
   checkChanges?(changes: CatalogChanges | undefined): unknown;
 }
 
+interface SegmentRequest extends VerifyOptions {
+  readonly segment: Segment;
+  /** Ignores the store's refusal to change a backup's marker. */
+  readonly allowsReadOnlyStore?: boolean;
+}
+
 /** A corrupt or missing object. */
 interface Damage {
   readonly name: string;
@@ -129,12 +135,10 @@ export async function verifyArchive(
   };
 }
 
-/** Verifies a log segment or a backup, and returns its corrupt or missing objects. @throws {ArchiveError} */
-export async function verifySegment(
-  request: VerifyOptions & { readonly segment: Segment },
-): Promise<readonly Damage[]> {
+/** Verifies a log segment or a backup, and returns its corrupt or missing objects. @throws {ArchiveError} Also `key_missing`. */
+export async function verifySegment(request: SegmentRequest): Promise<readonly Damage[]> {
   const { segment } = request;
-  if (segment.job !== undefined) return (await verifyBackup(request)).problems;
+  if (segment.job !== undefined) return await verifyBackup(request);
   const problems: Damage[] = [];
   await recordDamage(segmentName(segment), problems, async () => {
     const fetched = await fetchSegment(segment, request);
@@ -145,15 +149,8 @@ export async function verifySegment(
   return problems;
 }
 
-/**
- * Verifies a backup, and sets or removes its marker.
- *
- * @param request.allowsReadOnlyStore Ignores the store's refusal to change the marker.
- * @throws {ArchiveError} Also `key_missing`.
- */
-export async function verifyBackup(
-  request: VerifyOptions & { readonly segment: Segment; readonly allowsReadOnlyStore?: boolean },
-): Promise<{ readonly problems: readonly Damage[] }> {
+/** Verifies a backup, and sets or removes its marker. */
+async function verifyBackup(request: SegmentRequest): Promise<readonly Damage[]> {
   const { store, segment } = request;
   const folder = segmentName(segment);
   const problems: Damage[] = [];
@@ -176,7 +173,7 @@ export async function verifyBackup(
     const isRefused = error instanceof ArchiveError && error.code === "store_refused";
     if (!isRefused || request.allowsReadOnlyStore !== true) throw error;
   }
-  return { problems };
+  return problems;
 }
 
 /** Returns, by name, the segments under a prefix and those of ancestors on which the latest state depends. */

@@ -91,8 +91,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a raft snapshot makes a gap in the log that is archived",
     file: "sharding/backup/log_reader.ts",
-    find: "hold.isEnded ? nothing : part",
-    replace: "hold.isEnded ? undefined : part",
+    find: "if (hold.isEnded) return nothing;",
+    replace: "if (hold.isEnded) return undefined;",
     tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {

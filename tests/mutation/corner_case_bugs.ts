@@ -45,8 +45,8 @@ export const cornerCaseBugs: readonly PlantedBug[] = [
   {
     name: "corner case: a log segment claims versions whose idempotency records it lacks",
     file: "sharding/backup/log_reader.ts",
-    find: "{ ...found, writes: part.writes.filter(({ version }) => version <= found.through) }",
-    replace: "{ ...part, records: found.records }",
+    find: "{ ...part, ...found }",
+    replace: "{ ...part, records: found?.records }",
     tests: ["tests/server/backup/archiving/log_parts_test.ts"],
   },
   {

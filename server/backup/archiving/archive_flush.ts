@@ -155,6 +155,6 @@ async function isNothingMissing(
 }
 
 /** Ignores the failure of a shard, a peer or the disk, and rethrows any other error. */
-function ignoreOperational(error: unknown): undefined {
+export function ignoreOperational(error: unknown): undefined {
   if (!hasCode(error) && !(error instanceof StorageError)) throw error;
 }

@@ -15,7 +15,7 @@ import {
   LogConsolidator,
   readInventory,
   takeIncrementalBackup,
-  verifyBackup,
+  verifySegment,
 } from "../../../storage/mod.ts";
 import { archivedDeclarations, pause } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
@@ -308,7 +308,7 @@ export class ArchiveJobs {
     const onBytes = (count: number): void =>
       onProgress({ doneBytes: doneBytes += count, totalBytes });
     const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedDeclarations };
-    const { problems } = await isolateInvariants(() => verifyBackup({ ...access, segment }));
+    const problems = await isolateInvariants(() => verifySegment({ ...access, segment }));
     if (problems.length === 0) {
       this.#findings.verify = undefined;
       this.#expiredBy = undefined;
@@ -345,15 +345,15 @@ export class ArchiveJobs {
     const { shippedBytes, signal, state, reportEvent } = this.#context;
     const atMs = this.#nowMs;
     const { position } = state();
-    const outcome = await isolateInvariants(() => this.#consolidator.run({ position, signal }));
+    const damaged = await isolateInvariants(() => this.#consolidator.run({ position, signal }));
     this.#lastConsolidation = { atMs, shippedBytes };
-    for (const error of outcome.damaged) {
+    for (const error of damaged) {
       if (this.#damaged.has(error)) continue;
       this.#damaged.add(error);
       this.#findings.gather = "an archive segment is corrupt, so a full backup is due";
       reportEvent(eventOf("backup_failed", `an archive segment is corrupt: ${error}`));
     }
-    return outcome;
+    return { damaged };
   }
 
   async #drill(onProgress: ProgressListener): Promise<DrillReport> {

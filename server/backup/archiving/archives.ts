@@ -23,7 +23,6 @@ import { eventOf } from "../archive_event.ts";
 import type { PolicyView } from "./archive_policy.ts";
 import { backlogBytesDefault, type PolicyChange } from "../policy/backup_policy.ts";
 import { storedHandover } from "../policy/inheritance.ts";
-import { promotionWarnings } from "./promotion_warnings.ts";
 import type { ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
 import { proposalMsMax } from "./archive_claim.ts";
 import {
@@ -191,11 +190,6 @@ export class Archives {
   /** Returns this node's `--archive`, or else the followed archive. Opens no connection. */
   targetsAfterPromotion(followedUrl: string): Promise<readonly ArchiveTarget[]> {
     return this.#targets.afterPromotion(followedUrl);
-  }
-
-  /** Says what a promotion would change about backups, given this node's flags. @throws {ArchiveError} */
-  async policyWarnings({ url }: { readonly url: string }): Promise<readonly string[]> {
-    return await promotionWarnings(this.#config, await this.targetsAfterPromotion(url));
   }
 
   /** Adopts the followed archive unless this node has `--archive`. Idempotent. Returns the new timeline's targets. */

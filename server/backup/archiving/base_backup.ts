@@ -19,6 +19,7 @@ import {
   type Backup,
   CopyPacer,
   findRoute,
+  listLogAfter,
   type PinDirectory,
   PinnedTables,
   type Segment,
@@ -38,7 +39,6 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
-import { listLogAfter } from "./log_comparison.ts";
 
 /** A finished backup. */
 export interface BackupOutcome extends Pick<Backup, "kind" | "from" | "to" | "tookMs"> {
@@ -195,7 +195,7 @@ class BackupUpload {
     for (let count = 0; count < listingCountMax; count++) {
       const { position } = context.state();
       if (position <= to) return true;
-      const segments = await this.#withRetries(() => listLogAfter(context, to));
+      const { segments } = await this.#withRetries(() => listLogAfter(context, to));
       if (findRoute(segments, { from: to, to: position }).reached === position) return true;
       await pause(listingPauseMs, context);
     }

@@ -6,10 +6,9 @@
  *
  * @module
  */
-import { segmentName } from "../../../storage/mod.ts";
+import { listLogAfter, segmentName } from "../../../storage/mod.ts";
 import type { TimelineContext } from "./archive_context.ts";
 import { staleListingMsMax } from "./coverage.ts";
-import { listLogAfter } from "./log_comparison.ts";
 
 /** The duration of the startup watch. It exceeds the interval between the segments of an idle cluster. */
 const watchMs = 70_000;
@@ -31,7 +30,7 @@ export class StartupWatch {
   /** Lists the log once. @throws {ArchiveError} */
   async poll(): Promise<"undecided" | "alone" | "cloned"> {
     const { clock, replica } = this.#context;
-    const added = (await listLogAfter(this.#context, this.#after))
+    const added = (await listLogAfter(this.#context, this.#after)).segments
       .filter((segment) => !this.#seenNames.has(segmentName(segment)));
     for (const segment of added) this.#seenNames.add(segmentName(segment));
     if (this.#start === undefined) {
@@ -76,7 +75,8 @@ export class WriterCheck {
     this.#ownEnds.add(next.to);
     if (this.#context.clock.monotonicMs() - this.#checkedAtMs < checkIntervalMs) return true;
     // Ends are compared instead of names, because a consolidated segment ends where its last part did.
-    const ends = (await listLogAfter(this.#context, this.#checkedThrough)).map(({ to }) => to);
+    const { segments } = await listLogAfter(this.#context, this.#checkedThrough);
+    const ends = segments.map(({ to }) => to);
     if (!this.#toleratesOthers && ends.some((end) => !this.#ownEnds.has(end))) return false;
     this.#toleratesOthers = false;
     this.#ownEnds = new Set([next.to]);

@@ -109,13 +109,9 @@ export class ConfigurationLog {
     this.#queue = this.#queue.filter(({ version }) => version > to);
   }
 
-  get hasRevocations(): boolean {
-    return this.#unwrittenIds.size > 0;
-  }
-
   /** Writes revocations. They need no version, so they do not wait for a shard without a leader. @throws {ArchiveError} */
   async writeRevocations(store: ObjectStore): Promise<void> {
-    if (!this.hasRevocations) return;
+    if (this.#unwrittenIds.size === 0) return;
     const written = this.#writtenIds ??= await listRevocations(store);
     const ids = [...this.#unwrittenIds].filter((id) => !written.has(id)).slice(-revocationCountMax);
     await Promise.all(ids.map((id) => putRevocation(store, id).then(() => written.add(id))));

@@ -12,7 +12,8 @@
  */
 import {
   ArchiveError,
-  getIntactMetadata,
+  getMetadata,
+  ifIntact,
   putMetadata,
   removeFolder,
   versionName,
@@ -68,7 +69,7 @@ export async function lastDrill(
   { store, folder }: Pick<ArchiveContext, "store" | "folder">,
 ): Promise<DrillReport | undefined> {
   const last = (await store.list(`${folder}drill/`)).at(-1);
-  return last && await getIntactMetadata<DrillReport>(store, last.name);
+  return last && await ifIntact(getMetadata<DrillReport>(store, last.name));
 }
 
 /** Restores a version into a scratch directory. The result has a `reason` if that fails or the hash differs. */

@@ -8,14 +8,13 @@
  */
 import {
   ArchiveError,
+  asCorruption,
   type CatalogChanges,
   changesWithin,
   fetchSegment,
   findRoute,
   type Segment,
   SegmentMerge,
-  segmentsIn,
-  versionName,
 } from "../../../storage/mod.ts";
 import { readLog, ShardError, StateSum } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
@@ -28,16 +27,6 @@ export type ComparisonContext = Pick<
 >;
 
 const entriesPerYield = 1_024;
-
-/** Lists the log segments of a timeline that end after a version. @throws {ArchiveError} */
-export async function listLogAfter(
-  { store, folder }: Pick<TimelineContext, "store" | "folder">,
-  version: number,
-): Promise<Segment[]> {
-  const prefix = `${folder}log/`;
-  const objects = await store.list(prefix, { after: prefix + versionName(version) });
-  return segmentsIn(objects.map(({ name }) => name)).filter(({ to }) => to > version);
-}
 
 /**
  * Compares the segments that end after the version `from` with the cluster, by their checksums.
@@ -71,14 +60,9 @@ async function differenceIn(
   segment: Segment,
   { after, context }: { readonly after: number; readonly context: ComparisonContext },
 ): Promise<string | undefined> {
-  let archived: StateSum;
-  try {
-    archived = await sumOfSegment(segment, { after, context });
-  } catch (error) {
-    if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-    // The segment may have been consolidated since the listing. The caller retries.
-    return `cannot be compared: ${error.message}`;
-  }
+  const archived = await sumOfSegment(segment, { after, context }).catch(asCorruption);
+  // The segment may have been consolidated since the listing. The caller retries.
+  if (archived instanceof ArchiveError) return `cannot be compared: ${archived.message}`;
   const local = new StateSum();
   const { replica, placed, clock, target: owner } = context;
   for (let from = after; from < segment.to;) {

@@ -25,6 +25,7 @@ import {
   ArchiveError,
   hasTimelineRecord,
   listHistory,
+  listLogAfter,
   putTimelineRecord,
   readHistory,
   restorableSpansOf,
@@ -53,7 +54,7 @@ import { Backlog, type BacklogConfig } from "./backlog.ts";
 import { StartupWatch, WriterCheck } from "./clone_checks.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
 import { Coverage, staleListingMsMax } from "./coverage.ts";
-import { compareLog, listLogAfter } from "./log_comparison.ts";
+import { compareLog } from "./log_comparison.ts";
 import { hurriedPauseMs, PendingShipping } from "./pending_shipping.ts";
 import {
   clockSkewMicros,
@@ -304,7 +305,7 @@ export class LogShipping {
     const { clock } = this.#context;
     const from = claim.state.position;
     this.#comparingSinceMs ??= clock.monotonicMs();
-    const segments = await listLogAfter(this.#context, from);
+    const { segments } = await listLogAfter(this.#context, from);
     const endOrDifference = await compareLog(this.#context, { segments, from });
     if (typeof endOrDifference === "string") {
       const mayBeStale = clock.monotonicMs() - this.#comparingSinceMs < staleListingMsMax;

@@ -9,6 +9,7 @@
  */
 import {
   ArchiveError,
+  asCorruption,
   hasTimelineRecord,
   type ObjectStore,
   wrapStore,
@@ -57,9 +58,8 @@ export async function requireArchive(
 /** Accepts any object of the timeline, because a lifecycle rule may have deleted its record. @throws {ArchiveError} */
 export async function containsTimeline(store: ObjectStore, timeline: string): Promise<boolean> {
   const hasRecord = await hasTimelineRecord(store, timeline).catch((error) => {
-    if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
     // The record cannot be decrypted, as when the archive began without a key. An operator must correct that.
-    throw new ArchiveError("store_refused", error.message, { cause: error });
+    throw new ArchiveError("store_refused", asCorruption(error).message, { cause: error });
   });
   return hasRecord || (await store.list(`${timeline}/`)).length > 0;
 }

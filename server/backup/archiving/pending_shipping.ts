@@ -9,13 +9,14 @@
  */
 import { errorText } from "../../../storage/env/mod.ts";
 import {
-  changesWithin,
+  listLogAfter,
   listPendingLogs,
   type ObjectStore,
   segmentName,
   versionName,
 } from "../../../storage/mod.ts";
 import {
+  cutPart,
   isEmptyPart,
   type LogPart,
   pause,
@@ -27,7 +28,7 @@ import type { TimelineContext } from "./archive_context.ts";
 import { OffsetLog } from "../restore/archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { abortableStore } from "../abortable_store.ts";
-import { compareLog, listLogAfter } from "./log_comparison.ts";
+import { compareLog } from "./log_comparison.ts";
 import { closeVersion, encodePart, readPart } from "./segment_source.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
@@ -112,14 +113,7 @@ export class PendingShipping {
   aligned(part: LogPart, after: number): LogPart {
     const through = this.#ends.findLast((end) => end > after && end <= part.through);
     if (part.through >= this.#attempted || through === undefined) return part;
-    const writes = part.writes.filter(({ version }) => version <= through);
-    const records = part.records?.filter(({ version }) => version <= through);
-    return {
-      writes,
-      records,
-      changes: changesWithin(part.changes, { after, to: through }),
-      through,
-    };
+    return cutPart(part, { after, through });
   }
 
   async #run(): Promise<void> {
@@ -154,7 +148,7 @@ export class PendingShipping {
   async #open(): Promise<string> {
     const { context, position: from } = this.#config;
     const store = this.#store;
-    const segments = await listLogAfter({ ...context, store }, from);
+    const { segments } = await listLogAfter({ ...context, store }, from);
     const awaitClosed = (version: number): Promise<void> =>
       unlessAborted(this.#stopping.signal, () => context.awaitClosed(version));
     const endOrDifference = await compareLog({ ...context, store, awaitClosed }, {

@@ -9,14 +9,13 @@
 import { type NodeId, peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
 import {
-  hasCode,
   jsonKind,
   knownMembers,
   machineOf,
   type Member,
   untilStopped,
 } from "../../../sharding/backup/mod.ts";
-import type { FlushProgress, FlushRequest } from "./archive_flush.ts";
+import { type FlushProgress, type FlushRequest, ignoreOperational } from "./archive_flush.ts";
 import type { ArchivingNode } from "./archive_context.ts";
 import type { ArchiverReadiness } from "./archiver.ts";
 import type { PauseRequest, WritePause } from "./write_pause.ts";
@@ -116,7 +115,7 @@ export class StopPeers {
       const isSilent = clock.monotonicMs() - channel.heardAtMs(nodeId) > silentMs;
       const state = isOlder
         ? undefined
-        : await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(noResponse);
+        : await calls.atNode(nodeId, call, { deadlineMs: limitMs }).catch(ignoreOperational);
       // The threads of a process stop together.
       const isSibling = own !== undefined && machineOf(own) === machineOf(member);
       const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);
@@ -133,7 +132,7 @@ export class StopPeers {
       ? archives.flush(request)
       : calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + limitMs });
     const unlessCompleted = untilStopped(progress, this.#completion.signal);
-    return await withTimeLimit(unlessCompleted, { clock, limitMs }).catch(noResponse);
+    return await withTimeLimit(unlessCompleted, { clock, limitMs }).catch(ignoreOperational);
   }
 
   /** Applies a notice, and waits briefly for the writes in progress if it pauses them. */
@@ -155,9 +154,4 @@ export class StopPeers {
     const { isStopping, isWriting, acknowledgedVersion } = writes;
     return { isStopping, isWriting, acknowledgedVersion, standings: archives.standings() };
   }
-}
-
-/** Treats the failure of a call as a missing response. A bug, which has no code, is rethrown. */
-function noResponse(error: unknown): undefined {
-  if (!hasCode(error)) throw error;
 }

@@ -8,7 +8,6 @@
  */
 import { Slices } from "../../../storage/env/mod.ts";
 import {
-  changesWithin,
   EntryKind,
   fetchSegment,
   ifIntact,
@@ -24,6 +23,7 @@ import {
 } from "../../../storage/mod.ts";
 import {
   archiveOf,
+  cutPart,
   type Failover,
   type LogPart,
   type LogReadOptions,
@@ -139,11 +139,7 @@ async function readSegment(
     sizeBytes = writes.reduce((total, write) => total + sizeOf(write), 0);
     limitBytes = Math.max(pageSizeBytesMax, 1.5 * sizeBytes);
   }
-  return {
-    writes,
-    through,
-    changes: changesWithin(fetched.metadata.changes, { after, to: through }),
-  };
+  return cutPart({ writes, changes: fetched.metadata.changes }, { after, through });
 }
 
 function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedPage {

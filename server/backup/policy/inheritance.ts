@@ -12,6 +12,8 @@ import {
   getMetadata,
   ifReadable,
   listConfigurations,
+  type ListedConfiguration,
+  listPendingLogs,
   listTimelineRecords,
   type ObjectStore,
   predecessorOf,
@@ -92,7 +94,8 @@ export async function readInheritedPolicy(
     const isPredecessor = predecessors.has(record.name) || record.clusterId === state.clusterId;
     if (!isPredecessor && !related.has(predecessorOf(record) ?? "")) continue;
     related.add(record.name);
-    const name = await newestSnapshotName(store, record.name);
+    // A pending log holds a change of flags for the first minute after the restart.
+    const name = (await lastSnapshots(store, record.name)).at(-1)?.name;
     if (name === undefined) continue;
     // A snapshot may be corrupt, encrypted with a retired key, or from a release before 0.5.0.
     const snapshot = await ifReadable(getMetadata<Configuration>(store, name));
@@ -120,14 +123,14 @@ function withLongerRetention(policy: StoredPolicy, other: StoredPolicy): StoredP
   return { inEffect, setByCommand };
 }
 
-/** Includes pending logs, which hold a change of flags for the first minute after the restart. */
-async function newestSnapshotName(
+/** Lists the last snapshot of a timeline and of each of its pending logs, oldest first. @throws {ArchiveError} */
+export async function lastSnapshots(
   store: ObjectStore,
   timeline: string,
-): Promise<string | undefined> {
-  const snapshots = [
-    ...await listConfigurations(store, `${timeline}/`),
-    ...configurationsIn(await store.list(`${timeline}/pending/`)),
-  ];
-  return snapshots.sort((left, right) => left.version - right.version).at(-1)?.name;
+): Promise<ListedConfiguration[]> {
+  const own = await listConfigurations(store, `${timeline}/`);
+  const logs = await listPendingLogs(store, timeline);
+  return [own, ...logs.map(({ objects }) => configurationsIn(objects))]
+    .flatMap((snapshots) => snapshots.slice(-1))
+    .sort((left, right) => left.version - right.version);
 }

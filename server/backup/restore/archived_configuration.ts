@@ -7,12 +7,11 @@
  * @module
  */
 import {
-  configurationsIn,
-  getIntactMetadata,
+  getMetadata,
+  ifIntact,
   listConfigurations,
   type ListedConfiguration,
   listHistoryConfigurations,
-  listPendingLogs,
   listRevocations,
   type ObjectStore,
   readHistory,
@@ -26,7 +25,7 @@ import {
   type MadeToken,
   nothingImported,
 } from "../../../sharding/backup/mod.ts";
-import { inheritedSettings } from "../policy/inheritance.ts";
+import { inheritedSettings, lastSnapshots } from "../policy/inheritance.ts";
 
 /** The recovery target whose configuration is read. */
 export interface ConfigurationRequest {
@@ -127,7 +126,9 @@ async function chooseTokens(
   const ended = mayHaveTokens ? await listRevocations(store) : new Set<string>();
   // If another timeline has rotated a token since, the secret that this history knows may have leaked.
   const checksOthers = mayHaveTokens && cache === undefined && withoutTokens === undefined;
-  for (const other of checksOthers ? await lastSnapshots(store) : []) {
+  const timelines = checksOthers ? await timelineNames(store) : [];
+  const others = await Array.fromAsync(timelines, (timeline) => lastSnapshots(store, timeline));
+  for (const other of others.flat()) {
     if (other.version <= (last?.version ?? 0)) continue;
     const later = await readSnapshot(store, other, new Map());
     if (later === undefined) corrupt = other;
@@ -170,24 +171,12 @@ async function snapshotsOf(
   );
 }
 
-/** Lists the last snapshot of every timeline and pending log. */
-async function lastSnapshots(store: ObjectStore): Promise<readonly ListedConfiguration[]> {
-  const found: ListedConfiguration[] = [];
-  for (const timeline of await timelineNames(store)) {
-    found.push(...(await listConfigurations(store, `${timeline}/`)).slice(-1));
-    for (const { objects } of await listPendingLogs(store, timeline)) {
-      found.push(...configurationsIn(objects).slice(-1));
-    }
-  }
-  return found;
-}
-
 async function readSnapshot(
   store: ObjectStore,
   { name }: ListedConfiguration,
   cache: Map<string, Configuration>,
 ): Promise<Configuration | undefined> {
-  const found = cache.get(name) ?? await getIntactMetadata<Configuration>(store, name);
+  const found = cache.get(name) ?? await ifIntact(getMetadata<Configuration>(store, name));
   // An object without a checksum is accepted as it is, so its shape is checked here.
   const isValid = typeof found?.settings?.autoReplaceAfterMs === "number" &&
     Array.isArray(found.quotas) && Array.isArray(found.tokens) &&

@@ -22,6 +22,7 @@ import {
 } from "../../../consensus/mod.ts";
 import {
   ArchiveError,
+  asCorruption,
   covers,
   getMetadata,
   type ObjectStore,
@@ -121,14 +122,11 @@ async function readOffsets(store: ObjectStore, folder: string): Promise<OffsetSa
   const folders = [folder, ...store.pendingFolders?.filter((one) => one.startsWith(folder)) ?? []];
   const lists = await Promise.all(folders.map((one) => store.list(`${one}clock/`)));
   for (const { name } of lists.flat()) {
-    const metadata = await getMetadata<{ readonly samples?: unknown }>(store, name).catch(
-      (error) => {
-        if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-        const message =
-          `${error.message}; use a versionstamp or a restore point in place of a time`;
-        throw new ArchiveError("object_damaged", message);
-      },
-    );
+    const metadata = await getMetadata<{ samples?: unknown }>(store, name).catch(asCorruption);
+    if (metadata instanceof ArchiveError) {
+      const advice = "use a versionstamp or a restore point in place of a time";
+      throw new ArchiveError("object_damaged", `${metadata.message}; ${advice}`);
+    }
     for (const one of readOffsetSamples(metadata?.samples) ?? []) byVersion.set(one.version, one);
   }
   return [...byVersion.values()].sort((left, right) => left.version - right.version);

@@ -92,7 +92,7 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
 }
 
 /** The result of a restore. */
-export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
+export interface RestoreReport extends BuildOutcome {
   readonly clusterId: string;
   readonly layout: ShardLayout;
   /** Versions of the old cluster that are refused from now on. */
@@ -179,7 +179,7 @@ async function restoreShards(
     leasedCount++;
     return true;
   };
-  const { readBytes: _, ...built } = await buildTrees({
+  const built = await buildTrees({
     ...request,
     scratch: openScratch({ disk, directory: scratchDirectory, isResumable: true }),
     directories: groupIds.map((groupId) => groupDirectory(dataDirectory, groupId)),

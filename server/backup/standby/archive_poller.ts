@@ -12,6 +12,7 @@ import {
   findRoute,
   getPromotion,
   hasTimelineRecord,
+  listLogAfter,
   newestEndOf,
   type ObjectStore,
   type Segment,
@@ -28,7 +29,7 @@ import { StallDetector } from "./replay_stalls.ts";
 import { stepStart } from "./replay_steps.ts";
 import type { ShardImports } from "./shard_imports.ts";
 import { type NamedArchive, TimelineBranches } from "./timeline_branches.ts";
-import { listHistoryFrom, listLogFrom, logEndOf } from "./timeline_end.ts";
+import { listHistoryFrom, logEndOf } from "./timeline_end.ts";
 
 /** The sleep of the loop at each pace. While idle, most rounds only check for a promotion, which needs no listing. */
 const roundMs = { hurried: 50, active: 1_000, idle: 2_000 } as const;
@@ -156,7 +157,7 @@ export class ArchivePoller {
   async #list(position: number): Promise<SegmentListing> {
     const { past } = this.#context.source;
     if (this.#needsBackup) return await this.#listAll(position);
-    const log = await listLogFrom(this.#store, { past, position });
+    const log = await listLogAfter({ store: this.#store, folder: `${past}/` }, position - 1);
     const others = this.#fullListing.segments.filter(({ folder, job, to }) =>
       to >= position && (job !== undefined || folder !== `${past}/`)
     );

@@ -178,9 +178,7 @@ class PromotionCheck {
   async #inspect(): Promise<void> {
     const { standby: { past, pendingLog, until }, replayed: { position } } = this.#request;
     const { name, unusable } = await this.#choosePendingLog();
-    const store = name === undefined
-      ? this.#store
-      : withPendingLog(this.#store, { timeline: past, name });
+    const store = withPendingLog(this.#store, { timeline: past, name });
     const end = await timelineEnd(store, { past, position });
     this.#archiveEnd = Math.max(end, ...unusable.map((log) => log.end));
     await this.#inspectTimeline(store, end);
@@ -192,10 +190,10 @@ class PromotionCheck {
       this.#omit(lostWrites({ from: base, to: end }, cause), base);
     }
     // A pending log that an earlier promotion selected hides what the timeline has received since.
-    const realEnd = pendingLog === undefined ? end : Math.max(
-      end,
-      newestEndOf((await listSegments(this.#store, `${past}/`, { above: end })).segments),
-    );
+    const { segments = [] } = pendingLog
+      ? await listSegments(this.#store, `${past}/`, { above: end })
+      : {};
+    const realEnd = Math.max(end, newestEndOf(segments));
     if (realEnd > end) {
       this.#archiveEnd = Math.max(this.#archiveEnd, realEnd);
       const cause = "the timeline has gone on beyond the pending log that this standby replays: " +

@@ -179,7 +179,7 @@ export class ReplayWorker {
       source,
       signal,
       archive,
-      store: name === undefined ? archive : withPendingLog(archive, { timeline, name }),
+      store: withPendingLog(archive, { timeline, name }),
       scratch: openScratch({ disk, directory: `${directory}/${scratchFolder}` }),
       worker: group.term * attemptsPerTerm + this.#attemptCount++ % attemptsPerTerm,
       status: this.#status,

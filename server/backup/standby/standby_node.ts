@@ -46,7 +46,7 @@ export interface StandbyConfig extends ClusterNode {
   /** Tells whether some shards of a former primary have not begun to replay yet. */
   isRejoining(): boolean;
   /** The size at which a batch of writes is sent to a shard. */
-  readonly importSizeBytes?: number;
+  readonly importSizeBytes: number;
 
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;

@@ -52,9 +52,7 @@ export async function findSource(
   const { past = archive.past, until, freeBytes } = request;
   if (until === undefined) return { past: past ?? await currentTimeline(archive.store) };
   const source = await findTarget(archive.store, { ...request, past, until });
-  const store = source.pendingLog === undefined
-    ? archive.store
-    : withPendingLog(archive.store, { timeline: source.past, name: source.pendingLog });
+  const store = withPendingLog(archive.store, { timeline: source.past, name: source.pendingLog });
   const plan = await planRoute({ store, folder: `${source.past}/`, from: 0, to: source.until });
   checkReached(plan, source.until);
   // The downloaded segments and the imported data are on the disk at the same time.

@@ -11,7 +11,6 @@ import {
   ArchiveError,
   ignoreArchiveError,
   listHistory,
-  listingOf,
   listPendingLogs,
   listSegments,
   newestEndOf,
@@ -19,7 +18,6 @@ import {
   readHistory,
   type Segment,
   type SegmentListing,
-  versionName,
 } from "../../../storage/mod.ts";
 import { timeOf } from "../archive_event.ts";
 
@@ -28,16 +26,6 @@ export interface TimelinePosition {
   /** The name of the timeline. */
   readonly past: string;
   readonly position: number;
-}
-
-/** Lists the timeline's own log segments, with a single listing. */
-export async function listLogFrom(
-  store: ObjectStore,
-  { past, position }: TimelinePosition,
-): Promise<SegmentListing> {
-  // The name of a segment begins with its last version.
-  const prefix = `${past}/log/`;
-  return listingOf(await store.list(prefix, { after: prefix + versionName(position) }));
 }
 
 /** Lists the log segments and backups of the timeline and its ancestors. */

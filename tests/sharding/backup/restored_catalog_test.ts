@@ -112,10 +112,11 @@ Deno.test(
       if (seed % 2 === 0) {
         const { store, folder, disk } = readingOf(cluster);
         const scratch = openScratch({ disk, directory: "/s" });
-        const gathered = await new LogConsolidator({ store, folder, scratch, clock }).run({
+        const { length } = await store.list(`${folder}log/`);
+        await new LogConsolidator({ store, folder, scratch, clock }).run({
           position: Infinity,
         });
-        equal(gathered.writtenCount, 1);
+        equal((await store.list(`${folder}log/`)).length, length + 1);
       }
       await restoreAll(cluster, history);
     }

@@ -78,7 +78,6 @@ export class TestArchive {
       scratch,
       clock,
       metadata: { ...metadata, rules },
-      compression: "none",
     } as const;
     await this.store.put(segmentName(segment), await writeLogSegment(segment, writes, options));
     return segment;

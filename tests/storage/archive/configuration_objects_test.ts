@@ -7,7 +7,7 @@ import { SystemClock } from "../../../storage/env/mod.ts";
 import {
   createLongTermBackup,
   expireTimelines,
-  getIntactMetadata,
+  getMetadata,
   listPendingLogs,
   listRevocations,
   putMetadata,
@@ -45,6 +45,6 @@ Deno.test("configuration snapshots are verified, kept and expired with their bac
   await expireTimelines({ ...request, keepMs: 0, keepFullCount: 1 });
   deepEqual((await listConfigurations(store, folder)).map(({ version }) => version), [20, 40, 50]);
   deepEqual((await listPendingLogs(store, timeline)).map(({ end }) => end), [35]);
-  deepEqual(await getIntactMetadata(store, configurationName(kept.folder, 5)), { version: 5 });
+  deepEqual(await getMetadata(store, configurationName(kept.folder, 5)), { version: 5 });
   deepEqual([...await listRevocations(store)], ["0123456789abcdef"]);
 });

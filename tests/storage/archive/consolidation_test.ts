@@ -45,12 +45,13 @@ Deno.test("LogConsolidator makes one piece of many, and deletes those an hour la
   const clock = new MovedClock();
   const gatherer = new LogConsolidator({ ...archive, folder, clock });
   const first = await gatherer.run({ position: 9 });
-  deepEqual(first, { consolidatedCount: 3, writtenCount: 1, deletedCount: 0, damaged: [] });
+  deepEqual(first, []);
   deepEqual(await logOf(archive), ["1-2", "1-6", "2-4", "3-6", "8-9", "9-11"], "no gap is closed");
   clock.aheadMs = hourMs;
-  equal((await gatherer.run({ position: 9 })).deletedCount, 0, "seen for the first time");
+  await gatherer.run({ position: 9 });
+  equal((await logOf(archive)).length, 6, "seen for the first time");
   clock.aheadMs = 2 * hourMs;
-  equal((await gatherer.run({ position: 9 })).deletedCount, 3);
+  await gatherer.run({ position: 9 });
   deepEqual(await logOf(archive), ["1-6", "8-9", "9-11"]);
   deepEqual(await restored(archive, 6, "all"), ["ka@5=-", "ka@3=3", "ka@2=2"]);
   deepEqual(archive.disk.list(archive.scratch.directory), []);
@@ -79,11 +80,10 @@ Deno.test("LogConsolidator deletes nothing whose replacement cannot be read, and
   const whole: Segment = { folder, from: 1, to: 4, job: undefined };
   await archive.store.put(segmentName(whole), new Uint8Array(99));
   clock.aheadMs = hourMs;
-  const outcome = await gatherer.run({ position: 4 });
-  equal(outcome.damaged.length, 1);
-  equal(outcome.deletedCount, 0);
-  equal(outcome.writtenCount, 1);
-  equal((await gatherer.run({ position: 4 })).deletedCount, 2);
+  equal((await gatherer.run({ position: 4 })).length, 1);
+  deepEqual(await logOf(archive), ["1-2", "1-4", "2-4"]);
+  deepEqual(await gatherer.run({ position: 4 }), []);
+  deepEqual(await logOf(archive), ["1-4"]);
   deepEqual(await restored(archive, 4, "all"), ["ka@3=3", "ka@2=2"]);
 });
 
@@ -93,9 +93,7 @@ Deno.test("LogConsolidator leaves out a damaged piece, and gathers around it", a
   for (let to = 2; to < 8; to++) segments.push(await archive.log(to - 1, to, []));
   await archive.store.put(segmentName(segments[2]), new Uint8Array(99));
   const gatherer = new LogConsolidator({ ...archive, folder });
-  const outcome = await gatherer.run({ position: 7 });
-  equal(outcome.damaged.length, 1);
-  equal(outcome.writtenCount, 2);
+  equal((await gatherer.run({ position: 7 })).length, 1);
   deepEqual(
     (await logOf(archive)).filter((name) => !/^(\d)-(\d)$/.test(name) || +name[2] - +name[0] > 1),
     [

@@ -7,6 +7,7 @@ import {
 import { segmentName } from "../../../storage/archive/segment.ts";
 import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
 import { cluster, drain, folder, TestArchive, write } from "./archive_fixture.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
 
 const all = [write("ka", 2, "2"), write("ka", 4), write("kb", 5, "5"), write("kb", 8, "8")];
 const large = { level: 1, writes: [write("ka", 1, "x".repeat(99_999))] };
@@ -49,7 +50,8 @@ Deno.test("takeIncrementalBackup() says why a full backup is to be made", async 
   const archive = new TestArchive();
   const why = async (position: number) =>
     (await backUp(archive, "incremental", { position }))?.fallbackReason ?? "";
-  const segment = await archive.log(1, 5, [...all, write("kc", 3, "x".repeat(9_999))]);
+  const incompressible = new SeededRandom(1).bytes(5_000).toHex();
+  const segment = await archive.log(1, 5, [...all, write("kc", 3, incompressible)]);
   match(await why(5), /no full backup/);
   await archive.backup({ from: 0, to: 1 }, [{ level: 1, writes: [write("ka", 1, "1")] }]);
   match(await why(5), /larger/);

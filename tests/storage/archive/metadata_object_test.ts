@@ -1,12 +1,12 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import {
-  getIntactMetadata,
   getMetadata,
   isMetadataObject,
   putMetadata,
 } from "../../../storage/archive/metadata_object.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { ifIntact } from "../../../storage/archive/object_store.ts";
 
 const name = "p/point/x";
 const content = { name: "x", version: 1_798_000_000_000_000 };
@@ -29,7 +29,7 @@ Deno.test("getMetadata() never gives another content, whichever bit is flipped a
   const cut = Array.from(bytes, (_, length) => bytes.subarray(0, length));
   for (const damaged of [...flipped, ...cut]) {
     await store.put(name, damaged);
-    const found = await getIntactMetadata<typeof content>(store, name);
+    const found = await ifIntact(getMetadata<typeof content>(store, name));
     if (found !== undefined) deepEqual({ name: found.name, version: found.version }, content);
   }
 });

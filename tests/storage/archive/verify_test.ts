@@ -4,7 +4,7 @@ import { decodeManifest, encodeManifest } from "../../../storage/archive/manifes
 import { putMetadata } from "../../../storage/archive/metadata_object.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { parseSegmentName, segmentName } from "../../../storage/archive/segment.ts";
-import { verifyArchive, verifyBackup } from "../../../storage/archive/verify.ts";
+import { verifyArchive, verifySegment } from "../../../storage/archive/verify.ts";
 import { ringOf } from "../../support/storage/key_fixture.ts";
 import { folder, TestArchive, write } from "./archive_fixture.ts";
 
@@ -98,14 +98,14 @@ Deno.test("verifyArchive() does not miss what is deleted while it reads", async 
   deepEqual((await verifyArchive(archive)).problems, []);
 });
 
-Deno.test("verifyBackup() takes the mark off a backup that has gone bad", async () => {
+Deno.test("verifySegment() takes the mark off a backup that has gone bad", async () => {
   const archive = await filled();
   const segment = { folder, from: 0, to: 5, job: "a1" };
-  deepEqual(await verifyBackup({ ...archive, segment }), { problems: [] });
+  deepEqual(await verifySegment({ ...archive, segment }), []);
   const mark = `${segmentName(segment)}verified`;
   ok((await namesOf(archive)).includes(mark));
   await archive.store.put(`${segmentName(segment)}0-000001.sst`, new Uint8Array(3));
-  equal((await verifyBackup({ ...archive, segment })).problems.length, 1);
+  equal((await verifySegment({ ...archive, segment })).length, 1);
   ok(!(await namesOf(archive)).includes(mark));
 });
 

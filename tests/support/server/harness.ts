@@ -88,7 +88,6 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
     source: undefined,
     targets: () => [],
     targetsAfterPromotion: () => Promise.resolve([]),
-    policyWarnings: () => Promise.resolve([]),
     states: () => [],
     status: () => undefined,
     store: () => undefined,

@@ -26,7 +26,7 @@ Deno.test("ConfigurationLog bounds its queue during an outage, and loses no revo
   store.isAway = true;
   await rejects(log.writeRevocations(store), { code: "store_unavailable" });
   store.isAway = false;
-  while (log.hasRevocations) await log.writeRevocations(store);
+  for (let call = 0; call < 4; call++) await log.writeRevocations(store);
   equal((await listRevocations(store)).size, 100);
   await log.write(store, { folder: "p/", from: 0, to: Infinity });
   const listed = await listConfigurations(store, "p/");

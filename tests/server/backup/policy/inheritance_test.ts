@@ -26,9 +26,10 @@ async function failOver({ east, west }: Pair): Promise<void> {
 }
 
 async function warningsOf(site: Site): Promise<string> {
-  return (await site.insist(({ archives }) => archives.policyWarnings({ url: archiveUrl }))).join(
-    "\n",
+  const { warnings } = await site.insist((node, given) =>
+    standbyOf(node).node.config.readiness.check(given)
   );
+  return warnings.join("\n");
 }
 
 Deno.test("a restore to an earlier time takes the newest policy, and no adoption", () => {

@@ -294,6 +294,7 @@ function bareContext(
     archive: given.store,
     historyBytesMax: Infinity,
     worker: 2,
+    importSizeBytes: 524_288,
     map: new ShardMap(shards.length, { kind: "whole" }),
     shards: shards.map((shard) => ({
       replica: {

@@ -48,7 +48,6 @@ async function archiveOf({ writes = [], ...catalog }: Content): Promise<TestArch
       scratch,
       clock,
       metadata: { ...metadata, changes },
-      compression: "none",
     } as const;
     await store.put(segmentName(segment), await writeLogSegment(segment, inside, options));
   }

@@ -267,7 +267,9 @@ const sources: Record<string, (pair: Pair) => Promise<unknown>> = {
   },
   "a consolidated segment": async (pair) => {
     const archive = await archiveOf(pair);
-    equal((await new LogConsolidator(archive).run(archive)).writtenCount, 1);
+    const { length } = await archive.store.list(`${archive.folder}log/`);
+    await new LogConsolidator(archive).run(archive);
+    equal((await archive.store.list(`${archive.folder}log/`)).length, length + 1);
   },
 };
 
