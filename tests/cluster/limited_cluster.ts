@@ -82,12 +82,12 @@ export class LimitedCluster {
     return new LimitedCluster(processes, cgroups, caCerts);
   }
 
-  /** Runs a load, and prints its outcomes with each node's peak memory. @throws if a node has ended. */
+  /** Runs a load, and prints its outcomes with each node's peak memory. Returns the number served. */
   async run(
     name: string,
     load: MemoryLoad,
     through: readonly NodeProcess[] = this.processes.running,
-  ): Promise<void> {
+  ): Promise<number> {
     const startMs = performance.now();
     let peaks: number[] = [];
     const sample = (): void => {
@@ -113,6 +113,7 @@ export class LimitedCluster {
     const hasErrors = servedCount + refusedCount < countOf(Object.keys(outcomes));
     if (hasErrors || countOf(["200", "gRPC 0"]) === 0) this.#failures.add(report);
     if (this.processes.nodes.some(({ crashCodes }) => crashCodes.length > 0)) this.verify();
+    return servedCount;
   }
 
   /** Asserts that no node has ended or dropped a connection, and that each load was served at least in part. */

@@ -35,7 +35,10 @@ for (const hasAllFeatures of [true, false]) {
           [leader, follower].map((node) => node.ask("/v1/watch?key=last")),
         );
         await late.kill();
-        await cluster.run("puts", memoryLoads.puts);
+        if (await cluster.run("puts", memoryLoads.puts) < memoryLoads.puts.count) {
+          // Reads of absent keys would need no memory.
+          await cluster.run("fill", { ...memoryLoads.puts, clientCount: 2 });
+        }
         late.start();
         await late.whenReady();
         const floods = hasAllFeatures ? floodsOf(limitMebibytes) : {};

@@ -48,7 +48,7 @@ for (const limitMebibytes of [512, 2_048]) {
 
       const probe = livenessProbe();
       const durationMs = 1_000 * probe.periodSeconds * probe.failureThreshold;
-      const load = cluster.run("mixed", { ...mixedLoad, durationMs });
+      const load = cluster.run("mixed", { ...mixedLoad, durationMs }).then(() => {});
       const [, ...probes] = await Promise.all([
         load,
         ...nodes.map((node) => probeDuring(load, node, { probe, caCerts: cluster.caCerts })),
