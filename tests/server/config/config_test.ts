@@ -34,6 +34,7 @@ function sample(field: ConfigField): string {
 function togetherWith(name: string): readonly string[] {
   if (name === "etcdAdvertise") return ["etcdListen"];
   if (name === "etcdClientCa") return ["etcdListen", "tlsCert", "tlsKey"];
+  if (name === "etcdDefaultToken") return ["etcdListen", "accessToken"];
   if (name === "previousClusterSecretFile") return ["clusterSecretFile"];
   if (name === "peerTlsMode") return ["peerTlsCert", "peerTlsKey", "peerTlsCa"];
   const groups = [["tlsCert", "tlsKey"], ["peerTlsCert", "peerTlsKey", "peerTlsCa"]];

@@ -306,7 +306,7 @@ Deno.test("a certificate names the token of a request that has no secret", async
     change: { step: "revoke", id: "shadowed", withMade: false },
   });
   server.authenticator.renew(tokens.slice(0, 1));
-  deepEqual(revoked, ["kube revoked", "kube revoked"]);
+  deepEqual(revoked, ["kube revoked", "kube revoked", "kube revoked"]);
   equal(await ask({}, kube), "unauthorized");
 });
 
