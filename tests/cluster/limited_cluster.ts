@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
+import { print } from "../gate/processes.ts";
 import { certificates } from "../support/certificates.ts";
 import { MemoryCgroup } from "../support/memory_cgroup.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
@@ -109,7 +110,7 @@ export class LimitedCluster {
     const report = `${name}: ${servedCount} served, ${refusedCount} refused, ` +
       `peak ${peaks.map((bytes) => Math.round(bytes / 2 ** 20)).join("/")} MiB, ` +
       `${((performance.now() - startMs) / 1_000).toFixed(1)} s ${JSON.stringify(outcomes)}`;
-    console.log(report);
+    print(report);
     const hasErrors = servedCount + refusedCount < countOf(Object.keys(outcomes));
     if (hasErrors || countOf(["200", "gRPC 0"]) === 0) this.#failures.add(report);
     if (this.processes.nodes.some(({ crashCodes }) => crashCodes.length > 0)) this.verify();

@@ -6,6 +6,7 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
+import { print } from "../gate/processes.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { CpuCgroup } from "../support/cpu_cgroup.ts";
 import { MemoryCgroup } from "../support/memory_cgroup.ts";
@@ -53,10 +54,10 @@ for (const limitMebibytes of [512, 2_048]) {
         load,
         ...nodes.map((node) => probeDuring(load, node, { probe, caCerts: cluster.caCerts })),
       ]);
-      console.log(
+      print(
         `liveness probes, in ms: ${probes.map((results) => results.join(" ")).join(" / ")}`,
       );
-      console.log(
+      print(
         `throttled periods: ${cgroups.map(({ throttledCount }) => throttledCount).join("/")}`,
       );
 
