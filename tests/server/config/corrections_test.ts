@@ -24,7 +24,7 @@ Deno.test("every setting says in words what it expects, with a valid example for
     ok(format, name);
     ok(message.includes(`${format.rule}, such as ${format.example}`), message);
     // The other etcd settings are refused without the port.
-    const flags = { etcdListen: "127.0.0.1:2379", [name]: format.example };
+    const flags = { accessToken: "a", etcdListen: "127.0.0.1:2379", [name]: format.example };
     equal(readConfig({ flags }).text(name), format.example);
   }
 });
