@@ -21,5 +21,13 @@ export function testFiles(folder: string): string[] {
 
 /** Registers the tests of several files in this isolate, each reported with its own path. */
 export async function loadTests(paths: readonly string[]): Promise<void> {
+  await resolveModules(paths.map((path) => new URL(path, root).href));
   for (const path of paths) await importTests(new URL(path, root).href, path);
+}
+
+/** Adds modules to Deno's graph without running them. Each addition costs time in proportion to the whole graph. */
+async function resolveModules(urls: readonly string[]): Promise<void> {
+  const source = urls.map((url) => `() => import(${JSON.stringify(url)});`).join("");
+  // `importTests` reports a broken file under its own name.
+  await import(`data:text/javascript,${encodeURIComponent(source)}`).catch(() => {});
 }
