@@ -186,6 +186,13 @@ Deno.test({
   ignore: !isLongRun,
   async fn() {
     deepEqual((await useAndSearch(true)).found, []);
+  },
+});
+
+Deno.test({
+  name: "without a key file, the same search finds every text, and looks in every folder",
+  ignore: !isSweep,
+  async fn() {
     const { texts, found } = await useAndSearch(false);
     const places = ["/east/log/", "/east/groups/", "/west/", "/standby/", "/archive/", "/new/"];
     for (const wanted of [...texts, ...places]) {

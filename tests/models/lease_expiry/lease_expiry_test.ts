@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { type Mistake, protocol } from "./protocol.ts";
 
@@ -7,7 +7,7 @@ for (const [renewals, elections] of [[1, 1], [2, 1], [1, 2]]) {
   const about = `${renewals} renewals and ${elections} elections`;
   Deno.test(
     `protocol() holds with ${about}`,
-    { ignore: renewals + elections > 2 && !isLongRun },
+    { ignore: elections > 1 && !isSweep },
     () => {
       const { violation, trace } = explore(protocol({ renewals, elections }));
       equal(violation, undefined, [...trace, violation].join("\n"));

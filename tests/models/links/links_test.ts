@@ -1,6 +1,6 @@
 import { ok, throws } from "node:assert/strict";
 import { fewOf, isSweep, numbersTo, withShare } from "../../support/share.ts";
-import { mistakes } from "./cluster.ts";
+import { type Mistake, mistakes } from "./cluster.ts";
 import { runCountedHistory, runHistory } from "./history.ts";
 import { stories } from "./stories.ts";
 
@@ -13,9 +13,20 @@ for (const mistake of mistakes) {
   });
 }
 
+/** Seeds that show the rarer mistakes. They are tried first, so a stale one only costs time. */
+const knownSeeds: Partial<Record<Mistake, number>> = {
+  "a copy skips what is gone": 137,
+  "a restore brings keys alone": 74,
+  "a setback goes unnoticed": 95,
+  "knowledge of a former self is refused": 80,
+  "what is told is left out": 183,
+  "clocks are trusted": 37,
+};
+
 for (const mistake of fewOf(1, mistakes.filter((one) => stories[one] === undefined))) {
   Deno.test(`links: a history shows the mistake "${mistake}"`, () => {
-    const findMistake = () => numbersTo(1_000).forEach((seed) => runHistory(seed, mistake));
+    const seeds = new Set([knownSeeds[mistake] ?? 1, ...numbersTo(1_000)]);
+    const findMistake = () => seeds.forEach((seed) => runHistory(seed, mistake));
     throws(findMistake, { name: "AssertionError" });
   });
 }

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { fewOf, isLongRun, withShare } from "../../support/share.ts";
+import { fewOf, isSweep, withShare } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { type Loss, recovery, type Slip } from "./recovery.ts";
 
@@ -44,7 +44,7 @@ for (const [slip, [about, loss, expected]] of fewOf(1, Object.entries(slips))) {
 
 Deno.test(
   "recovery() holds if an older entry replaces a later one, unless the last term alone decides",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare({ few: 1, sweep: Infinity }, (share) => {
     for (const slip of share.of([undefined, "last_term_alone"] as const)) {
       assertFinds({ ...learner, electionCountMax: 2 }, slip, slip && applied);

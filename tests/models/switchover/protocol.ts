@@ -76,7 +76,13 @@ export function protocol(roles: readonly Role[], mistake?: Mistake): Model<State
 function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
   const steps: Step<State>[] = [];
   const add = (label: string, change: (next: State) => void) => {
-    const next = structuredClone(state);
+    const next = {
+      ...state,
+      primary: { ...state.primary },
+      shards: state.shards.map((shard) => ({ ...shard })),
+      standby: { ...state.standby },
+      operators: state.operators.map((operator) => ({ ...operator })),
+    };
     change(next);
     steps.push({ label, state: next, violation: violationOf(next) });
   };

@@ -189,7 +189,9 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
 }
 
 Deno.test("a process passes its main tests with two fronts", async () => {
-  await passWithFronts(2, ["tests/server/main_test.ts", "--filter", "/acknowledged|NDJSON/"]);
+  // In the gate, `data_threads_test.ts` kills a node with fronts.
+  const filter = isSweep ? "/acknowledged|NDJSON/" : "NDJSON";
+  await passWithFronts(2, ["tests/server/main_test.ts", "--filter", filter]);
 });
 
 Deno.test(
