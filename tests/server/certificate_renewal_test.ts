@@ -12,6 +12,7 @@ import { untilPasses } from "../support/installed_programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
+import { launcherFlags } from "../support/command_process.ts";
 
 Deno.test({
   name: "any node reports another's certificates, and all its threads use renewed ones",
@@ -27,7 +28,7 @@ Deno.test({
       const start = (name: string, flags: readonly string[]): RunningProcess => {
         const [cert, key, ca] = ["cert", "key", "ca"].map((file) => `${folder}/${name}/${file}`);
         return new RunningProcess([
-          ...["run", "-A", "--no-check", "server/main.ts", "serve", "--name", name],
+          ...["run", launcherFlags, "-A", "--no-check", "server/main.ts", "serve", "--name", name],
           ...["--data-dir", `${folder}/data-${name}`, "--tls-cert", cert, "--tls-key", key],
           ...["--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", ca, ...flags],
         ]);

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { until } from "../cluster/cluster_life.ts";
 import { locked } from "../support/lockfile.ts";
-import { runProgram } from "../support/command_process.ts";
+import { launcherFlags, runProgram } from "../support/command_process.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess, spawnServe } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
@@ -231,7 +231,16 @@ Deno.test("a second node on the same folder or port is refused in one line", asy
 /** Starts a node over a disk whose syncs fail once the file `brokenPath` exists. */
 function spawnFailing(folder: string, brokenPath: string): Promise<ServerProcess> {
   const script = new URL("./cli/failing_serve.ts", import.meta.url).pathname;
-  const args = ["run", ...locked, "-A", "--no-prompt", script, `${folder}/data`, brokenPath];
+  const args = [
+    "run",
+    launcherFlags,
+    ...locked,
+    "-A",
+    "--no-prompt",
+    script,
+    `${folder}/data`,
+    brokenPath,
+  ];
   return ServerProcess.whenReady(new RunningProcess(args));
 }
 

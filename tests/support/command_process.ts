@@ -5,10 +5,16 @@
  */
 const main = new URL("../../server/main.ts", import.meta.url).pathname;
 
+/**
+ * The V8 flags of all supplied launchers. The code cache holds each module for one set of V8 flags, so a
+ * process with other flags compiles the program again, and so does the one after it.
+ */
+export const launcherFlags = "--v8-flags=--max-semi-space-size=8,--expose-gc";
+
 /** Runs a command to its end, and returns what it printed. @throws if it fails, with what it said. */
 export async function runCommand(...args: readonly string[]): Promise<string> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "--no-prompt", "--no-check", "-A", main, ...args],
+    args: ["run", launcherFlags, "--no-prompt", "--no-check", "-A", main, ...args],
     stdin: "null",
     env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
   }).output();
@@ -23,7 +29,7 @@ export async function runProgram(
   folder: string,
 ): Promise<{ code: number; stdout: string; stderr: string }> {
   const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "--no-prompt", ...folderPermissions(folder), main, ...args],
+    args: ["run", launcherFlags, "--no-prompt", ...folderPermissions(folder), main, ...args],
     cwd: new URL("../../", import.meta.url),
     stdin: "null",
   }).output();

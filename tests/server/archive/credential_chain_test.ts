@@ -6,6 +6,7 @@ import { mockProxy } from "../wire/mock_proxy.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { printed } from "../cli/printed_command.ts";
 import { locked } from "../../support/lockfile.ts";
+import { launcherFlags } from "../../support/command_process.ts";
 
 type Variables = Record<string, string>;
 
@@ -69,7 +70,7 @@ async function writeTwice(
     const inherited = Object.entries(Deno.env.toObject())
       .filter(([name]) => !/^AWS_|_proxy$/i.test(name));
     const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["run", ...locked, "--no-prompt", ...flags, probe, archive, folder],
+      args: ["run", launcherFlags, ...locked, "--no-prompt", ...flags, probe, archive, folder],
       clearEnv: true,
       // Deno finds its cache through HOME, so the probe replaces it after the start.
       env: { ...variables, ...Object.fromEntries(inherited) },

@@ -9,6 +9,7 @@ import { commandLine } from "../../../server/cli/run.ts";
 import { resolvePath } from "../../lint/layers.ts";
 import { isLongRun } from "../../support/share.ts";
 import { fakeIo, withNode } from "./harness.ts";
+import { launcherFlags } from "../../support/command_process.ts";
 
 const root = new URL("../../../", import.meta.url);
 const entry = "server/cli/entry.ts";
@@ -79,7 +80,7 @@ Deno.test(
       const run = async (line: string) => {
         const flags = ["-A", "--unstable-lazy-dynamic-imports", `--deny-read=${serverFiles}`];
         const { code, stderr } = await new Deno.Command(Deno.execPath(), {
-          args: ["run", ...flags, "server/main.ts", ...line.split(" ")],
+          args: ["run", launcherFlags, ...flags, "server/main.ts", ...line.split(" ")],
           cwd: root,
           env: { ANKYLO_URL: url },
         }).output();

@@ -4,6 +4,7 @@ import { readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
 import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
+import { launcherFlags } from "../../support/command_process.ts";
 
 Deno.test("withAbsolutePaths() resolves every file and directory, and the default", () => {
   const files = configFields.filter(({ shape }) => shape === "FILE").map(({ name }) => name);
@@ -33,7 +34,7 @@ Deno.test("an embedded node keeps its files when the program changes its directo
     // The working directory belongs to the process, so this cannot run beside other tests.
     const program = new URL("changing_directory.ts", import.meta.url).pathname;
     const { code, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["run", "-A", "--no-check", program],
+      args: ["run", launcherFlags, "-A", "--no-check", program],
       cwd: folder,
     }).output();
     equal(code, 0, new TextDecoder().decode(stderr));

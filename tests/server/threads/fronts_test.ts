@@ -9,6 +9,7 @@ import { until } from "../../cluster/cluster_life.ts";
 import { RunningProcess } from "../../support/running_process.ts";
 import { isLongRun, isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
+import { launcherFlags } from "../../support/command_process.ts";
 
 const ignore = !isLongRun || Deno.build.os !== "linux";
 
@@ -24,7 +25,7 @@ function test(
       const started: RunningProcess[] = [];
       const start: Start = (flags, denoFlags = ["-A"]) => {
         const process = new RunningProcess([
-          ...["run", "--no-prompt", "--no-check", ...denoFlags],
+          ...["run", launcherFlags, "--no-prompt", "--no-check", ...denoFlags],
           ...["--preload", "./tests/server/threads/failing_front.ts", "server/main.ts", "serve"],
           ...["--data-dir", `${folder}/${started.length}`, "--listen", "127.0.0.1:0"],
           ...["--peer-listen", "127.0.0.1:0", ...flags],

@@ -2,6 +2,7 @@ import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { proxyNote, proxyVariables } from "../../../server/wire/proxy.ts";
 import { fewOf } from "../../support/share.ts";
 import { mockProxy } from "./mock_proxy.ts";
+import { launcherFlags } from "../../support/command_process.ts";
 
 const root = new URL("../../../", import.meta.url);
 
@@ -76,7 +77,10 @@ for (const [name, argsOf] of fewOf(1, Object.entries(commands))) {
     await using target = mockProxy(403);
     const keys = { AWS_ACCESS_KEY_ID: "a", AWS_SECRET_ACCESS_KEY: "b" };
     const run = (url: string) =>
-      deno(["run", "-A", "server/main.ts", ...argsOf(url)], { http_proxy: proxy.url, ...keys });
+      deno(["run", launcherFlags, "-A", "server/main.ts", ...argsOf(url)], {
+        http_proxy: proxy.url,
+        ...keys,
+      });
     doesNotMatch(await run(target.url), /via the proxy/);
     deepEqual([proxy.requests, target.requests.length > 0], [[], true]);
     match(await run("http://db.invalid:1234"), /via the proxy \S+ from http_proxy/);

@@ -7,13 +7,21 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { freePorts } from "../../../support/free_ports.ts";
 import { cli } from "../harness.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
+import { launcherFlags } from "../../../support/command_process.ts";
 
 const root = new URL("../../../../", import.meta.url).pathname;
 
 function clusterCommand(args: readonly string[]): Deno.Command {
   return new Deno.Command(Deno.execPath(), {
     args: [
-      ...["run", "--no-prompt", "--allow-net=127.0.0.1", "--allow-read", "--allow-run"],
+      ...[
+        "run",
+        launcherFlags,
+        "--no-prompt",
+        "--allow-net=127.0.0.1",
+        "--allow-read",
+        "--allow-run",
+      ],
       ...["--allow-env", "server/main.ts", "cluster", ...args],
     ],
     cwd: root,

@@ -5,6 +5,7 @@ import { until } from "../../../bench/ankylo_node.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { openKv } from "../../kv_connect/kv_client.ts";
 import { withNode } from "../harness.ts";
+import { launcherFlags } from "../../../support/command_process.ts";
 
 Deno.test("import --verify compares the last record of each key, and writes nothing", () =>
   withNode(async (run) => {
@@ -122,7 +123,7 @@ Deno.test(
       const stdin = '{"key":"a","value":1}\n{"key":"b","value":2}\n';
       const main = import.meta.resolve("../../../../server/main.ts");
       await using child = new Deno.Command(Deno.execPath(), {
-        args: ["run", "-A", main, "import", "-", "--batch-size", "1", "--url", url],
+        args: ["run", launcherFlags, "-A", main, "import", "-", "--batch-size", "1", "--url", url],
         stdin: "piped",
         stdout: "null",
         stderr: "piped",

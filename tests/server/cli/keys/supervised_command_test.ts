@@ -9,6 +9,7 @@ import { canUse, untilPasses } from "../../../support/installed_programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { withNode } from "../harness.ts";
+import { launcherFlags } from "../../../support/command_process.ts";
 
 const isLinux = Deno.build.os === "linux";
 const slow = { ignore: !isLongRun || !isLinux };
@@ -251,7 +252,7 @@ for (const signal of ["SIGKILL", "SIGSTOP", "SIGINT"] as const) {
         ];
         const times = ["--lease", "6s", "--stop-timeout", "2s"];
         const args = ["lock", "a", "--url", url, ...times, "--", ...tree.command];
-        await using ankylo = new RunningProcess(["run", ...flags, main, ...args]);
+        await using ankylo = new RunningProcess(["run", launcherFlags, ...flags, main, ...args]);
         try {
           await tree.started();
           ankylo.signal(signal);
@@ -278,7 +279,7 @@ Deno.test(
         "--no-prompt",
       ];
       const args = ["lock", "a", "--url", url, "--lease", "3s", "--", "sleep", "600"];
-      await using ankylo = new RunningProcess(["run", ...flags, main, ...args]);
+      await using ankylo = new RunningProcess(["run", launcherFlags, ...flags, main, ...args]);
       await using db = connect(url);
       await untilPasses(async () => {
         await db.delete("lock/a");
