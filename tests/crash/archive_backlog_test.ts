@@ -121,7 +121,7 @@ Deno.test("a backlog that is larger than the node's memory is shipped and restor
   Deno.renameSync(`${site.archive}-away`, site.archive);
   await send(server, "/v1/admin/restore-points?name=after", { method: "POST" });
   checkMemory("the node", peakMib(server.pid));
-  const [past] = [...Deno.readDirSync(site.archive)].filter(({ name }) => name !== "past");
+  const [past] = [...Deno.readDirSync(site.archive)].filter(({ name }) => /^\d{8}T/.test(name));
   equal([...Deno.readDirSync(`${site.archive}/${past.name}/backup`)].length, 1, "all came as log");
   await server.kill();
   Deno.removeSync(`${site.base}/first`, { recursive: true });

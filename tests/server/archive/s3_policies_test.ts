@@ -2,6 +2,7 @@ import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/
 import { openStore } from "../../../server/archive/open_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { type Duty, probeAccess } from "../../../storage/mod.ts";
+import { untilHolds } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { isLongRun } from "../../support/share.ts";
 import { cli, withNode } from "../cli/harness.ts";
@@ -138,6 +139,9 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
     equal(exitCode, 0, `${args}: ${stdout}${stderr}`);
     return stdout;
   };
+  // Both clusters finish a switchover in the background.
+  const untilHealthy = (url: string): Promise<void> =>
+    untilHolds(async () => void await passes(url, "status", "--strict"));
   const replayed = async (url: string): Promise<void> => {
     while ((await on(url, "get", "k")).exitCode !== 0) await new SystemClock().sleep(100);
   };
@@ -179,9 +183,9 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
       await passes(both, "restore-point", "create", "after");
       match(await passes(both, "archive", "check"), /the log was archived/);
       match(await passes(both, "archive", "status"), /archiving node/);
-      await passes(both, "status", "--strict");
+      await untilHealthy(both);
     }, { follow: bucket.url("Writer"), archive: bucket.url("Writer") });
-    await passes(east, "status", "--strict");
+    await untilHealthy(east);
     match((await on(both, "status", "--strict")).stderr, /health_unknown.*primary/);
     for (const command of ["status", "check"]) {
       equal((await on(both, "archive", command)).exitCode, 1);

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
+import { DenoDisk, type Disk, DiskError } from "../../../storage/env/mod.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import {
@@ -20,11 +20,17 @@ function filesWithSecret(disk: Disk, directory = dataDirectory): string[] {
   return disk.list(directory).flatMap(({ name, isDirectory }) => {
     const path = `${directory}/${name}`;
     if (isDirectory) return filesWithSecret(disk, path);
-    const file = disk.open(path, "read");
-    const bytes = new Uint8Array(file.sizeBytes());
-    file.readSync(bytes, 0);
-    file.close();
-    return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
+    try {
+      const file = disk.open(path, "read");
+      const bytes = new Uint8Array(file.sizeBytes());
+      file.readSync(bytes, 0);
+      file.close();
+      return new TextDecoder("latin1").decode(bytes).includes(secret) ? [path] : [];
+    } catch (error) {
+      // A real disk removes obsolete files on another thread.
+      if (error instanceof DiskError && error.code === "not_found") return [];
+      throw error;
+    }
   });
 }
 
