@@ -13,7 +13,7 @@ import { buildFiles } from "../../deploy/release/files.ts";
 import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isSweep } from "../support/share.ts";
+import { isSweep, isWholeRun } from "../support/share.ts";
 import { useCommonJs, useJest } from "./runtimes/common_js.ts";
 import { useWorkerd } from "./runtimes/workerd.ts";
 import { pasteExamples } from "./pasted_examples.ts";
@@ -32,7 +32,7 @@ Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) =>
       commit: "abc123",
       image: `ankylo:${project.version}`,
       notes: "",
-      skipsDebian: !isSweep,
+      skipsDebian: false,
       repositoryUrl: "https://git.example/owner/ankylo",
     });
     await t.step("with checksums, and the origin for provenance", async () => {
@@ -90,7 +90,7 @@ Deno.test("the npm packages install and run", { ignore: !isSweep }, async (t) =>
 
 Deno.test(
   "the client packs on its own, with types for CommonJS",
-  { ignore: !isSweep },
+  { ignore: !isWholeRun },
   async () => {
     const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
     try {
@@ -102,7 +102,7 @@ Deno.test(
   },
 );
 
-Deno.test("an installation from a Git URL builds once", { ignore: !isSweep }, async () => {
+Deno.test("an installation from a Git URL builds once", { ignore: !isWholeRun }, async () => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
   try {
     // A repository of the working tree, so that uncommitted changes are tested.
