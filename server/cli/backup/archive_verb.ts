@@ -28,8 +28,6 @@ import type { Archive, Archives, SwitchoverStatus } from "../support/responses.t
 const route = "/v1/admin/archive";
 
 export function defineArchive(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["archive", "archive check", "archive check --from s3://shop/backup"]);
 
   const status = command

@@ -55,8 +55,6 @@ const kinds = {
 } as const;
 
 export function defineBackup(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, [
     "backup",
     "backup full",

@@ -20,8 +20,6 @@ import type { WithQuery } from "../support/api_paths.ts";
 const path = "/v1/admin/fencing";
 
 export function defineFencing(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["fencing", "fencing export > lost.ndjson", "fencing override"]);
 
   const status = command

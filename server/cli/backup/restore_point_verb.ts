@@ -16,8 +16,6 @@ const route = "/v1/admin/restore-points";
 const patience = { "ankylo-timeout": "5m" };
 
 export function defineRestorePoint(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["restore-point create before-upgrade", "restore-point list"]);
 
   const create = command

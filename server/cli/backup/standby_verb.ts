@@ -20,8 +20,6 @@ import {
 export const standbyPath = "/v1/admin/standby";
 
 export function defineStandby(command: Command, io: CliIo): void {
-  command
-    .helpCommand(false);
   withExamples(command, ["standby", "standby pause", "standby resume"]);
 
   const status = command
