@@ -9,18 +9,21 @@ import { withTimeLimit } from "../../../storage/env/mod.ts";
 import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
-import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
+import { checkMsMax, type PromotionWatch, timelinesOf } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig extends FencingContext {
   readonly watches: ArchiveWatches;
 }
 
+/** The archives to check. Since peer protocol 18, also the state of the caller, which has caught up. */
+type CheckRequest = string[] | { readonly targets: string[]; readonly basis: string };
+
 /**
  * Asks a node to check some archives. The response is true if it awaits a fence, and otherwise null if it lacks one of
  * them. Since peer protocol 17, which has false in place of null.
  */
-const checkKind = jsonKind<readonly string[], boolean | null>("promotion_check", {
+const checkKind = jsonKind<CheckRequest, boolean | null>("promotion_check", {
   isForMembers: true,
 });
 
@@ -37,11 +40,13 @@ export class StartupCheck {
 
   constructor(config: StartupCheckConfig) {
     this.#config = config;
-    config.calls.handle(checkKind, config.metaGroup, async (targets, options) => {
+    config.calls.handle(checkKind, config.metaGroup, async (request, options) => {
+      const { targets, basis } = Array.isArray(request) ? { targets: request, basis: "" } : request;
       const watches = config.watches.current().filter(({ target }) => targets.includes(target));
       if (watches.length === 0) return null;
       const refresh = (): Promise<void> => config.control.refreshAccess(options);
-      await config.calls.retry(refresh, { ...options, effect: "read" });
+      // A node that cannot reach the leader would otherwise hold up the caller indefinitely.
+      if (basis !== this.#basis) await config.calls.retry(refresh, { ...options, effect: "read" });
       await this.#check(watches);
       if (watches.some(({ isFencePending }) => isFencePending)) return true;
       return watches.length < targets.length ? null : false;
@@ -58,6 +63,13 @@ export class StartupCheck {
     this.#running ??= Promise.resolve().then(() => this.#run());
   }
 
+  /** The state that determines which promotion records a check reads. */
+  get #basis(): string {
+    const { state: { archives, fencing }, role } = this.#config.record;
+    const timelines = archives.map((archive) => [archive.target, timelinesOf(archive)]);
+    return JSON.stringify([timelines, fencing?.decidedCounts, role.ownsTimeline]);
+  }
+
   async #run(): Promise<void> {
     await this.#refresh();
     await Promise.all([this.#check(this.#config.watches.current()), this.#awaitPeers()]);
@@ -72,10 +84,10 @@ export class StartupCheck {
   /** Asks the data nodes to check the archives that this node lacks, and waits while any of them may expect a fence. */
   async #awaitPeers(): Promise<void> {
     const { machine, watches, identity, channel, calls, clock, signal } = this.#config;
-    const question = machine.state.archives.map(({ target }) => target)
+    const targets = machine.state.archives.map(({ target }) => target)
       .filter((target) => !watches.current().some((watch) => watch.target === target));
-    if (question.length === 0) return;
-    const call = { kind: checkKind, group: this.#config.metaGroup, question };
+    if (targets.length === 0) return;
+    const call = { kind: checkKind, group: this.#config.metaGroup };
     while (!signal.aborted) {
       const deadlineMs = clock.monotonicMs() + responseMsMax;
       const asked = machine.state.members
@@ -83,12 +95,13 @@ export class StartupCheck {
           nodeId !== identity.nodeId && (role === "data" || role === "learner") &&
           channel.isConnected(nodeId) && peerSupports(channel, nodeId, "timelines")
         )
-        .map(({ nodeId }) =>
-          calls.atNode(nodeId, call, { deadlineMs }).catch(() =>
-            // An older node is silent for as long as its archive hangs.
-            peerSupports(channel, nodeId, "boundedFencingCheck") ? "silent" : null
-          )
-        );
+        .map(({ nodeId }) => {
+          // An older node is silent for as long as its archive hangs.
+          const isBounded = peerSupports(channel, nodeId, "boundedFencingCheck");
+          const question = isBounded ? { targets, basis: this.#basis } : targets;
+          return calls.atNode(nodeId, { ...call, question }, { deadlineMs })
+            .catch(() => isBounded ? "silent" : null);
+        });
       const responses = await untilStopped(Promise.all(asked), signal) ?? [];
       const isUnchecked = responses.includes("silent") && !responses.includes(false);
       if (!isUnchecked && !responses.includes(true)) break;

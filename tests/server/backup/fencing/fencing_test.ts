@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, fail, match, ok, rejects } from "node:assert/strict";
 import { findSource } from "../../../../server/backup/standby/standby_source.ts";
 import {
   ArchiveError,
@@ -6,6 +6,7 @@ import {
   listTimelineRecords,
   versionMax,
 } from "../../../../storage/mod.ts";
+import type { SimMember } from "../../../sharding/cluster/sim_members.ts";
 import { SiteClients, urlsOf } from "../../../sim/switchover/site_clients.ts";
 import { archiveUrl, type Site, type Sites } from "../../../sim/switchover/sites.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
@@ -160,6 +161,36 @@ scenario("nodes without the archive wait for a peer's slow check, but not for a 
   east.beforeArchiveCall = () => sites.clock.sleep(2_000);
   await start();
   deepEqual(await writeEverywhere(east), ["read_only"]);
+});
+
+// Guarantee: BAK-11
+scenario("a peer that is cut off from the leader still checks the archive for a starting node", {
+  east: { nodeCount: 3, options: {} },
+}, async ({ sites, east, west }) => {
+  const others = ["east0", "east1"];
+  for (const name of east.names) east.kill(name);
+  await Promise.all(others.map((name) => east.start(name, { isArchiving: false })));
+  await sites.clock.sleep(5_000);
+  await east.start("east2");
+  deepEqual(await writeEverywhere(east), ["committed"]);
+  const memberOf = (name: string): SimMember => east.members.get(name) ?? fail(name);
+  const [leader, follower] = memberOf("east0").node.cluster.isMetaLeader
+    ? others
+    : others.toReversed();
+  ok(memberOf(leader).node.cluster.isMetaLeader);
+  east.hub.cut(leader, "east2");
+  const checksAfterRestart = async (): Promise<boolean> => {
+    east.kill(follower);
+    await east.start(follower, { isArchiving: false });
+    await sites.clock.sleep(15_000);
+    return memberOf(follower).node.fencing.isChecking;
+  };
+  equal(await checksAfterRestart(), false);
+  east.archiveFault = "failing";
+  await sites.clock.sleep(15_000);
+  await promote(west);
+  east.archiveFault = undefined;
+  ok(await checksAfterRestart() || memberOf(follower).node.clusterRole.role === "fenced");
 });
 
 scenario("a node that was down does not fence a cluster that kept archiving", {

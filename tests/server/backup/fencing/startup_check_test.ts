@@ -58,6 +58,7 @@ Deno.test("a node without the archive waits for a silent peer, unless another ha
       identity: { nodeId: 1 },
       metaGroup: { leaderId: 1 },
       machine: { state: { archives: [{ target: "s3://backup" }], members } },
+      record: { state: { archives: [] }, role: {} },
       watches: { current: () => [] },
       control: { refreshAccess: () => Promise.resolve() },
     } as unknown as StartupCheckConfig);
@@ -68,4 +69,50 @@ Deno.test("a node without the archive waits for a silent peer, unless another ha
     await scheduler.run(1_000);
     deepEqual(check.isDone, true);
   }
+});
+
+// Guarantee: BAK-11
+Deno.test("a peer without a leader checks only if its state matches the caller's", async () => {
+  const target = "s3://backup";
+  const recordOf = ({ past = "current", count = 1, ownsTimeline = true }) => ({
+    state: {
+      archives: [{ target, past, began: {} }],
+      fencing: { decidedCounts: { current: count } },
+    },
+    role: { ownsTimeline },
+  });
+  const outcomes: boolean[] = [];
+  for (const difference of [{}, { past: "outdated" }, { count: 0 }, { ownsTimeline: false }]) {
+    const scheduler = new Scheduler();
+    const clock = new SimClock(scheduler);
+    let respond: (question: unknown) => Promise<unknown>;
+    new StartupCheck({
+      clock,
+      calls: {
+        handle: (_kind: unknown, _group: unknown, handler: typeof respond) => respond = handler,
+        retry: () => Promise.reject(new ShardError("no_leader", "The node is cut off")),
+      },
+      record: recordOf(difference),
+      watches: { current: () => [{ target, check() {} }] },
+    } as unknown as StartupCheckConfig);
+    const caller = new StartupCheck({
+      clock,
+      signal: new AbortController().signal,
+      calls: {
+        handle() {},
+        atNode: (_: number, call: { question: unknown }) => respond(call.question),
+      },
+      channel: { isConnected: () => true, protocolOf: () => 18 },
+      identity: { nodeId: 1 },
+      metaGroup: { leaderId: 1 },
+      machine: { state: { archives: [{ target }], members: [{ nodeId: 2, role: "data" }] } },
+      record: recordOf({}),
+      watches: { current: () => [] },
+      control: { refreshAccess: () => Promise.resolve() },
+    } as unknown as StartupCheckConfig);
+    caller.start();
+    await scheduler.run(10_000);
+    outcomes.push(caller.isDone);
+  }
+  deepEqual(outcomes, [true, false, false, false]);
 });
