@@ -121,6 +121,8 @@ export async function buildClient(stage: string): Promise<void> {
     const path = `${stage}/lib/client/${name}`;
     const code = Deno.readTextFileSync(path)
       .replace(/^\/\/\/ <amd-module .*\n/m, "")
+      // The declaration of an inferred type imports it by its absolute URL.
+      .replaceAll(`"${new URL("../../client/", import.meta.url)}`, '"./')
       .replaceAll(/("\.\/\w+)\.ts"/g, '$1.js"');
     const head = name.endsWith(".d.ts") ? '/// <reference lib="esnext.disposable" />\n' : "";
     Deno.writeTextFileSync(path, head + code);
