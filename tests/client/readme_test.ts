@@ -5,7 +5,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { codeOf, shownOutputOf } from "../support/manual_code.ts";
+import { clientExamples, codeOf, shownOutputOf } from "../support/manual_code.ts";
 import { withServers } from "../support/server_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
 import { locked } from "../support/lockfile.ts";
@@ -13,10 +13,14 @@ import { locked } from "../support/lockfile.ts";
 const root = new URL("../../", import.meta.url);
 
 const pages = [
-  { page: "clients.md", fence: "js ignore", checksTypes: false },
-  { page: "deno-kv.md", fence: "ts ignore", checksTypes: isLongRun },
+  { page: "clients.md", code: clientExamples(), checksTypes: false },
+  { page: "deno-kv.md", code: codeOf("deno-kv.md", "ts ignore"), checksTypes: isLongRun },
   // It imports the whole server, which is slow to type-check.
-  { page: "reference/client.md", fence: "ts ignore", checksTypes: isSweep },
+  {
+    page: "reference/client.md",
+    code: codeOf("reference/client.md", "ts ignore"),
+    checksTypes: isSweep,
+  },
 ];
 
 Deno.test("the manual's client examples print what they show", async () => {
@@ -25,8 +29,8 @@ Deno.test("the manual's client examples print what they show", async () => {
     await withServers([], async (start) => {
       const { url } = await start();
       const path = `${folder}/examples.ts`;
-      for (const { page, fence, checksTypes } of pages) {
-        const program = codeOf(page, fence).replaceAll(
+      for (const { page, code, checksTypes } of pages) {
+        const program = code.replaceAll(
           /from "ankylo(\/client)?(\/\w+)?"/g,
           (_, folder = "", name = "/mod") => `from "${new URL(`.${folder}${name}.ts`, root)}"`,
         );

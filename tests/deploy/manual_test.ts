@@ -85,7 +85,7 @@ Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRu
       { commands: `PATH="${home}/.local/bin:$PATH"; cd "$(mktemp -d)"` },
       inBackground("ankylo serve"),
     ];
-    for (const path of ["docs/data-model.md", "docs/queries.md"]) {
+    for (const path of ["docs/data-model.md", "docs/reference/data-model.md", "docs/queries.md"]) {
       await t.step({
         name: path,
         ignore: !isSweep,

@@ -5,7 +5,7 @@
  */
 import { equal, match, throws } from "node:assert/strict";
 import importMap from "../../server/import_map.json" with { type: "json" };
-import { codeOf, shownOutputOf } from "../support/manual_code.ts";
+import { clientExamples, codeOf, recipesCode, shownOutputOf } from "../support/manual_code.ts";
 import { sh } from "../support/programs.ts";
 import { withServers } from "../support/server_process.ts";
 
@@ -18,11 +18,11 @@ export async function pasteExamples(cwd: string): Promise<void> {
 
   await withServers([], async (start) => {
     const { url } = await start();
-    const program = codeOf("clients.md", "js ignore").replaceAll("http://127.0.0.1:4512", url);
+    const program = clientExamples().replaceAll("http://127.0.0.1:4512", url);
     save("app.mjs", program);
     equal(await run("node app.mjs"), shownOutputOf(program));
 
-    save("recipes.mts", codeOf("recipes.md", "ts ignore"));
+    save("recipes.mts", recipesCode());
     await run("npx -y -p typescript@5.9.3 tsc --strict --module nodenext recipes.mts");
     save(
       "session.mjs",

@@ -1,5 +1,5 @@
 /**
- * Loads the code of docs/recipes.md as a module.
+ * Loads the code of docs/recipes.md and docs/examples/jobs.md as a module.
  *
  * @module
  */
@@ -12,6 +12,7 @@ import type {
   LockOptions,
   QueueWorker,
 } from "../../client/mod.ts";
+import { recipesCode } from "../support/manual_code.ts";
 
 /** The target of `follow`. */
 export interface Copy {
@@ -68,11 +69,9 @@ export interface Recipes {
 
 const root = new URL("../../", import.meta.url);
 
-/** Returns the page's code, with imports from this checkout. */
-export async function recipesSource(): Promise<string> {
-  const page = await Deno.readTextFile(new URL("docs/recipes.md", root));
-  return [...page.matchAll(/^```ts.*\n([\s\S]*?)^```/gm)].map(([, code]) => code)
-    .join("\n").replaceAll(/"ankylo[-\/]client"/g, `"${new URL("client/mod.ts", root)}"`);
+/** Returns the recipes' code, with imports from this checkout. */
+export function recipesSource(): string {
+  return recipesCode().replaceAll(/"ankylo[-\/]client"/g, `"${new URL("client/mod.ts", root)}"`);
 }
 
 /** Imports TypeScript from a temporary file, after `check` has accepted that. */

@@ -37,7 +37,7 @@ Deno.test(
   (t) =>
     withServers(["--shards", "2"], async (start) => {
       const recipes = await importSource<Recipes>(
-        await recipesSource(),
+        recipesSource(),
         isSweep ? checkTypes : undefined,
       );
       const server = new TestServer(start, await start());

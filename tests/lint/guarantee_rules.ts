@@ -5,7 +5,7 @@
  */
 import { codePaths, lineAt, type Tree } from "./tree.ts";
 
-const page = "docs/guarantees.md";
+const page = "docs/reference/guarantees.md";
 const definition = /^- \*\*([A-Z]+-\d+)\*\*/gm;
 const citation = /^ *\/\/ Guarantee: (.*)$/gm;
 

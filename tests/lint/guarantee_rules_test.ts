@@ -3,7 +3,7 @@ import { unmatchedGuarantees, unprovenGuarantees } from "./guarantee_rules.ts";
 
 function check(ids: string[], code: string, path: string = "tests/a_test.ts"): string[] {
   const page = ids.map((id) => `- **${id}** Something holds.\n`).join("");
-  return unmatchedGuarantees(new Map([["docs/guarantees.md", page], [path, code]]));
+  return unmatchedGuarantees(new Map([["docs/reference/guarantees.md", page], [path, code]]));
 }
 
 Deno.test("unmatchedGuarantees() accepts several IDs in an indented citation", () => {
@@ -11,7 +11,7 @@ Deno.test("unmatchedGuarantees() accepts several IDs in an indented citation", (
 });
 
 Deno.test("unmatchedGuarantees() counts only exact citations in test files", () => {
-  const uncited = ["docs/guarantees.md: no test cites DUR-1"];
+  const uncited = ["docs/reference/guarantees.md: no test cites DUR-1"];
   deepEqual(check(["DUR-1", "DUR-10"], "// Guarantee: DUR-10"), uncited);
   deepEqual(check(["DUR-1"], 'const text = "// Guarantee: DUR-1";'), uncited);
   deepEqual(check(["DUR-1"], "// Guarantee: DUR-1", "storage/engine.ts"), uncited);
@@ -19,7 +19,7 @@ Deno.test("unmatchedGuarantees() counts only exact citations in test files", () 
 
 Deno.test("unmatchedGuarantees() finds unknown, malformed and duplicate IDs", () => {
   deepEqual(check(["DUR-1", "DUR-1"], "\n// Guarantee: DUR-1, DUR-2, dur3"), [
-    "docs/guarantees.md: DUR-1 is defined twice",
+    "docs/reference/guarantees.md: DUR-1 is defined twice",
     "tests/a_test.ts:2: unknown ID DUR-2",
     "tests/a_test.ts:2: unknown ID dur3",
   ]);
@@ -45,7 +45,7 @@ Deno.test("unprovenGuarantees() counts the citations above and within the tests 
   const path = "tests/a_test.ts";
   const unproven = (...lines: number[]) =>
     unprovenGuarantees(
-      new Map([["docs/guarantees.md", page], [path, code]]),
+      new Map([["docs/reference/guarantees.md", page], [path, code]]),
       lines.map((line) => ({ path, line })),
     );
   deepEqual(unproven(), ["A-1", "A-2", "A-3", "A-4", "A-5"]);

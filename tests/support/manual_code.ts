@@ -15,6 +15,16 @@ export function codeOf(page: string, fence: string): string {
   return blocks.map(([, , code]) => code).join("\n");
 }
 
+/** Returns the program of the client's guide, which its reference continues. */
+export function clientExamples(): string {
+  return ["clients.md", "reference/client.md"].map((page) => codeOf(page, "js ignore")).join("\n");
+}
+
+/** Returns the module of the recipes, which the job recipes continue. */
+export function recipesCode(): string {
+  return ["recipes.md", "examples/jobs.md"].map((page) => codeOf(page, "ts ignore")).join("\n");
+}
+
 /** Returns the output that a program shows in the comment after each `console.log`. */
 export function shownOutputOf(program: string): string {
   const lines = [...program.matchAll(/console\.log\(.*; \/\/ (.*)/g)];

@@ -127,7 +127,7 @@ const recoveredMsMax = 300_000;
 const archivedMsMax = 300_000;
 
 /**
- * Speeds of clocks. None runs at less than a third of another's speed: see docs/guarantees.md.
+ * Speeds of clocks. None runs at less than a third of another's speed: see docs/reference/guarantees.md.
  */
 const wildRates = [1, 1, 1, 0.7, 1.3];
 /** In most runs clocks are so good that the ends of keys can be judged. */

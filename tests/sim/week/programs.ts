@@ -26,7 +26,7 @@ export async function loadPrograms(): Promise<Programs> {
     import { host } from "${new URL("client/host.ts", root)}";
     const setTimeout = (fire, delayMs) => host.setTimeout(fire, delayMs);
     const crypto = { randomUUID: () => host.randomWords(4).join("-") };
-    ${await recipesSource()}
+    ${recipesSource()}
     export function workOnPayments(db, charge) {
       const payments = db.queue("payments");
       return ${worker}

@@ -3,7 +3,7 @@
  *
  * A lock expires by cluster time. While some voters are unreachable, that may follow one clock's step of up to
  * `--clock-offset-max`, and a leader that was suspended lags until it hears the others. Either can take more from a
- * short lock than its holder's margin of 10%. See "Clocks" in docs/guarantees.md.
+ * short lock than its holder's margin of 10%. See "Clocks" in docs/reference/guarantees.md.
  *
  * @module
  */
