@@ -87,10 +87,14 @@ export async function readRange(
     }
     const { store } = snapshot;
     if (isInOrder && store.encode && kvs.length <= limit && isWorthEncoding(kvs)) {
-      const done = kvs.splice(0, kvs.length - 1);
+      const done = kvs.slice(0, -1);
       const bytes = store.encode(done);
+      const addedBytes = bytes.length - sizeOfShown(done);
+      // JSON enlarges the values, which must not fail a page that is nearly full.
+      if (isPaged && addedBytes > (store.freeBytes ?? Infinity)) continue;
+      kvs.splice(0, done.length);
       encoded.push(bytes);
-      store.keep(bytes.length - sizeOfShown(done));
+      store.keep(addedBytes);
       limit -= done.length;
     }
     if (!isInOrder || kvs.length <= limit) continue;

@@ -134,3 +134,21 @@ Deno.test("etcd: many small entries take only their encoded size, and keep their
     ]);
   }
 });
+
+Deno.test("etcd: a page that only its JSON makes too large is shortened too", async () => {
+  const port = await filledPort();
+  const { member } = port;
+  const value = { bytes: new Uint8Array(2_000), contentType: "a/b" };
+  for (let part = 0; part < 8; part++) {
+    const keys = Array.from({ length: 200 }, (_, at) => `b/9${part}/${at}`);
+    const mutations = keys.map((key) => ({ op: "set", key, value } as const));
+    const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+    await member.scheduler.until(member.node.database.run(command, member.soon));
+  }
+  // Each start moves the end of the page by one large value.
+  for (let first = 40; first < 50; first++) {
+    const request = { ...prefix("b/"), key: `b/${first}`, limit: 10_000 };
+    const { more, count } = await port.call("kv/range", request);
+    deepEqual([more, count], [true, String(1_650 - first)]);
+  }
+});
