@@ -32,25 +32,32 @@ limits=
   done
 done </proc/self/cgroup
 
-size=large
+# The smallest limit, up to a size beyond which neither formula below changes anything.
+mebibytes=32768
 for limit in $limits; do
-  [ "$limit" -lt 1073741824 ] 2>/dev/null && size=small
+  [ "$limit" -lt $((mebibytes * 1048576)) ] 2>/dev/null && mebibytes=$((limit / 1048576))
 done
 
-# Makes glibc return large buffers to the system as soon as they are freed.
-[ $size = large ] || export MALLOC_MMAP_THRESHOLD_="${MALLOC_MMAP_THRESHOLD_:-131072}"
+# Makes glibc return large buffers to the system as soon as they are freed. By itself, it raises this threshold from
+# 128 KiB to as much as 32 MiB, and keeps twice that at the top of a heap.
+if [ $mebibytes -lt 32768 ]; then
+  threshold=$(((mebibytes > 512 ? mebibytes - 384 : 128) * 1024))
+  export MALLOC_MMAP_THRESHOLD_="${MALLOC_MMAP_THRESHOLD_:-$threshold}"
+  export MALLOC_TRIM_THRESHOLD_="${MALLOC_TRIM_THRESHOLD_:-$((2 * threshold))}"
+fi
 
 # Lowers the priority of V8's helper threads once they exist, as server/config/thread_priority.ts does with more
-# permissions. After the exec below, $$ is the node. Below 1 GiB, a node waits for them while it collects garbage.
-case "$size $* " in
-  large*" serve "*)
+# permissions. After the exec below, $$ is the node. The formula is that of server/config/memory_plan.ts.
+niceness=$((mebibytes / 50 - 10))
+[ $niceness -gt 0 ] && case " $* " in
+  *" serve "*)
     for _ in 1 2 3 4 5 6 7 8 9 10; do
       sleep 1
       [ -d /proc/$$ ] || break
       names=$(grep -l '^V8 ' /proc/$$/task/*/comm) || continue
       for name in $names; do
         thread=${name%/comm}
-        renice 10 -p "${thread##*/}"
+        renice $((niceness < 10 ? niceness : 10)) -p "${thread##*/}"
       done
       break
     done </dev/null >/dev/null 2>&1 &

@@ -25,6 +25,9 @@ export const expansions = {
   etcdResult: 6,
 } as const;
 
+/** The parts of its largest possible result that a read tries first, and the use below which `work` counts as idle. */
+export const readBudgets = { ratios: [1 / 64, 1 / 8], idleRatio: 1 / 4 } as const;
+
 /** The percentage of the pooled memory that each pool is guaranteed. It may borrow what the others leave unused. */
 const guaranteedPercents = {
   uploads: 8,
@@ -76,6 +79,8 @@ export interface MemoryPlan {
   /** The garbage that a thread may accumulate. */
   readonly garbageBytes: number;
   readonly garbageCheckMs: number;
+  /** The less memory a node has, the more often it waits for V8's helper threads. The launcher repeats the formula. */
+  readonly helperNiceness: number;
   /** The resident sizes from which `garbage_bound.ts` and `memory_guard.ts` act on memory that no pool counts. */
   readonly resident: Readonly<Record<"collect" | "reclaim" | "throttle" | "stop", number>>;
   /** Applies to reader threads, and separately to automatic HTTP workers. */
@@ -127,6 +132,7 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     encodedBytesPerMs: total / 8_000,
     garbageBytes: total / 16,
     garbageCheckMs: clamp(total / (25 * mebibyte), 20, 100),
+    helperNiceness: clamp(total / (50 * mebibyte) - 10, 0, 10),
     resident: {
       collect: total / 2,
       reclaim: Math.min(Math.max(0.6 * total, total - 400 * mebibyte), 0.8 * total),

@@ -12,28 +12,30 @@
 import { getPriority, setPriority } from "node:os";
 import { hasAllPermissions } from "./cgroup_memory.ts";
 
-const niceness = 10;
 const script = `for name in $(grep -l '^V8 ' /proc/$PPID/task/*/comm); do
   thread=\${name%/comm}
-  renice ${niceness} -p "\${thread##*/}"
+  renice "$1" -p "\${thread##*/}"
 done`;
 
 /** Never rejects: the node works without it. */
-export async function lowerHelperPriority(): Promise<void> {
+export async function lowerHelperPriority(niceness: number): Promise<void> {
   if (Deno.build.os !== "linux") return;
   try {
     if (hasAllPermissions()) {
-      for (const { name } of Deno.readDirSync("/proc/self/task")) lowerIfHelper(Number(name));
+      for (const { name } of Deno.readDirSync("/proc/self/task")) {
+        lowerIfHelper(Number(name), niceness);
+      }
     } else if (Deno.permissions.querySync({ name: "run" }).state === "granted") {
       const options = { stdin: "null", stdout: "null", stderr: "null" } as const;
-      await new Deno.Command("sh", { args: ["-c", script], ...options }).output();
+      await new Deno.Command("sh", { args: ["-c", script, "sh", String(niceness)], ...options })
+        .output();
     }
   } catch {
     // There is no `/proc` or no shell.
   }
 }
 
-function lowerIfHelper(threadId: number): void {
+function lowerIfHelper(threadId: number, niceness: number): void {
   try {
     if (!Deno.readTextFileSync(`/proc/self/task/${threadId}/comm`).startsWith("V8 ")) return;
     if (getPriority(threadId) < niceness) setPriority(threadId, niceness);

@@ -40,10 +40,17 @@ export const readCall: Call = async (exchange) => {
   return async () => {
     exchange.resources.countOperations(ranges.length);
     const count = ranges.reduce((sum, { limit }) => sum + limit, 0);
-    await exchange.resources.reserveRead(count, answerSizeBytesMax);
-    return rangesAnswer(
-      await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges),
-    );
+    const { resources } = exchange;
+    if (ranges.every(({ start, end }) => end === `${start}\0`)) {
+      await resources.reserveRead(count, answerSizeBytesMax);
+      return rangesAnswer(await readKeys(exchange, kv, ranges));
+    }
+    const read = (sizeBytes: number): Promise<KvEntry[][] | undefined> =>
+      scanAll(exchange, kv, { ranges, sizeBytes });
+    const found = await resources.tryRead(count, read);
+    if (found !== undefined) return rangesAnswer(found);
+    await resources.reserveRead(count, answerSizeBytesMax);
+    return rangesAnswer(await read(sizeBytesMaxOf(exchange)) ?? refuseSize(exchange));
   };
 };
 
@@ -60,13 +67,12 @@ function checkRanges(ranges: readonly ReadRange[]): void {
   if (entryCount > entryCountMax) refuse(`Too many entries (max ${entryCountMax})`);
 }
 
-/** Reads ranges that have room for one key each; undefined if one has room for more. */
+/** Reads ranges that have room for one key each. */
 async function readKeys(
   exchange: Exchange,
   kv: KvDatabase,
   ranges: readonly ReadRange[],
-): Promise<KvEntry[][] | undefined> {
-  if (ranges.some(({ start, end }) => end !== `${start}\0`)) return undefined;
+): Promise<KvEntry[][]> {
   const { context: { database }, deadlineMs } = exchange;
   const keys = ranges.map(({ start }) => kv.storedKey(start));
   const only = keys.length === 1
@@ -82,11 +88,12 @@ async function readKeys(
   });
 }
 
+/** Returns undefined if the entries exceed the size. */
 async function scanAll(
   exchange: Exchange,
   kv: KvDatabase,
-  ranges: readonly ReadRange[],
-): Promise<KvEntry[][]> {
+  { ranges, sizeBytes }: { readonly ranges: readonly ReadRange[]; readonly sizeBytes: number },
+): Promise<KvEntry[][] | undefined> {
   const { context: { database }, deadlineMs, owner } = exchange;
   const version = ranges.length === 1 ? undefined : await database.fresh({ deadlineMs });
   const snapshot = version === undefined
@@ -94,9 +101,11 @@ async function scanAll(
     : await database.hold({ kind: "read", owner }, { version });
   try {
     const found: KvEntry[][] = [];
-    const room = { sizeBytes: sizeBytesMaxOf(exchange) };
+    const room = { sizeBytes };
     for (const range of ranges) {
-      found.push(await scan(exchange, kv, { ...range, snapshot, room }));
+      const entries = await scan(exchange, kv, { ...range, snapshot, room });
+      if (entries === undefined) return undefined;
+      found.push(entries);
     }
     return found;
   } finally {
@@ -111,7 +120,7 @@ async function scan(
     readonly snapshot: SnapshotHold | undefined;
     readonly room: { sizeBytes: number };
   },
-): Promise<KvEntry[]> {
+): Promise<KvEntry[] | undefined> {
   const { context: { clock, database }, deadlineMs } = exchange;
   const { limit, reverse, snapshot, room } = asked;
   const found: KvEntry[] = [];
@@ -120,7 +129,8 @@ async function scan(
   const slices = new Slices(clock);
   for (;;) {
     const wanted = limit - found.length;
-    const options = { limit: wanted, sizeBytesMax: room.sizeBytes, reverse, deadlineMs };
+    const sizeBytesMax = Math.max(1, room.sizeBytes);
+    const options = { limit: wanted, sizeBytesMax, reverse, deadlineMs };
     const { entries, hasMore, version } = await database.scan(range, { ...options, snapshot, at });
     exchange.sawVersion(version, range);
     for (const stored of entries) {
@@ -130,7 +140,7 @@ async function scan(
     }
     if (!hasMore || found.length === limit) return found;
     // Fewer entries than asked for would mean to Deno that there are no more.
-    if (room.sizeBytes <= 0) refuseSize(exchange);
+    if (room.sizeBytes <= 0) return undefined;
     // Keys of other clients were among them, or another node has shortened the page.
     range = rest(range, entries[entries.length - 1], reverse);
     at = snapshot === undefined ? version : undefined;

@@ -15,15 +15,25 @@ import type { WorkerContext } from "../http/context.ts";
 export type MemoryPools = Readonly<Record<PoolName, MemoryPool>>;
 
 /** The pools whose policy differs from fair shares among tenants. */
-const policies: Partial<Record<PoolName, Pick<PoolOptions, "overdraft" | "isShared">>> = {
+const policies: Partial<Record<PoolName, Partial<PoolOptions>>> = {
   // A tenant's reads may be waiting for a shard without a leader.
   work: { overdraft: { ratio: 1.5, afterMs: 1_000 } },
   // These two wait for clients. The owners of the second are connections.
   responses: { overdraft: { ratio: 4, afterMs: 0 } },
-  http2_responses: { overdraft: { ratio: Infinity, afterMs: 0 }, isShared: () => true },
+  http2_responses: {
+    overdraft: { ratio: Infinity, afterMs: 0 },
+    isShared: () => true,
+    // It counts the bytes of `responses` again, and for as long as a stalled connection is open.
+    spareBytes: () => Infinity,
+  },
   etcd_reads: { isShared: () => false },
   etcd_deleted_keys: { isShared: () => false },
 };
+
+/** The pools of requests. The others serve etcd's streams, which cannot wait, and which most nodes do not have. */
+const requestPools: ReadonlySet<PoolName> = new Set(
+  ["uploads", "work", "queries", "responses", "http2_responses", "etcd_reads"],
+);
 
 /** Returns pools that follow the current plan. @param isShared Tells whether there are several tenants. */
 export function memoryPools(
@@ -37,19 +47,34 @@ export function memoryPools(
     queries: config.querySizeBytesInFlightMax,
     responses: config.answerSizeBytesInFlightMax,
   };
+  // A guarantee that was lent could be claimed a second time.
+  const claimedBytes = (name: PoolName): number =>
+    Math.max(
+      pools[name].usedBytes,
+      requestPools.has(name) ? guaranteedBytes(current.plan, name) : 0,
+    );
   const capacityOf = (name: PoolName): number => {
     const { plan } = current;
     let freeBytes = plan.parts.pools;
     for (const other of poolNames) {
       if (other === name) continue;
-      // Work soon returns what it has borrowed, so that is no reason to refuse a stream.
-      freeBytes -= other === "work" ? guaranteedBytes(plan, other) : pools[other].usedBytes;
+      if (requestPools.has(name)) {
+        freeBytes -= claimedBytes(other);
+      } else {
+        // Work soon returns what it has borrowed, so that is no reason to refuse a stream.
+        freeBytes -= other === "work" ? guaranteedBytes(plan, other) : pools[other].usedBytes;
+      }
     }
     const bytesMax = Math.min(plan.poolBytesMax[name], configuredBytes[name] ?? Infinity);
     return Math.floor(Math.min(bytesMax, Math.max(guaranteedBytes(plan, name), freeBytes)));
   };
+  const spareBytes = (): number =>
+    poolNames.reduce(
+      (left, name) => name === "http2_responses" ? left : left - claimedBytes(name),
+      current.plan.parts.pools + current.plan.parts.headroom,
+    );
   const pools = Object.fromEntries(poolNames.map((name) => {
-    const options = { clock, isShared, threads: commons, ...policies[name] };
+    const options = { clock, isShared, spareBytes, threads: commons, ...policies[name] };
     return [name, new MemoryPool({ ...options, capacityBytes: () => capacityOf(name) })];
   })) as MemoryPools;
   return pools;

@@ -32,6 +32,8 @@ export interface PoolOptions {
    * `afterMs`, if the pool then stays within `ratio` times its capacity.
    */
   readonly overdraft?: { readonly ratio: number; readonly afterMs: number };
+  /** Bounds an overdraft by what the node has left. */
+  spareBytes?(): number;
   /** Provides the counters of a pool that several threads share. */
   readonly threads?: { supply(): OtherThreads };
 }
@@ -221,6 +223,7 @@ export class MemoryPool {
     if (overdraft === undefined || waitedMs < overdraft.afterMs) return false;
     const { capacityBytes } = this;
     return this.#runningBytesOf(owner) === 0 &&
+      totalBytes <= (this.#options.spareBytes?.() ?? Infinity) &&
       this.usedBytes + Math.min(totalBytes, capacityBytes) <= overdraft.ratio * capacityBytes;
   }
 

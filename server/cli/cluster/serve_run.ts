@@ -47,9 +47,8 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
     return await io.write(`${narrowest.command}\n`);
   }
-  // Without memory for further threads, a node often blocks to collect garbage, and then waits for the helpers.
-  if (Deno.args[0] === "serve" && memoryPlan(memoryLimitOf(config)).threadCount > 1) {
-    await lowerHelperPriority();
+  if (Deno.args[0] === "serve") {
+    await lowerHelperPriority(memoryPlan(memoryLimitOf(config)).helperNiceness);
   }
   const exitCode = await runServer({ config, io });
   if (exitCode !== exitCodes.done) {

@@ -172,6 +172,13 @@ export const batchRoutes = [workerRoute({
     if (found !== undefined && !exchange.resources.mustHold(2 * (found.value?.bytes.length ?? 0))) {
       return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
     }
+    if (count > 1 && exchange.hasOnlyRead && request === undefined && !hasQueues) {
+      const results = await exchange.resources.tryRead(count, async (budgetBytes) => {
+        const read = await database.batch(operations, { deadlineMs, freshness, budgetBytes });
+        return read.length > 0 ? read : undefined;
+      });
+      if (results !== undefined) return answerResults(exchange, asked, results, shape);
+    }
     if (count > 0) await exchange.resources.reserveRead(count, batchAnswerSizeBytesMax);
     const refusalOf = refusingUnread(plain, editRefusalOf ?? exchange.quotas.refusalOf);
     const results = await database.batch(operations, {

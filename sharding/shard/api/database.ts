@@ -167,6 +167,8 @@ export interface WriteOptions {
 export interface BatchOptions extends WriteOptions {
   /** Freshness of the gets that no write of the batch comes before. */
   readonly freshness?: Freshness;
+  /** For a batch of several gets and no writes. If their values exceed this size, it returns no results. */
+  readonly budgetBytes?: number;
 }
 
 /**

@@ -14,7 +14,13 @@
  *
  * @module
  */
-import { type Clock, invariant, Slices, withTimeLimit } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  countBuffer,
+  invariant,
+  Slices,
+  withTimeLimit,
+} from "../../../storage/env/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -70,6 +76,8 @@ export interface BatchTarget extends Pick<Database, "get"> {
   readonly clock: Clock;
   /** Further gets fail with `overloaded` once this many bytes are read. */
   readonly resultSizeBytesMax?: number;
+  /** Shared by the batches of a node, whose budgeted reads take turns. */
+  readonly steps?: { last?: Promise<unknown> };
   /** Pins the version that a read of some keys sees now. */
   hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
   /** Proposes a command, also one that only reads. */
@@ -94,6 +102,7 @@ export function runBatch(
     // It needs no snapshot, and so no version of the oracle.
     return readOne(first.key, { ...options, target }).then((result) => [result]);
   }
+  if (options.budgetBytes !== undefined) return readWithinBudget(operations, options, target);
   return options.request === undefined
     ? runPlain(operations, options, target)
     : runIdempotent(operations, { ...options, request: options.request }, target);
@@ -186,10 +195,8 @@ async function readEarly(
     let sizeBytes = 0;
     const { resultSizeBytesMax = Infinity } = target;
     const sizeBytesMax = Math.min(readsSizeBytesMax, resultSizeBytesMax);
-    const stepCount = Math.min(
-      readCountAtOnce,
-      Math.ceil(resultSizeBytesMax / valueSizeBytesDefault),
-    );
+    const refusal = sizeBytesMax < readsSizeBytesMax ? responseFull : readsTooLarge;
+    const stepCount = stepCountOf(target);
     for (let count = 0; count < indexes.length; count += stepCount) {
       if (count > 0 && count % readCountPerYield < stepCount) await target.clock.yield();
       const some = indexes.slice(count, count + stepCount);
@@ -198,7 +205,7 @@ async function readEarly(
       );
       for (const [place, index] of some.entries()) {
         const result = sizeBytes > sizeBytesMax
-          ? { kind: "failed" as const, error: responseFull() }
+          ? { kind: "failed" as const, error: refusal() }
           : found[place];
         if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
         results[index] = result;
@@ -207,6 +214,49 @@ async function readEarly(
   } finally {
     snapshot.release();
   }
+}
+
+/** Reads keys at one version. Returns no results, and keeps no further value, once they exceed the budget. */
+async function readWithinBudget(
+  gets: readonly BatchOperation[],
+  { budgetBytes = Infinity, deadlineMs }: BatchOptions,
+  target: BatchTarget,
+): Promise<readonly BatchOperationResult[]> {
+  const { clock, steps = {} } = target;
+  const keys = gets.map(({ key }) => key);
+  const snapshot = await target.hold({ kind: "read", owner: "batch" }, keys);
+  const results: BatchOperationResult[] = [];
+  let sizeBytes = 0;
+  const read = async (key: string): Promise<BatchOperationResult | undefined> => {
+    const one = await readOne(key, { deadlineMs, snapshot, target });
+    const valueBytes = one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0;
+    countBuffer(valueBytes);
+    sizeBytes += valueBytes;
+    return sizeBytes > budgetBytes ? undefined : one;
+  };
+  try {
+    while (results.length < keys.length) {
+      const at = results.length;
+      const meanBytes = at === 0 ? valueSizeBytesDefault : (sizeBytes + 1) / at;
+      const fittingCount = Math.floor((budgetBytes - sizeBytes) / meanBytes);
+      const some = keys.slice(at, at + Math.min(stepCountOf(target), fittingCount + 1));
+      if (at > 0 && at % readCountPerYield + some.length >= readCountPerYield) await clock.yield();
+      // Batches that resume together would all read before any counts. A step that has to wait gives up its turn.
+      const turn = Promise.resolve(steps.last);
+      const step = turn.then(() => Promise.all(some.map(read)));
+      steps.last = turn.then(() => Promise.race([step.then(() => {}), clock.yield()]));
+      const found = await step;
+      if (sizeBytes > budgetBytes) return [];
+      results.push(...complete(found));
+    }
+    return results;
+  } finally {
+    snapshot.release();
+  }
+}
+
+function stepCountOf({ resultSizeBytesMax = Infinity }: BatchTarget): number {
+  return Math.min(readCountAtOnce, Math.ceil(resultSizeBytesMax / valueSizeBytesDefault));
 }
 
 async function readOne(
@@ -349,5 +399,13 @@ function responseFull(): ShardError {
   return new ShardError(
     "overloaded",
     "Cannot read the value: the response size limit is reached; request it again",
+  );
+}
+
+/** Clients up to 0.4.0 would answer `overloaded` by sending the same batch until their deadline. */
+function readsTooLarge(): ShardError {
+  return new ShardError(
+    "request_too_large",
+    `Cannot read: the gets of the batch exceed ${readsSizeBytesMax} bytes`,
   );
 }

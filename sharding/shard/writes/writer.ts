@@ -101,6 +101,7 @@ interface Reader extends Pick<Database, "get" | "catalog" | "hold"> {
 
 /** Runs the commands, batches and lease requests that one node receives. */
 export class CommandWriter {
+  readonly #readSteps: { last?: Promise<unknown> } = {};
   readonly #config: CommandWriterConfig;
   readonly #reader: Reader;
   readonly #features: ClusterFeatures;
@@ -169,6 +170,7 @@ export class CommandWriter {
       this.#propose(command, writeOptions, order)
     );
     return runBatch(operations, options, {
+      steps: this.#readSteps,
       clock: this.#config.clock,
       resultSizeBytesMax: this.#config.resultSizeBytesMax,
       get: (key, readOptions) => this.#reader.get(key, readOptions),

@@ -193,3 +193,21 @@ Deno.test("the memory limit bounds the automatic HTTP workers", {
       .count;
   deepEqual(["256MiB", "512MiB", "1GiB", "2GiB"].map(countOf), [0, 0, 2, 4]);
 });
+
+Deno.test("requests stay within the limit, whichever pool borrows first and however many tenants overdraw", () => {
+  const names = ["work", "uploads", "queries", "responses"] as const;
+  for (const factor of [1, 2, 4, 8]) {
+    const { memory, admission } = harness({ memoryLimitBytes: factor * memoryLimitBytes }).server;
+    const { pools, headroom } = admission.memory.plan.parts;
+    for (const first of names) {
+      using held = new DisposableStack();
+      for (const name of [first, ...names]) {
+        for (let owner = 0; owner < 200; owner++) {
+          held.use(new Reservation(memory[name], String(owner))).tryGrow(pools / 100);
+        }
+      }
+      const usedBytes = names.reduce((sum, name) => sum + memory[name].usedBytes, 0);
+      ok(usedBytes <= pools + headroom, `${first} first: ${usedBytes / pools} of the pools`);
+    }
+  }
+});

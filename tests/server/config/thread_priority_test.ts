@@ -32,7 +32,7 @@ Deno.test("V8's helper threads get a lower priority with the permissions of each
     Deno.writeTextFileSync(
       `${folder}/probe.ts`,
       `import { lowerHelperPriority } from "${root}server/config/thread_priority.ts";
-      await lowerHelperPriority();
+      await lowerHelperPriority(10);
       await Deno.stdin.read(new Uint8Array(1));`,
     );
     await Promise.all(launchers.map(async ([command, ...rest]) => {

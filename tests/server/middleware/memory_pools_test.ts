@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
@@ -38,16 +38,6 @@ const cases = [
     method: "run",
     turnCount: 2,
     send: (h: Harness, who: Who) => h.post("/v1/txn", { reads: keys, mutations: [write] }, who),
-  },
-  {
-    name: "lists of Deno KV",
-    method: "scan",
-    turnCount: 2,
-    send: (h: Harness, headers: Who) =>
-      h.send("POST", "/v2/snapshot_read", {
-        body: message([1, message([2, "\xff"], [3, 100])]),
-        headers,
-      }),
   },
   ...([["scan", "kv"], ["history", "history/a"], ["read", "conflicts"]] as const).map((
     [method, path],
@@ -201,4 +191,40 @@ Deno.test("batches that wait are refused, and write nothing, while their tenant 
   equal(calls.count, first.length);
   for (const { body } of await Promise.all(first)) await body?.cancel().catch(() => undefined);
   await settled();
+});
+
+const repeatableReads = {
+  batch: (h: Harness): Promise<Response> => h.post("/v1/batch", { operations: gets }, alice),
+  scan: (h: Harness): Promise<Response> =>
+    h.send("POST", "/v2/snapshot_read", {
+      body: message([1, message([2, "\xff"], [3, 100])]),
+      headers: alice,
+    }),
+};
+
+Deno.test("batched gets and Deno KV lists that wait for a leader leave the memory to others", async () => {
+  for (const method of ["batch", "scan"] as const) {
+    const h = harness({ tokens, workSizeBytesInFlightMax });
+    const calls = heldUp(h, method);
+    const answers = Array.from({ length: 30 }, () => repeatableReads[method](h));
+    await settled();
+    equal(calls.count, 30);
+    ok((await h.send("PUT", "/v1/kv/a", { body: new Uint8Array(600_000), headers: alice })).ok);
+    calls.open();
+    deepEqual(await statusesOf(h, answers), new Set([200]));
+    equal(h.server.memory.work.usedBytes, 0);
+  }
+});
+
+Deno.test("batched gets that exceed their budget are repeated with more memory", async () => {
+  const h = harness({ tokens });
+  const real = h.database.batch.bind(h.database);
+  const attempts: number[][] = [];
+  h.database.batch = (operations, options) => {
+    const { budgetBytes = Infinity } = options;
+    attempts.push([budgetBytes, h.server.memory.work.usedBytes].map((size) => size / 2 ** 20));
+    return budgetBytes < Infinity ? Promise.resolve([]) : real(operations, options);
+  };
+  equal((await (await repeatableReads.batch(h)).json()).results.length, gets.length);
+  deepEqual(attempts, [[1, 8], [8, 64], [Infinity, 192]]);
 });

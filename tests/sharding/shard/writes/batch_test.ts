@@ -433,3 +433,33 @@ Deno.test("runBatch() proposes patches whose documents it cannot read", async ()
   const results = await runBatch(operations, options, { ...recorder().target, get });
   deepEqual(results.map(({ kind }) => kind), Array(9).fill("write"));
 });
+
+const manyGets = Array.from({ length: 70 }, (_, at) => ({ op: "get", key: `k${at}` } as const));
+
+Deno.test("runBatch() returns all gets within a budget, or stops early and returns none", async () => {
+  for (
+    const [budgetBytes, resultCount, readCount] of [[7_000, 70, 70], [6_999, 0, 70], [500, 0, 6]]
+  ) {
+    const made = recorder(undefined, 100);
+    const results = await runBatch(manyGets, { ...options, budgetBytes }, made.target);
+    deepEqual([results.length, made.heldCount], [resultCount, 0]);
+    deepEqual(made.got, manyGets.slice(0, readCount).map(({ key }) => key));
+  }
+});
+
+Deno.test("runBatch() reads within a budget while another batch waits for its shard", async () => {
+  const target = { ...recorder().target, steps: {} };
+  const budgeted = { ...options, budgetBytes: 100 };
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const get = (key: string): ReturnType<typeof target.get> => promise.then(() => target.get(key));
+  const stalled = runBatch(manyGets, budgeted, { ...target, get });
+  equal((await runBatch(manyGets, budgeted, target)).length, 70);
+  resolve();
+  equal((await stalled).length, 70);
+  await target.clock.yield();
+});
+
+Deno.test("runBatch() keeps the released code for gets beyond 64 MiB", async () => {
+  const last = (await runBatch(manyGets, options, recorder(undefined, 1_048_576).target))[69];
+  equal(last.kind === "failed" && (last.error as ShardError).code, "request_too_large");
+});
