@@ -80,9 +80,9 @@ export class ClientProcess {
 /** Returns what the failure of a call says about its write. One that no fault explains fails the run. */
 export function failedOutcome({ notes }: ClusterStage, error: unknown): "refused" | "unknown" {
   const { code, problem } = error instanceof AnkyloError ? error : {};
-  if (code === "unavailable" || code === "conflict" || problem?.code === "version_vacuumed") {
-    return "refused";
-  }
+  // A cursor reports a vacuumed version with its own code, for example after moving to another node.
+  const isVacuumed = problem?.code === "version_vacuumed" || problem?.code === "cursor_expired";
+  if (code === "unavailable" || code === "conflict" || isVacuumed) return "refused";
   if (code !== "unknown" && problem?.code !== "storage_failed") {
     notes.wrongs.push(`A call fails with ${JSON.stringify(problem)}: ${(error as Error).stack}`);
   }
