@@ -215,7 +215,7 @@ function hints(io: CliIo, nodes: readonly LocalNode[]): string {
     `  ${ankylo} transfer --url ${first}`,
     `  ${ankylo} events --url ${first}`,
     "",
-    "To see a failover, kill one process and keep writing. Ctrl-C stops all nodes.",
+    "To see an election, kill one process and keep writing. Ctrl-C stops all nodes.",
     "",
   ].join("\n");
 }
