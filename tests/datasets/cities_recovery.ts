@@ -1,5 +1,5 @@
 /**
- * A country that is deleted by mistake, and comes back: `deno task cities:recovery`.
+ * A country that is deleted by mistake, and comes back: `deno run -A tests/datasets/cities_recovery.ts`.
  *
  *  1. Imports places into a node with an archive, and writes some of them again.
  *  2. Deletes a country. Others go on writing elsewhere.

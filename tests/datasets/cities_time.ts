@@ -1,5 +1,5 @@
 /**
- * The past of real input: `deno task cities:time`.
+ * The past of real input: `deno run -A tests/datasets/cities_time.ts`.
  *
  *  1. Imports every place and writes all of them three times more, each time noting when that was
  *     so. While the last edition is written, the first is read back.
