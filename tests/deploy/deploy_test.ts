@@ -26,9 +26,19 @@ const manual: readonly string[] = [
   "replication",
   "security",
   "standby",
+  "monitoring",
+  "reference/archives",
   "reference/chart",
+  "reference/links",
+  "reference/load-balancers",
+  "reference/nodes",
   "reference/operational-limits",
+  "reference/problems",
   "reference/protocol-versions",
+  "reference/security",
+  "reference/sharding",
+  "reference/standbys",
+  "reference/upgrade-rehearsal",
 ]
   .map((name) => `docs/${name}.md`);
 const files = new Map(

@@ -30,8 +30,8 @@ trial(
     const setup = blocksOf("operations.md", "Set up three nodes with TLS");
     const output = await paste(folder, [
       ...setup.slice(0, -1),
-      // The first block installs the previous release, which needs the network.
-      ...blocksOf("operations.md", "Rehearse a rolling upgrade").slice(1),
+      // Installing the previous release needs the network, so that section is left out.
+      ...blocksOf("reference/upgrade-rehearsal.md", "Upgrade under load"),
       "test ! -s errors\n",
       // The last block of the setup stops the nodes.
       ...setup.slice(-1),
@@ -62,4 +62,22 @@ trial("point-in-time recovery, in place and into a new directory", ["bash"], asy
     readAndStop,
   ]);
   equal(output.match(/^Ada/gm)?.length, 2, output);
+});
+
+trial("a failover to a standby", ["bash"], async ({ folder }) => {
+  const [startStandby] = blocksOf("standby.md", "Create a standby");
+  const [promote] = blocksOf("standby.md", "Fail over");
+  const output = await paste(folder, [
+    `ARCHIVE=file://$PWD/archive
+    ankylo serve --archive "$ARCHIVE" > primary.log 2>&1 & PRIMARY=$!
+    until grep -qs '"protected"' primary.log || ! kill -0 $PRIMARY; do sleep 1; done
+    ankylo put user/1 Ada
+    ${startStandby.trim()} > standby.log 2>&1 &
+    export ANKYLO_URL=http://127.0.0.1:4612
+    until ankylo get user/1 > /dev/null 2>&1; do sleep 2; done
+    kill -9 $PRIMARY\n`,
+    promote,
+    "ankylo put user/2 Grace; ankylo get user/1; ankylo get user/2\n",
+  ]);
+  match(output, /^AdaGrace/m);
 });

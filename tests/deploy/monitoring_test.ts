@@ -17,7 +17,7 @@ const rulesPath = `${root}deploy/prometheus/alerts.yaml`;
 const jobsPage = "reference/background-jobs.md";
 
 /** Returns the rows of the manual's table under a heading, as the words in code spans and the last cell. */
-function rowsUnder(heading: string, page = "monitoring.md") {
+function rowsUnder(heading: string, page = "reference/problems.md") {
   const section = Deno.readTextFileSync(`${root}docs/${page}`).split("\n## ")
     .find((text) => text.startsWith(heading)) ?? "";
   return section.split("\n").filter((line) => line.startsWith("| `")).map((line) => {

@@ -157,7 +157,7 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
     "ankylo serve --name node4 --zone west --role learner --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",
   );
   await untilIs("node4", "learner");
-  await run("ankylo promote node4");
+  await run("ankylo promote-learner node4");
   await untilIs("node4", "voter");
   await run("ankylo remove node2");
   await run("ankylo drain node4");

@@ -21,7 +21,7 @@ import type { Tolerance } from "./overview_tolerance.ts";
 
 /**
  * Codes of the problems, worst first; those up to `disk_full` are critical. Each also needs a next step in
- * `dashboard/core/verdict.js` and a row in docs/monitoring.md.
+ * `dashboard/core/verdict.js` and a row in docs/reference/problems.md.
  */
 export const problemCodes = [
   "no_quorum",
