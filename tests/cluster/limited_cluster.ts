@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, ok } from "node:assert/strict";
 import { print } from "../gate/processes.ts";
 import { certificates } from "../support/certificates.ts";
 import { MemoryCgroup } from "../support/memory_cgroup.ts";
@@ -28,6 +28,8 @@ export interface LimitedOptions {
 const served: readonly string[] = ["200", "204", "404", "gRPC 0"];
 /** A busy machine adds timeouts to the refusals. */
 const refused: readonly string[] = ["408", "429", "503", "504", "gRPC 4", "gRPC 8", "gRPC 14"];
+/** For reads beyond the memory limit, and for reads from other shards beyond the size of a log entry. */
+const tooLarge: readonly string[] = ["400", "413"];
 
 /** Runs loads, and collects their failures so that one run reports all of them. */
 export class LimitedCluster {
@@ -51,6 +53,7 @@ export class LimitedCluster {
     const { limitMebibytes, hasAllFeatures, nodeCount = 3 } = options;
     const { shardCount = hasAllFeatures ? 4 : 1, isLimited = (index) => index < nodeCount } =
       options;
+    await transpileServer();
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_memory_" });
     const flags = [...options.arguments ?? []];
     const tls = hasAllFeatures ? await certificates("memory", "IP:127.0.0.1") : undefined;
@@ -106,7 +109,7 @@ export class LimitedCluster {
     const countOf = (names: readonly string[]): number =>
       names.reduce((sum, name) => sum + (outcomes[name] ?? 0), 0);
     const servedCount = countOf(served);
-    const refusedCount = countOf(load.mayBeTooLarge ? [...refused, "400"] : refused);
+    const refusedCount = countOf(load.mayBeTooLarge ? [...refused, ...tooLarge] : refused);
     const report = `${name}: ${servedCount} served, ${refusedCount} refused, ` +
       `peak ${peaks.map((bytes) => Math.round(bytes / 2 ** 20)).join("/")} MiB, ` +
       `${((performance.now() - startMs) / 1_000).toFixed(1)} s ${JSON.stringify(outcomes)}`;
@@ -124,4 +127,11 @@ export class LimitedCluster {
     );
     deepEqual([...crashes, ...this.#failures], []);
   }
+}
+
+/** Fills Deno's cache, as every installation does. A node that transpiles its own source keeps 40 MiB more. */
+async function transpileServer(): Promise<void> {
+  const args = ["run", "--no-prompt", "--allow-env", "server/cli/preload.ts"];
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
+  ok(success, new TextDecoder().decode(stderr));
 }

@@ -9,7 +9,7 @@ import { MemoryCgroup } from "../support/memory_cgroup.ts";
 import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
 import { LimitedCluster, type LimitedOptions } from "./limited_cluster.ts";
-import { etcdLoads, floodsOf, memoryLoads } from "./memory_loads.ts";
+import { etcdLoads, floodsOf, largestBodiesOf, memoryLoads, missingPuts } from "./memory_loads.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
@@ -35,15 +35,19 @@ for (const hasAllFeatures of [true, false]) {
           [leader, follower].map((node) => node.ask("/v1/watch?key=last")),
         );
         await late.kill();
-        if (await cluster.run("puts", memoryLoads.puts) < memoryLoads.puts.count) {
-          // Reads of absent keys would need no memory.
-          await cluster.run("fill", { ...memoryLoads.puts, clientCount: 2 });
-        }
+        await cluster.run("puts", memoryLoads.puts);
+        // Reads of absent keys would need no memory.
+        const fill = await missingPuts(leader);
+        if (fill.count > 0) await cluster.run("fill", fill);
         late.start();
         await late.whenReady();
         const floods = hasAllFeatures ? floodsOf(limitMebibytes) : {};
-        const loads = Object.entries({ ...memoryLoads, ...hasAllFeatures && etcdLoads, ...floods })
-          .filter(([name]) => selected.test(name));
+        const loads = Object.entries({
+          ...memoryLoads,
+          ...hasAllFeatures && etcdLoads,
+          ...floods,
+          largestBodies: largestBodiesOf(limitMebibytes),
+        }).filter(([name]) => selected.test(name));
         ok(loads.length > 0, `No load matches ${selected}`);
         for (const [name, load] of loads) {
           await cluster.run(

@@ -5,8 +5,10 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { expansions, memoryPlan } from "../../server/config/memory_plan.ts";
 import { framed, frameSizeOf } from "../../server/etcd/call.ts";
 import { encodeMessage } from "../../server/etcd/messages.ts";
+import { batchSizeBytesMax } from "../../server/wire/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 /** Concurrent requests of one kind. */
@@ -27,6 +29,9 @@ export interface MemoryLoad {
 const keyCount = 120;
 /** Far below the limit of HTTP/2 streams, so that no request waits in the client. */
 const clientsPerConnection = 32;
+/** What an operation of a batch counts beside its value. */
+const operationBytesMax = 256;
+const refusalPauseMs = 4_000;
 const etcdService = "/etcdserverpb.KV/";
 const encoder = new TextEncoder();
 const value = new Uint8Array(randomBytes(1_000_000));
@@ -77,17 +82,7 @@ export const memoryLoads = {
     count: 12,
     request: (index) => [`/v1/queue/q${index % 2}/take?limit=100`, { method: "POST" }],
   },
-  batchedSets: {
-    count: 48,
-    request: (index) =>
-      post("/v1/batch", {
-        operations: keysFrom(index, index % 2 === 0 ? 4 : 8).map((key) => ({
-          op: "set",
-          key: `batch/${key}`,
-          value: text,
-        })),
-      }),
-  },
+  batchedSets: { count: 48, request: (index) => batchOfSets(index, index % 2 === 0 ? 4 : 8) },
 } as const satisfies Record<string, MemoryLoad>;
 
 /** The loads for the etcd port. */
@@ -141,6 +136,25 @@ export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
   };
 }
 
+/** Returns batches within one value of the largest body that a node accepts, one for each of three nodes. */
+export function largestBodiesOf(limitMebibytes: number): MemoryLoad {
+  const { work } = memoryPlan(limitMebibytes * 2 ** 20).poolBytesMax;
+  const bodyBytes = Math.min(work / expansions.stored, batchSizeBytesMax);
+  const valueCount = Math.floor(bodyBytes / (text.length + operationBytesMax));
+  return { count: 3, request: (index) => batchOfSets(index, valueCount) };
+}
+
+/** Returns the puts of the keys that a node does not find. */
+export async function missingPuts(node: NodeProcess): Promise<MemoryLoad> {
+  const found = await (await node.ask(`/v1/kv?prefix=k&keys_only&limit=${keyCount}`)).text();
+  const indexes = [...Array(keyCount).keys()].filter((at) => !found.includes(`"${keyOf(at)}"`));
+  return {
+    count: indexes.length,
+    clientCount: 2,
+    request: (at) => memoryLoads.puts.request(indexes[at]),
+  };
+}
+
 /** Sends a load to the nodes in turn. Counts the complete responses by status, and the other requests by error. */
 export async function runLoad(
   nodes: readonly NodeProcess[],
@@ -175,6 +189,8 @@ export async function runLoad(
         .then((response) => stall.then(() => statusOf(response)))
         .catch((error) => String(error.cause ?? error).replace(/.*\): /, ""));
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;
+      // Otherwise a few refused clients would use up the load at once.
+      if (outcome === "429" && sentCount < count) await sleep(refusalPauseMs);
     }
   }));
   return outcomes;
@@ -199,6 +215,13 @@ function etcdCall(method: "Put" | "Range", fields: object): [string, RequestInit
     headers: { "content-type": "application/grpc" },
     body: framed([encodeMessage(`${method}Request`, fields)]),
   }];
+}
+
+function batchOfSets(index: number, count: number): [string, RequestInit] {
+  const keys = keysFrom(index, count);
+  return post("/v1/batch", {
+    operations: keys.map((key) => ({ op: "set", key: `batch/${key}`, value: text })),
+  });
 }
 
 function keyOf(index: number): string {
