@@ -227,7 +227,9 @@ export class ProposalBatch<Result> {
     if (buffer.length <= bufferSizeBytesMax && buffer.length - length >= sizeBytes) return;
     // For some entries of this size, or for one that is large and a little longer.
     const wantedBytes = Math.max(1.25 * sizeBytes, Math.min(4 * sizeBytes, bufferSizeBytesMax));
-    this.#renewBuffer(Math.max(Math.ceil(wantedBytes), bufferSizeBytesMin));
+    // Every group would keep several buffers of the size of its last large command.
+    const isKept = wantedBytes <= bufferSizeBytesMax || this.count > 1;
+    this.#renewBuffer(Math.max(isKept ? Math.ceil(wantedBytes) : 0, bufferSizeBytesMin));
   }
 
   #renewBuffer(sizeBytes: number): void {

@@ -22,6 +22,8 @@ export const tlsHandshakeRecord = 0x16;
 export const tlsModeAdvice =
   "to turn peer TLS on or off, first restart all members with --peer-tls-mode optional";
 const authorityAdvice = "to replace the CA, first add the new one to --peer-tls-ca on all members";
+/** A socket holds several copies of what it is given, so a large write is divided. */
+const pieceSizeBytes = 1_048_576;
 
 /** A byte stream. */
 export interface PeerStream {
@@ -284,6 +286,10 @@ class SocketStream implements PeerStream {
   }
 
   write(source: Uint8Array): Promise<void> {
+    if (source.length > pieceSizeBytes) {
+      return this.write(source.subarray(0, pieceSizeBytes))
+        .then(() => this.write(source.subarray(pieceSizeBytes)));
+    }
     return new Promise((resolve, reject) => {
       if (this.#isEnded) return reject(new Error("The connection is closed"));
       // The socket uses the buffer until it is sent.

@@ -90,10 +90,13 @@ export function isClientRecord(treeKey: string, record: Uint8Array): boolean {
   return !isDrawn && !isId;
 }
 
+/** A larger buffer is not reused, or every shard would keep its largest result in memory. */
+const keptSizeBytesMax = 65_536;
+
 /** Remembers the answers of requests in a replica's tree. */
 export class RequestMemory {
   readonly #store: ReplicaStore;
-  readonly #out = new ByteWriter(256);
+  #out = new ByteWriter();
 
   constructor(store: ReplicaStore) {
     this.#store = store;
@@ -134,6 +137,7 @@ export class RequestMemory {
     encodeResult(out, result);
     const write = isLate === true ? "writeLate" : "write";
     this.#store[write](treeKey, version, EntryKind.value, out.buffer, 0, out.length);
+    if (out.length > keptSizeBytesMax) this.#out = new ByteWriter();
   }
 }
 

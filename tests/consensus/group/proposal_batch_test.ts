@@ -145,3 +145,11 @@ Deno.test("a large command that has left a batch leaves no large buffer to it", 
   add(batch, "next");
   ok(batch.seal(machine).buffer.byteLength < 1_000_000);
 });
+
+Deno.test("an entry of one large command leaves no large buffer to its batch", () => {
+  const batch = new ProposalBatch<string>(4);
+  add(batch, "x".repeat(1_000_000));
+  batch.entry = { index: 1, term: 1, kind: "command", payload: batch.seal(machine) };
+  batch.clear();
+  batch.encode(({ buffer }) => ok(buffer.length < 100_000));
+});

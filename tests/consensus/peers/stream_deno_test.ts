@@ -37,7 +37,7 @@ Deno.test({
     await rejects(taken, isError("refused", /the port is in use/));
     introduce([a, b]);
     await until(() => a.handler.up.has(2) && b.handler.up.has(1));
-    const text = "y".repeat(2_000_000);
+    const text = "0123456".repeat(400_000);
     a.transport.send(2, bytes(text), "bulk");
     b.transport.send(1, bytes("small"), "control");
     await until(() => a.handler.frames.length === 1 && b.handler.frames.length === 1);

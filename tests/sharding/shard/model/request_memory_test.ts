@@ -149,3 +149,17 @@ Deno.test("requestTreeKey() is the tag, the length and the first key, then each 
   const long = "x".repeat(258);
   equal(requestTreeKey(long, { id }), `r\x01\x02${long}${idText}`);
 });
+
+Deno.test("RequestMemory does not keep the buffer of a large result", () => {
+  const store = new ModelStore();
+  run(store, start, putText("k", "x".repeat(200_000)));
+  const large = run(store, start + 1, transaction({ reads: ["k"] }), 2);
+  const areLarge: boolean[] = [];
+  store.write = (_key, _version, _kind, source) => void areLarge.push(source.length > 200_000);
+  const memory = new RequestMemory(store);
+  const version = large.outcome === "committed" ? large.version : 0;
+  for (const result of [large, { outcome: "value_too_large", key: "k" } as const]) {
+    memory.remember("r", identity(3, 1), { version, result });
+  }
+  deepEqual(areLarge, [true, false]);
+});
