@@ -134,14 +134,17 @@ export function memoryTrim(
     const nowMs = clock.monotonicMs();
     const { rss } = heap.usage();
     lowestBytes = Math.min(lowestBytes, rss);
-    if (rss < memory.plan.resident.reclaim) return;
-    const hasGrown = rss >= lowestBytes + memory.plan.garbageBytes;
+    const { garbageBytes, resident: { reclaim, stop } } = memory.plan;
+    if (rss < reclaim) return;
+    // A node that starts no requests grows no further, so reaching that size is growth enough.
+    const isStopped = rss >= stop;
+    const hasGrown = rss >= lowestBytes + garbageBytes || (isStopped && lowestBytes < stop);
     if (nowMs - trimmedAtMs < (hasGrown ? trimPauseMs.min : pauseMs)) return;
     pauseMs = hasGrown ? trimPauseMs.min : Math.min(2 * pauseMs, trimPauseMs.max);
     lowestBytes = rss;
     trimmedAtMs = nowMs;
     // During growth, `garbageBound` collects.
-    if (pauseMs > 2 * trimPauseMs.min) heap.startCollection(true);
+    if (isStopped || pauseMs > 2 * trimPauseMs.min) heap.startCollection(true);
     trim();
   };
 }

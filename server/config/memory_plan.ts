@@ -66,6 +66,8 @@ export interface MemoryPlan {
   readonly windowBytes: number;
   /** Large writes in such a window. Replication copies them several times. */
   readonly writeBytes: number;
+  /** A tenant's uploads over HTTP/2. They arrive side by side, so with more of them none might finish in time. */
+  readonly multiplexedBytes: number;
   /** The largest body that is parsed without counting its elements. Sixteen may grow 128-fold at once. */
   readonly unscannedBytes: number;
   /** The largest response that is left to the runtime uncounted. That saves a page a third of its cost. */
@@ -125,9 +127,10 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     resultBytes: part(expansions.stored),
     windowBytes: part(16),
     writeBytes: part(48),
+    multiplexedBytes: Math.min(part(4), 64 * mebibyte),
     unscannedBytes: clamp(part(16 * 128), 32 * kibibyte, 512 * kibibyte),
     uncountedBytes: clamp(total / 8_192, 64 * kibibyte, 512 * kibibyte),
-    replicationBytes: clamp(part(128), mebibyte, 16 * mebibyte),
+    replicationBytes: clamp(part(128), mebibyte / 2, 16 * mebibyte),
     peerBufferBytes: Math.min(part(256), 4 * mebibyte),
     encodedBytesPerMs: total / 8_000,
     garbageBytes: total / 16,

@@ -199,13 +199,6 @@ function received(
   return owner.bodyReceived?.(bytes) ?? bytes;
 }
 
-/** Reads a body and drops it, until it ends or the returned function is called. */
-export function discardBody({ body }: Request): () => void {
-  const stop = new AbortController();
-  body?.pipeTo(new WritableStream(), { signal: stop.signal }).catch(() => undefined);
-  return () => stop.abort();
-}
-
 /**
  * Returns a reader that asks for little at a time. The runtime keeps a buffer of two to four times the
  * largest read for as long as a connection is open: 500 MiB for 2,000 of them, with its own read size.

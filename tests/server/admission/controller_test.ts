@@ -149,8 +149,8 @@ Deno.test("admission: clients that do not send their bodies keep nobody out", as
   ok((await Promise.all(silent)).every(({ status }) => status === 408));
 });
 
-Deno.test("admission: over HTTP/2 no body stays unread, and the excess is shed", async () => {
-  const h = harness();
+Deno.test("admission: over HTTP/2 an upload is read or refused at once", async () => {
+  const h = harness({ bodySizeBytesInFlightMax: 2 ** 30 });
   const calls = heldUp(h, "run");
   const chunk = new Uint8Array(500_000);
   let readCount = 0;
@@ -160,7 +160,11 @@ Deno.test("admission: over HTTP/2 no body stays unread, and the excess is shed",
       controller.enqueue(chunk);
       controller.close();
     }, multiplexed), 150 * servingCount());
-  equal(readCount, sent.length);
+  equal(readCount, Math.ceil(64 * 2 ** 20 / chunk.length));
+  let refusedCount = 0;
+  for (const one of sent) one.then(({ status }) => status === 429 && refusedCount++);
+  await settled();
+  equal(refusedCount, sent.length - readCount);
   calls.open();
   await sent[120];
   await pass(h, 4_800);

@@ -29,3 +29,21 @@ Deno.test("memoryTrim() trims early under a low limit", () => {
   }
   deepEqual(trimmed, [340]);
 });
+
+Deno.test("memoryTrim() collects and trims once a little growth stops the requests", () => {
+  const plan = memoryPlan(256 * 2 ** 20);
+  let second = 0;
+  const steps: string[] = [];
+  const note = (step: string) => (): void => void (second >= 70 && steps.push(step));
+  const usage = () => ({
+    rss: plan.resident.stop - (second < 70 ? 1 : 0),
+    heapUsed: 0,
+    external: 0,
+  });
+  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, { plan }, {
+    heap: { usage, startCollection: note("collect") },
+    trim: note("trim"),
+  });
+  for (; second <= 70; second++) check();
+  deepEqual(steps, ["collect", "trim"]);
+});
