@@ -22,6 +22,8 @@ import { Turns } from "./turns.ts";
 export interface SharedState {
   /** By key. */
   readonly keyTurns: Turns;
+  /** By tenant. */
+  readonly scanTurns: Turns;
   readonly serializable: SerializableReads;
 }
 
@@ -33,6 +35,8 @@ const resultSizeBytesMax = 536_870_912;
 const entrySlackBytes = 4_096;
 /** A request that has committed cannot start again, so it may fill a pool to this multiple of its capacity. */
 const committedOverdraft = 1.5;
+/** A request behind one long scan keeps half of the default timeout. */
+const scanTurnMs = 2_500;
 
 const sharedStates = new WeakMap<AppContext, SharedState>();
 
@@ -43,6 +47,7 @@ export function sharedStateOf(context: AppContext): SharedState {
   const { clock, onFatal } = context;
   const state = {
     keyTurns: new Turns(clock),
+    scanTurns: new Turns(clock, scanTurnMs),
     serializable: new SerializableReads(onFatal),
   };
   sharedStates.set(context, state);
@@ -88,6 +93,11 @@ export class RequestStore implements Store {
       this.#exchange.sawVersion(this.committedAt = result.version, command);
     }
     return result;
+  }
+
+  scanTurn(): Promise<Disposable | undefined> | undefined {
+    if (this.committedAt !== undefined) return undefined;
+    return this.shared.scanTurns.take(this.#exchange.caller.tenant, this.deadlineMs);
   }
 
   get freeBytes(): number {

@@ -50,6 +50,8 @@ export interface Store {
   readonly freeBytes?: number;
   /** Limits the reads in progress on the node. */
   readonly reads?: MemoryPool;
+  /** Orders the scans of large values. Side by side, they could all time out. */
+  scanTurn?(): Promise<Disposable | undefined> | undefined;
   /** Orders the transactions that conflict. */
   readonly shared?: { readonly keyTurns: Turns };
 }
@@ -123,6 +125,8 @@ export class Snapshot {
     }
     const { database, deadlineMs } = this.store;
     const options = { at: this.version, deadlineMs, keysOnly, reverse };
+    using stack = new DisposableStack();
+    let turn: Disposable | undefined;
     for (
       let rest = span, limit = Math.min(wanted, pageCountMax);
       !isEmpty(rest);
@@ -135,6 +139,7 @@ export class Snapshot {
       yield page.entries;
       if (!page.hasMore) return;
       await this.hold(span);
+      if (page.entries.length < limit) turn ??= stack.use(await this.store.scanTurn?.());
       await this.store.clock.yield();
       const { key } = page.entries[page.entries.length - 1];
       rest = reverse ? { ...rest, end: key } : { ...rest, start: `${key}\0` };

@@ -8,16 +8,16 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 
-const turnMsMax = 1_000;
-
 /** Queues by name. */
 export class Turns {
   readonly #clock: Clock;
+  readonly #turnMsMax: number;
   /** The requests behind each running turn, oldest first. */
   readonly #queues = new Map<string, Set<() => void>>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, turnMsMax = 1_000) {
     this.#clock = clock;
+    this.#turnMsMax = turnMsMax;
   }
 
   /** Returns the number of requests in a queue, including the one whose turn it is. */
@@ -59,7 +59,7 @@ export class Turns {
       if (next === undefined) this.#queues.delete(name);
       else next();
     };
-    const timer = this.#clock.setTimer(turnMsMax, end);
+    const timer = this.#clock.setTimer(this.#turnMsMax, end);
     return { [Symbol.dispose]: end };
   }
 }

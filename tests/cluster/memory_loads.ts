@@ -131,7 +131,8 @@ export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
       (index) =>
         post("/v1/batch", { operations: keysFrom(index, 4).map((key) => ({ op: "get", key })) }),
     ),
-    etcdFlood: flood(8, etcdLoads.etcdRanges.request),
+    // Each response counts all keys, which alone takes seconds on a node that cannot cache them.
+    etcdFlood: { ...flood(8, etcdLoads.etcdRanges.request), timeoutSeconds: 20 },
     writeFlood: flood(1, memoryLoads.puts.request),
   };
 }

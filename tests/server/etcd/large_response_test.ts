@@ -152,3 +152,23 @@ Deno.test("etcd: a page that only its JSON makes too large is shortened too", as
     deepEqual([more, count], [true, String(1_650 - first)]);
   }
 });
+
+Deno.test("etcd: scans of large values take turns, and a small range passes them", async () => {
+  const [port] = await openPorts(simWorld(), 1, { segmentSizeBytes: 1_048_576 });
+  const { scheduler, clock, node: { database } } = port.member;
+  for (let at = 10; at < 23; at++) await port.member.put(`b/${at}`, "x".repeat(100_000));
+  const count = database.count.bind(database);
+  const steps: string[] = [];
+  database.count = async (span, options) => {
+    steps.push("start");
+    await clock.sleep(500);
+    steps.push("end");
+    return await count(span, options);
+  };
+  const large = [0, 1].map(() => port.send("kv/range", { ...prefix("b/"), limit: 11 }));
+  await scheduler.until(clock.sleep(100));
+  equal((await port.call("kv/range", prefix("b/2"))).count, "3");
+  ok(!steps.includes("end"));
+  for (const { kvs } of await scheduler.until(Promise.all(large))) equal(kvs.length, 11);
+  deepEqual(steps, ["start", "end", "start", "end"]);
+});
