@@ -124,7 +124,7 @@ export function garbageBound(
 /** Returns a function that trims the allocator near the limit, which otherwise keeps the peak of every thread. */
 export function memoryTrim(
   clock: Pick<Clock, "monotonicMs">,
-  memory: { readonly plan: MemoryPlan },
+  memory: { readonly plan: MemoryPlan; readonly isExhausted?: boolean },
   { heap = ownHeap, trim }: { readonly heap?: Heap; trim(): void },
 ): () => void {
   let lowestBytes = 0;
@@ -134,13 +134,12 @@ export function memoryTrim(
     const nowMs = clock.monotonicMs();
     const { rss } = heap.usage();
     lowestBytes = Math.min(lowestBytes, rss);
-    const { garbageBytes, resident: { reclaim, stop } } = memory.plan;
-    if (rss < reclaim) return;
-    // A node that starts no requests grows no further, so reaching that size is growth enough.
-    const isStopped = rss >= stop;
-    const hasGrown = rss >= lowestBytes + garbageBytes || (isStopped && lowestBytes < stop);
-    if (nowMs - trimmedAtMs < (hasGrown ? trimPauseMs.min : pauseMs)) return;
-    pauseMs = hasGrown ? trimPauseMs.min : Math.min(2 * pauseMs, trimPauseMs.max);
+    if (rss < memory.plan.resident.reclaim) return;
+    // A node that starts no requests does not grow, while the memory of those that end becomes garbage.
+    const isStopped = memory.isExhausted === true;
+    const isUrgent = isStopped || rss >= lowestBytes + memory.plan.garbageBytes;
+    if (nowMs - trimmedAtMs < (isUrgent ? trimPauseMs.min : pauseMs)) return;
+    pauseMs = isUrgent ? trimPauseMs.min : Math.min(2 * pauseMs, trimPauseMs.max);
     lowestBytes = rss;
     trimmedAtMs = nowMs;
     // During growth, `garbageBound` collects.

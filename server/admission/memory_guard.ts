@@ -4,7 +4,7 @@
  * | resident size (see the plan)  | action                                                        |
  * | ----------------------------- | ------------------------------------------------------------- |
  * | from `throttle`, and growing  | admission is throttled by the bytes of requests and responses |
- * | from `stop`                   | no request starts; after 2 s, requests are refused at once    |
+ * | from `stop`                   | no request starts; each is refused after waiting for 2 s      |
  * | still so after 15 s           | the last resort; then throttled, until the size grows again   |
  *
  * The last resort drops the client connections, if their traffic preceded the growth. Requests have ended by then, and
@@ -110,9 +110,9 @@ export class MemoryGuard {
     return this.#exhaustedAtMs < Infinity;
   }
 
-  /** Tells whether waiting for memory has become pointless. */
-  refuses(nowMs: number): boolean {
-    return nowMs - this.#exhaustedAtMs >= refuseAfterMs;
+  /** Tells whether waiting for memory has become pointless. @param sinceMs The start of a request's wait. */
+  refuses(nowMs: number, sinceMs = -Infinity): boolean {
+    return nowMs - Math.max(this.#exhaustedAtMs, sinceMs) >= refuseAfterMs;
   }
 
   /** Tells whether the caller must drop its client connections now. */

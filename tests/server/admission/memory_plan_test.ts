@@ -89,9 +89,11 @@ Deno.test("a node without free memory refuses data requests until it has some", 
   h.clock.advance(4_000);
   for (const response of sent) await problem(await response, 429, "overloaded");
   equal((await h.send("GET", "/livez")).status, 200);
+  const later = h.send("GET", "/v1/kv/k");
+  await settled();
   using _free = residentSize(0);
   h.clock.advance(1_000);
-  equal((await h.send("GET", "/v1/kv/k")).status, 404);
+  equal((await later).status, 404);
 });
 
 Deno.test("a body that is refused while it arrives is cancelled, so that its client can finish sending", async () => {

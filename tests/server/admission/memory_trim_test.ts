@@ -30,20 +30,17 @@ Deno.test("memoryTrim() trims early under a low limit", () => {
   deepEqual(trimmed, [340]);
 });
 
-Deno.test("memoryTrim() collects and trims once a little growth stops the requests", () => {
-  const plan = memoryPlan(256 * 2 ** 20);
+Deno.test("memoryTrim() collects and trims every second while no request may start", () => {
+  const memory = { plan: memoryPlan(256 * 2 ** 20), isExhausted: false };
   let second = 0;
   const steps: string[] = [];
-  const note = (step: string) => (): void => void (second >= 70 && steps.push(step));
-  const usage = () => ({
-    rss: plan.resident.stop - (second < 70 ? 1 : 0),
-    heapUsed: 0,
-    external: 0,
+  const usage = () => ({ rss: memory.plan.resident.stop, heapUsed: 0, external: 0 });
+  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, memory, {
+    heap: { usage, startCollection: () => void steps.push("collect") },
+    trim: () => void steps.push("trim"),
   });
-  const check = memoryTrim({ monotonicMs: () => 1_000 * second }, { plan }, {
-    heap: { usage, startCollection: note("collect") },
-    trim: note("trim"),
-  });
-  for (; second <= 70; second++) check();
-  deepEqual(steps, ["collect", "trim"]);
+  for (; second < 70; second++) check();
+  steps.length = 0;
+  for (memory.isExhausted = true; second < 74; second++) check();
+  deepEqual(steps, Array(4).fill(["collect", "trim"]).flat());
 });
