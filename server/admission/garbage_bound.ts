@@ -95,7 +95,7 @@ export function garbageBound(
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
     liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
-    const { collect, reclaim, throttle } = memory.plan.resident;
+    const { collect, reclaim, throttle, stop } = memory.plan.resident;
     if (rss < Math.min(limits.residentBytesMin, collect)) {
       checkAtMs = nowMs + Math.min(idleCheckMsMax, (collect - rss) / growthBytesPerMs);
       return;
@@ -103,7 +103,7 @@ export function garbageBound(
     const [buffers, objects] = growthOf({ heapUsed, external });
     // Incremental marking would finish too late.
     if (rss >= reclaim) {
-      const growthMax = rss < throttle ? 2 : 1;
+      const growthMax = rss < throttle ? 2 : rss < stop ? 1 : 0.5;
       if (buffers + objects < growthMax) return;
       // Frequent full collections would delay the exchanges with peers until they time out.
       heap.collectYoung?.();

@@ -140,7 +140,8 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
       collect: total / 2,
       reclaim: Math.min(Math.max(0.6 * total, total - 400 * mebibyte), 0.8 * total),
       throttle: 0.8 * total,
-      stop: 0.95 * total,
+      // About 50 MiB of the resident size are pages of the executable, which the kernel reclaims before it kills.
+      stop: Math.min(0.95 * total + 16 * mebibyte, total),
     },
     threadCount: Math.max(0, Math.floor(limitBytes / threadBytes) - 2),
   };

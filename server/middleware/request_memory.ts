@@ -54,6 +54,8 @@ export class ShortageError extends RequestError {
     );
     this.reservation = reservation;
     this.wantedBytes = wantedBytes;
+    // Its frames would keep the values of the failed attempt in memory throughout the wait.
+    this.stack = this.message;
   }
 }
 

@@ -1,10 +1,12 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { MemoryGuard } from "../../../server/admission/memory_guard.ts";
 
+const unit = 8 * 2 ** 20;
+
 Deno.test("MemoryGuard throttles by bytes near the limit, and only there", () => {
   let resident = 700;
-  const guard = new MemoryGuard(1_000, () => resident);
-  const transfer = (nowMs: number) => guard.allows(nowMs) && (guard.count(10), true);
+  const guard = new MemoryGuard(1_000 * unit, () => resident * unit);
+  const transfer = (nowMs: number) => guard.allows(nowMs) && (guard.count(10 * unit), true);
   deepEqual([0, 1, 2].map(transfer), [true, true, true]);
   resident = 810;
   deepEqual([3, 4, 110, 210, 211].map(transfer), [true, false, false, true, false]);
@@ -15,12 +17,12 @@ Deno.test("MemoryGuard throttles by bytes near the limit, and only there", () =>
 
 Deno.test("MemoryGuard drops connections only after refusing requests has freed nothing", () => {
   let resident = 940;
-  const guard = new MemoryGuard(1_000, () => resident);
+  const guard = new MemoryGuard(1_000 * unit, () => resident * unit);
   const stateAt = (nowMs: number): string => {
     if (guard.mustDropConnections(nowMs)) return "drops";
     return guard.allows(nowMs) ? "allows" : guard.refuses(nowMs) ? "refuses" : "waits";
   };
-  guard.count(100);
+  guard.count(100 * unit);
   deepEqual([0, 20_000].map(stateAt), ["allows", "allows"]);
   resident = 960;
   deepEqual([30_000, 32_000, 44_000].map(stateAt), ["waits", "refuses", "refuses"]);
@@ -32,7 +34,7 @@ Deno.test("MemoryGuard drops connections only after refusing requests has freed 
 
 Deno.test("MemoryGuard relaxes once memory has stopped growing, except at the very limit", () => {
   for (const [resident, isCritical] of [[920, false], [960, true]] as const) {
-    const guard = new MemoryGuard(1_000, () => resident);
+    const guard = new MemoryGuard(1_000 * unit, () => resident * unit);
     equal(guard.status(0).memoryPressure, true);
     equal(guard.status(11_000).memoryPressure, isCritical);
   }
