@@ -34,6 +34,9 @@ export class PeerConnection {
   readonly #queueSizeBytesMax: number;
   #waiting = new Uint8Array(bufferSizeBytesStart);
   #waitingSizeBytes = 0;
+  /** Queued bodies that are not copied, each with its position in `#waiting`. */
+  #transferred: { readonly at: number; readonly body: Uint8Array }[] = [];
+  #transferredBytes = 0;
   #spare = new Uint8Array(bufferSizeBytesStart);
   #isWriting = false;
   #drainWaiters: (() => void)[] = [];
@@ -56,7 +59,7 @@ export class PeerConnection {
   }
 
   get queuedBytes(): number {
-    return this.#waitingSizeBytes;
+    return this.#waitingSizeBytes + this.#transferredBytes;
   }
 
   get isClosed(): boolean {
@@ -72,24 +75,26 @@ export class PeerConnection {
   /**
    * Sends a frame.
    *
-   * @param isTransferred Set if the body never changes. An idle connection then writes it without a copy.
+   * @param isTransferred Set if the body never changes. It is then written without a copy.
    * @returns `false` if too much waits already.
    */
   send(body: Uint8Array, isTransferred = false): boolean {
     const sizeBytes = headSizeBytes + body.length;
-    const hasRoom = this.#waitingSizeBytes + sizeBytes <= this.#queueSizeBytesMax ||
+    const hasRoom = this.queuedBytes + sizeBytes <= this.#queueSizeBytesMax ||
       this.#waitingSizeBytes === 0;
     if (this.#isClosed || !hasRoom || body.length > frameSizeBytesMax) return false;
-    const direct = isTransferred && !this.#isWriting ? body : undefined;
-    const copiedBytes = direct === undefined ? sizeBytes : headSizeBytes;
+    const copiedBytes = isTransferred ? headSizeBytes : sizeBytes;
     this.#waiting = grown(this.#waiting, this.#waitingSizeBytes, copiedBytes);
     setU32(this.#waiting, this.#waitingSizeBytes, body.length);
     setU32(this.#waiting, this.#waitingSizeBytes + 4, crc32(body));
-    if (direct === undefined) this.#waiting.set(body, this.#waitingSizeBytes + headSizeBytes);
+    const at = this.#waitingSizeBytes + headSizeBytes;
+    if (isTransferred) this.#transferred.push({ at, body });
+    else this.#waiting.set(body, at);
+    this.#transferredBytes += sizeBytes - copiedBytes;
     this.#waitingSizeBytes += copiedBytes;
     this.sentCount++;
     // It never rejects: what fails closes the connection.
-    if (!this.#isWriting) this.#write(direct).catch(() => this.close());
+    if (!this.#isWriting) this.#write().catch(() => this.close());
     return true;
   }
 
@@ -131,19 +136,26 @@ export class PeerConnection {
     this.#stream.close();
   }
 
-  /** @param direct The body of the frame whose head is all that is queued. */
-  async #write(direct: Uint8Array | undefined): Promise<void> {
+  async #write(): Promise<void> {
     this.#isWriting = true;
     try {
       while (this.#waitingSizeBytes > 0 && !this.#isClosed) {
         const full = this.#waiting;
         const sizeBytes = this.#waitingSizeBytes;
         this.#waiting = this.#spare;
-        this.#waitingSizeBytes = 0;
-        countBuffer(sizeBytes + (direct?.length ?? 0));
-        await this.#stream.write(full.subarray(0, sizeBytes));
-        if (direct !== undefined && !this.#isClosed) await this.#stream.write(direct);
-        direct = undefined;
+        const transferred = this.#transferred;
+        countBuffer(this.queuedBytes);
+        this.#transferred = [];
+        this.#waitingSizeBytes = this.#transferredBytes = 0;
+        let start = 0;
+        for (let next = transferred.shift(); next && !this.#isClosed; next = transferred.shift()) {
+          await this.#stream.write(full.subarray(start, next.at));
+          if (!this.#isClosed) await this.#stream.write(next.body);
+          start = next.at;
+        }
+        if (start < sizeBytes && !this.#isClosed) {
+          await this.#stream.write(full.subarray(start, sizeBytes));
+        }
         this.#spare = full.length <= this.keptSizeBytesMax
           ? full
           : new Uint8Array(bufferSizeBytesStart);

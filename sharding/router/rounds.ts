@@ -9,6 +9,7 @@
  * | has read the write of one that did not commit     | the next round                                     |
  * | meets a foreign lock in a shard                   | the next round, which waits for locks in that one  |
  * | needs a shard that fails, or stays locked         | an attempt of its own                              |
+ * | has read large values in other shards             | an attempt of its own                              |
  *
  * A round first prepares the shards in which it waits, in the order of their numbers, and then all others at once
  * without waiting. So it cannot deadlock. The invariants of `transactions.ts` hold for it as for an attempt.
@@ -80,6 +81,8 @@ export interface RoundObserver {
 
 /** Time for which members wait for foreign locks, or for a shard that only others need. */
 const sharedPrepareMsMax = 2_000;
+/** A round stores each result twice, and logs those of all members in one entry. Large ones could exhaust the memory. */
+const readBytesMax = 1_048_576;
 const noBytes = new Uint8Array(0);
 
 /** One round, on the leader of its home. */
@@ -229,6 +232,7 @@ export class Round {
     if (results.some(({ outcome }) => outcome === "blocked")) member.resolve("repeat");
     else if (notes.length > 0) member.resolve({ outcome: "unclaimed", notes });
     else if (results.some(({ outcome }) => outcome !== "prepared")) member.state = "waiting";
+    else if (readBytesOf(results) > readBytesMax) member.resolve("alone");
     if (member.state !== "preparing") return undefined;
     const { bytes: part, places } = plan.parts.get(plan.home) ?? emptyPart;
     const request = requestIn(plan.home, plan);
@@ -262,6 +266,15 @@ export class Round {
     const command = { kind: "settle_round", round: this.#name.round, decisions } as const;
     return this.#config.outcomes.settle(this.#plan.shards[shard], command);
   }
+}
+
+function readBytesOf(results: readonly MemberAnswer["result"][]): number {
+  let sizeBytes = 0;
+  for (const one of results) {
+    if (one.outcome !== "prepared" || one.result.outcome !== "committed") continue;
+    for (const read of one.result.reads) sizeBytes += read?.bytes.length ?? 0;
+  }
+  return sizeBytes;
 }
 
 /** Returns the request of a plan if a shard keeps its record. */

@@ -222,6 +222,9 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
       out.u64(result.version);
       out.varint(result.deletedCount);
       out.varint(result.reads.length);
+      if (result.reads.length > 2) {
+        out.expect(result.reads.reduce((sum, read) => sum + (read?.bytes.length ?? 0), 0));
+      }
       for (const read of result.reads) {
         out.u8(read === undefined ? 0 : 1);
         if (read === undefined) continue;

@@ -145,12 +145,13 @@ Deno.test("PeerConnection closes where a write fails", async () => {
   equal(connection.isClosed, true);
 });
 
-Deno.test("PeerConnection writes a transferred frame without a copy if it is idle, and keeps the order", async () => {
-  const bodies = [1, 2, 3].map((byte) => new Uint8Array(100).fill(byte));
+Deno.test("PeerConnection writes a transferred frame without a copy, and keeps the order", async () => {
+  const bodies = [1, 2, 3, 4, 5].map((byte) => new Uint8Array(100).fill(byte));
   const stream = new FakeStream();
   const connection = new PeerConnection(stream, options);
-  for (const [at, body] of bodies.entries()) connection.send(body, at !== 1);
+  for (const [at, body] of bodies.entries()) connection.send(body, at % 3 !== 1);
+  equal(connection.queuedBytes, 432);
   await connection.drained();
-  deepEqual(stream.written.map(({ length }) => length), [8, 100, 216]);
+  deepEqual(stream.written.map(({ length }) => length), [8, 100, 116, 100, 8, 100, 108]);
   deepEqual(joined(stream.written), await framesOf(bodies));
 });
