@@ -4,6 +4,8 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { ShortageError } from "../../../server/middleware/request_memory.ts";
+import { Reservation } from "../../../storage/env/mod.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
@@ -141,3 +143,8 @@ Deno.test(
     equal((await waiting).status, 200);
   }),
 );
+
+Deno.test("a shortage has no stack frames, which would keep the values of its attempt", () => {
+  const { stack, message } = new ShortageError(new Reservation(harness().server.memory.work), 1);
+  equal(stack, message);
+});

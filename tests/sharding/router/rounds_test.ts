@@ -8,6 +8,7 @@ import { target, TestStore } from "../../server/backup/archive_fixture.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
+import { foundersOf, SimMember, simWorld } from "../cluster/sim_members.ts";
 import { text } from "../resharding/resharded_cluster.ts";
 import { setLinks, settingsOf } from "../shard/conflicts/fixture.ts";
 import {
@@ -131,4 +132,24 @@ Deno.test("History, previous values and restores have each member of a round", a
     await using node = await TestNode.openOn(disk, {});
     for (const key of keys) equal(await node.text(key), String(at + 1));
   }
+});
+
+Deno.test("A contended transaction that reads large values leaves its round, and applies once", async () => {
+  const world = simWorld();
+  const settings = { founders: foundersOf(["a"]), shardCount: 2, segmentSizeBytes: 8 * 2 ** 20 };
+  const member = await world.scheduler.until(SimMember.open(world, "a", undefined, settings));
+  await world.scheduler.run(3_000);
+  const { node } = member;
+  const keysIn = (shard: number): string[] =>
+    numbers.map((at) => `k${at}`).filter((key) => node.cluster.shardMap.shardOf(key) === shard);
+  const [hot, large] = [0, 1].map((at) => [keysIn(0)[at], keysIn(1)[at]]);
+  for (const key of large) await member.put(key, "x".repeat(550_000));
+  const command = transaction({ reads: [...large, ...large], mutations: hot.map(add) });
+  const results = await world.scheduler.until(
+    Promise.all([1, 2, 3].map(() => node.database.run(command, member.soon))),
+  );
+  const sums = results.map((one) => one.outcome === "committed" && one.numbers);
+  deepEqual(sums.sort(), [[1, 1], [2, 2], [3, 3]]);
+  const { prepare_round = 0, decide_member = 0 } = node.statistics().commands ?? {};
+  deepEqual([prepare_round > 0, decide_member], [true, 0]);
 });
