@@ -35,8 +35,8 @@ const resultSizeBytesMax = 536_870_912;
 const entrySlackBytes = 4_096;
 /** A request that has committed cannot start again, so it may fill a pool to this multiple of its capacity. */
 const committedOverdraft = 1.5;
-/** A request behind one long scan keeps half of the default timeout. */
-const scanTurnMs = 2_500;
+/** Covers a scan of a few hundred megabytes on a slow node. */
+const scanTurnMs = 10_000;
 
 const sharedStates = new WeakMap<AppContext, SharedState>();
 
@@ -97,7 +97,9 @@ export class RequestStore implements Store {
 
   scanTurn(): Promise<Disposable | undefined> | undefined {
     if (this.committedAt !== undefined) return undefined;
-    return this.shared.scanTurns.take(this.#exchange.caller.tenant, this.deadlineMs);
+    // Behind a very long scan, a request goes on without a turn for the second half of its time.
+    const { caller, startedAtMs, deadlineMs } = this.#exchange;
+    return this.shared.scanTurns.take(caller.tenant, (startedAtMs + deadlineMs) / 2);
   }
 
   get freeBytes(): number {
