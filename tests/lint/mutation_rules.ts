@@ -28,7 +28,8 @@ const serverPath = /^(server|sharding|storage|consensus)\//;
 const exemptPath = /^server\/(cli|dashboard)\/|^sharding\/shard\/(model|patches|conflicts)\//;
 
 const tableText = Deno.readTextFileSync(new URL(`../../${tablePath}`, import.meta.url));
-const mutationOps = tableText.match(/(?<=^ {2})\w+(?=: \{\n +feature:)/gm) ?? [];
+const rowsText = tableText.match(/^const mutationTraits\b[^]*?^\};/m)?.[0] ?? "";
+const mutationOps = rowsText.match(/(?<=^ {2})\w+(?=: )/gm) ?? [];
 const opLiteral = `"(?:${mutationOps.join("|")})"`;
 const opName = String.raw`(?:[\w.?\[\]]*\.)?op\b`;
 const branches = new RegExp(

@@ -64,7 +64,7 @@ Deno.test("a busy thread does not starve a large reservation of another", () => 
   const [busy, other] = [0, 1].map((at) => poolOf({ clock, threads: new Commons(memory, at) }));
   let small = ask(busy, 1);
   const large = ask(other, 10);
-  for (let step = 0; step < 10; step++) {
+  for (let step = 0; step < 10 && small.sizeBytes > 0; step++) {
     const next = ask(busy, 1);
     small.resize(0);
     small = next;
