@@ -15,7 +15,7 @@
  *
  * @module
  */
-import { type Logger, MalformedBytesError, SystemClock } from "../../storage/env/mod.ts";
+import { type Logger, MalformedBytesError, ServingClock } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { NodeId } from "../raft/types.ts";
 import { AskServer } from "./asks_deno.ts";
@@ -240,7 +240,7 @@ export class TcpTransport implements Transport {
   ): Promise<Uint8Array> {
     return await this.#dialer.ask(address, request, {
       identity: this.#identity,
-      timeoutMs: Math.max(1, options.deadlineMs - new SystemClock().monotonicMs()),
+      timeoutMs: Math.max(1, options.deadlineMs - new ServingClock().monotonicMs()),
     });
   }
 
@@ -433,7 +433,7 @@ export class TcpTransport implements Transport {
         if (lane === "bulk") sliceBytes += frame.length;
         if (sliceBytes < bulkSliceSizeBytes) continue;
         sliceBytes = 0;
-        await new SystemClock().yield();
+        await new ServingClock().yield();
       }
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { garbageChecks, onBrokenInvariant, SystemClock } from "../../storage/env/mod.ts";
+import { garbageChecks, onBrokenInvariant, ServingClock } from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
@@ -26,7 +26,7 @@ export interface FrontStart {
 const figuresMs = 100;
 
 function run({ setup, ends, address }: FrontStart): void {
-  const clock = new SystemClock();
+  const clock = new ServingClock();
   const onFatal = (error: unknown) => {
     front.tellFigures();
     port.note("failed", error instanceof Error ? error.stack ?? error.message : String(error));

@@ -135,9 +135,15 @@ export class SystemClock implements Clock {
   }
 
   yield(): Promise<void> {
+    return new Promise((resolve) => setImmediate(resolve));
+  }
+}
+
+/** The clock of a thread that serves sockets. The pauses of its long jobs admit network input. */
+export class ServingClock extends SystemClock {
+  override yield(): Promise<void> {
     const isPollDue = ++lastPoll.yieldCount >= pollInterval.yieldCount &&
       performance.now() - lastPoll.atMs >= pollInterval.ms;
-    if (isPollDue) return nextPoll ??= awaitPoll();
-    return new Promise((resolve) => setImmediate(resolve));
+    return isPollDue ? nextPoll ??= awaitPoll() : super.yield();
   }
 }

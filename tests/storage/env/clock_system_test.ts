@@ -83,14 +83,14 @@ Deno.test("HostTime.wallMicros() is less than a millisecond behind, and never fa
   }
 });
 
-Deno.test("SystemClock.yield() admits network input within a few slices of a long job", async () => {
+Deno.test("ServingClock.yield() admits network input within a few slices of a long job", async () => {
   // Other work in this isolate would change when the runtime polls.
   const program = `
-    import { SystemClock } from "${import.meta.resolve("../../../storage/env/clock_system.ts")}";
+    import { ServingClock } from "${import.meta.resolve("../../../storage/env/clock_system.ts")}";
     const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
     const [sender, receiver] = await Promise.all([Deno.connect(listener.addr), listener.accept()]);
     sender.setNoDelay(true);
-    const clock = new SystemClock();
+    const clock = new ServingClock();
     const sliceCounts = [0, 0, 0, 0, 0];
     for (const round of sliceCounts.keys()) {
       let hasArrived = false;
