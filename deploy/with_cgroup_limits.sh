@@ -1,8 +1,8 @@
 #!/bin/sh
 # Usage: sh with_cgroup_limits.sh COMMAND...
 #
-# Passes the memory limits of this cgroup and its ancestors to a node, because Deno opens /proc and /sys only with
-# --allow-all. server/config/cgroup_memory.ts visits the same files, and picks the smallest limit.
+# Passes the memory and CPU limits of this cgroup and its ancestors to a node, because Deno opens /proc and /sys only
+# with --allow-all. cgroup_memory.ts and cgroup_cpu.ts in server/config visit the same files, and pick the smallest.
 
 # A reload must not end a node that does not listen for signals yet. On a terminal, SIGHUP may mean that it was closed.
 case "$* " in
@@ -10,18 +10,21 @@ case "$* " in
 esac
 
 limits=
+quotas=
 [ -r /proc/self/cgroup ] && while IFS=: read -r _ controllers path; do
   case ,$controllers, in
-    ,,) top=/sys/fs/cgroup names="memory.max memory.high" ;;
+    ,,) top=/sys/fs/cgroup names="memory.max memory.high cpu.max" ;;
     *,memory,*) top=/sys/fs/cgroup/memory names="memory.limit_in_bytes memory.stat" ;;
+    *,cpu,*) top=/sys/fs/cgroup/cpu names="cpu.cfs_quota_us cpu.cfs_period_us" ;;
     *) continue ;;
   esac
   while :; do
     for name in $names; do
       [ -r "$top$path/$name" ] && while read -r first second; do
-        case $first in
-          [0-9]*) limits="$limits $first" ;;
-          hierarchical_memory_limit) limits="$limits $second" ;;
+        case $name:$first in
+          cpu.*) quotas="$quotas $first $second" ;;
+          *:[0-9]*) limits="$limits $first" ;;
+          *:hierarchical_memory_limit) limits="$limits $second" ;;
         esac
       done <"$top$path/$name"
     done
@@ -65,4 +68,5 @@ niceness=$((mebibytes / 50 - 10))
 esac
 
 export ANKYLO_CGROUP_LIMITS="$limits"
+export ANKYLO_CGROUP_CPU="$quotas"
 exec "$@"

@@ -458,6 +458,7 @@ export class TcpTransport implements Transport {
     // After a pause of this process, frames of the others still wait to be read.
     const wasPaused = nowMs - this.#lookedAtMs > 3 * keepAliveMs;
     this.#lookedAtMs = nowMs;
+    const silenceMs = Math.round(silenceMsMax * (this.#options.slowdown ?? 1));
     for (const peer of this.#peers.values()) {
       if (this.#dialer.tls !== undefined && !peer.connections.has("control")) {
         this.#background(this.#inspect(peer));
@@ -465,8 +466,8 @@ export class TcpTransport implements Transport {
       // Each lane for itself: a router on the way may lose only one connection.
       for (const [lane, connection] of [...peer.connections]) {
         if (wasPaused) connection.heardAtMs = nowMs;
-        const isSilent = nowMs - connection.heardAtMs > silenceMsMax;
-        if (isSilent) peer.failure = `its connection was silent for ${silenceMsMax} ms`;
+        const isSilent = nowMs - connection.heardAtMs > silenceMs;
+        if (isSilent) peer.failure = `its connection was silent for ${silenceMs} ms`;
         if (isSilent && lane === "control") this.#drop(peer);
         else if (isSilent) connection.close();
         else if (connection.queuedBytes === 0 && connection.sentCount < busyFrameCount) {
@@ -524,6 +525,8 @@ export interface TcpTransportOptions {
   readonly handshakeMsMax?: number;
   /** Queue of one node and lane; 32 MiB unless given. */
   readonly queueSizeBytesMax?: number;
+  /** Multiplies the time for which a connection may be silent, on a node with less than a core. */
+  readonly slowdown?: number;
   /** See {@linkcode Transport.keptSizeBytesMax}. */
   readonly keptSizeBytesMax?: number;
 }

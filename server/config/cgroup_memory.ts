@@ -8,8 +8,19 @@
  * @module
  */
 
+/** The files that hold a controller's limits, by cgroup version. */
+export interface LimitNames {
+  readonly controller: string;
+  readonly v1: readonly string[];
+  readonly v2: readonly string[];
+}
+
 const mountPoint = "/sys/fs/cgroup";
-const launcherVariable = "ANKYLO_CGROUP_LIMITS";
+const memoryNames: LimitNames = {
+  controller: "memory",
+  v1: ["memory.limit_in_bytes", "memory.stat"],
+  v2: ["memory.max", "memory.high"],
+};
 
 /**
  * Returns the smallest limit in bytes, or `Infinity`.
@@ -17,22 +28,26 @@ const launcherVariable = "ANKYLO_CGROUP_LIMITS";
  * @param read Returns the concatenated contents of those files that exist.
  */
 export function cgroupLimitBytes(read: (paths: string[]) => string = readFiles): number {
-  const { state } = Deno.permissions.querySync({ name: "env", variable: launcherVariable });
-  const passed = state === "granted" && !hasAllPermissions()
-    ? Deno.env.get(launcherVariable)
-    : undefined;
-  const lines = passed?.split(" ") ?? read(limitFiles(read(["/proc/self/cgroup"]))).split("\n");
+  const lines = launcherValue("ANKYLO_CGROUP_LIMITS")?.split(" ") ??
+    read(limitFiles(read(["/proc/self/cgroup"]), memoryNames)).split("\n");
   const limits = lines.map((line) => /^(?:hierarchical_memory_limit )?([1-9]\d*)$/.exec(line)?.[1]);
   return Math.min(...limits.map((limit) => Number(limit ?? Infinity)));
 }
 
+/** Returns what the launcher has read, unless this process can open the files itself. */
+export function launcherValue(variable: string): string | undefined {
+  const { state } = Deno.permissions.querySync({ name: "env", variable });
+  return state === "granted" && !hasAllPermissions() ? Deno.env.get(variable) : undefined;
+}
+
 /** A v1 container shows the host's path but mounts its own cgroup at the top, where the walk ends. */
-function limitFiles(memberships: string): string[] {
+export function limitFiles(memberships: string, { controller, v1, v2 }: LimitNames): string[] {
   return [...memberships.matchAll(/^\d+:([^:\n]*):(\/.*)$/gm)].flatMap(([, controllers, path]) => {
     const isV2 = controllers === "";
-    if (!isV2 && !controllers.split(",").includes("memory")) return [];
-    const parts = [isV2 ? mountPoint : `${mountPoint}/memory`, ...path.split("/").filter(Boolean)];
-    const names = isV2 ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes", "memory.stat"];
+    if (!isV2 && !controllers.split(",").includes(controller)) return [];
+    const top = isV2 ? mountPoint : `${mountPoint}/${controller}`;
+    const parts = [top, ...path.split("/").filter(Boolean)];
+    const names = isV2 ? v2 : v1;
     return parts.flatMap((_, depth) =>
       names.map((name) => [...parts.slice(0, depth + 1), name].join("/"))
     );
@@ -48,7 +63,8 @@ function isGranted(name: Deno.PermissionName): boolean {
   return Deno.permissions.querySync({ name }).state === "granted";
 }
 
-function readFiles(paths: string[]): string {
+/** Returns the concatenated contents of those files that exist and may be read. */
+export function readFiles(paths: string[]): string {
   if (Deno.build.os !== "linux" || paths.length === 0) return "";
   // Anything less than all permissions could prompt the user.
   if (hasAllPermissions()) {

@@ -17,6 +17,7 @@ import { frameAlignmentBytes } from "../node/defaults.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
 import { archiveUrls } from "./archive_url.ts";
+import { cpuSlowdown } from "./cgroup_cpu.ts";
 import { correctionOf } from "./corrections.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf, namesOf } from "./field.ts";
 import { configFields, etcdHistoryBytesDefault, etcdValueSizeBytesDefault } from "./fields.ts";
@@ -149,6 +150,11 @@ export function readConfig(sources: ConfigSources): ServerConfig {
     settings.set(name, { ...setting, value: `127.0.0.1${given}`, notice });
   }
   completeMemory(settings);
+  const election = settings.get("electionTimeout" satisfies SettingName) as Setting;
+  if (election.source === "default") {
+    const value = Math.round(Number(election.value) * cpuSlowdown());
+    settings.set(election.field.name, { ...election, value });
+  }
   const valueSize = settings.get("valueSizeMax" satisfies SettingName) as Setting;
   const hasEtcd = settings.get("etcdListen" satisfies SettingName)?.value !== undefined;
   if (hasEtcd && valueSize.source === "default") {

@@ -303,8 +303,8 @@ const clusterFields = [
   {
     name: "electionTimeout",
     kind: "duration",
-    description: "time without contact from the leader before an election starts; must be the " +
-      "same on all nodes",
+    description: "time without contact from the leader before an election starts; should be the " +
+      "same on all nodes; a CPU limit below one core extends the default",
     default: raftGroupOptionsDefault.electionTimeoutMs,
     // The leases of other members depend on it (`consensus/raft/heartbeat.ts`).
     bounds: [200, minuteMs],

@@ -54,6 +54,7 @@ const yamlFiles = [...files].filter(([path]) =>
 
 /** Variables that no field has: those of the verbs, and one that `ankylo serve` reads first. */
 const otherVariables = [
+  "ANKYLO_CGROUP_CPU",
   "ANKYLO_CGROUP_LIMITS",
   "ANKYLO_CONFIG",
   "ANKYLO_TLS_CA",

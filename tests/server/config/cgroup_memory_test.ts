@@ -7,9 +7,9 @@ import { withFolder } from "../../support/temporary_folder.ts";
 
 const root = new URL("../../../", import.meta.url);
 const unlimited = "9223372036854771712";
-/** The contents of `/proc/self/cgroup`, and the files below `/sys/fs/cgroup`. The limit is always 512. */
+/** The contents of `/proc/self/cgroup`, and the files below `/sys/fs/cgroup`. The memory limit is always 512. */
 const layouts: Record<string, [string, Record<string, string>]> = {
-  "a v2 container": ["0::/", { "memory.max": "512", "memory.high": "max" }],
+  "a v2 container": ["0::/", { "memory.max": "512", "memory.high": "max", "cpu.max": "50 100" }],
   "memory.high": ["0::/a.service", {
     "a.service/memory.max": "1024",
     "a.service/memory.high": "512",
@@ -20,6 +20,8 @@ const layouts: Record<string, [string, Record<string, string>]> = {
   }],
   "a v1 container": ["5:cpu:/docker/a\n4:memory:/docker/a\n0::/", {
     "memory/memory.limit_in_bytes": "512",
+    "cpu/cpu.cfs_quota_us": "50",
+    "cpu/cpu.cfs_period_us": "100",
   }],
   "a hidden v1 parent": ["4:blkio,memory:/pod/a", {
     "memory/memory.limit_in_bytes": unlimited,
@@ -49,7 +51,8 @@ Deno.test("the cgroup limit is found with the permissions of each launcher", {
   for (const [name, [memberships, files]] of Object.entries(layouts)) {
     await withFolder(async (folder) => {
       const probe = `import { cgroupLimitBytes } from "${root}server/config/cgroup_memory.ts";
-        console.log(String(cgroupLimitBytes()));`;
+        import { cpuSlowdown } from "${root}server/config/cgroup_cpu.ts";
+        console.log([cgroupLimitBytes(), cpuSlowdown()].join());`;
       Deno.writeTextFileSync(`${folder}/probe.ts`, probe);
       const all = [
         ["proc/self/cgroup", memberships],
@@ -68,7 +71,7 @@ Deno.test("the cgroup limit is found with the permissions of each launcher", {
       const env = { DENO: Deno.execPath(), SCRIPT: script };
       equal(
         await sh('unshare --mount sh -ec "$SCRIPT"', { cwd: root, env }),
-        "512\n".repeat(3),
+        `512,${name.endsWith("container") ? 2 : 1}\n`.repeat(3),
         name,
       );
     });
