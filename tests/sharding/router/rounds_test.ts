@@ -152,4 +152,13 @@ Deno.test("A contended transaction that reads large values leaves its round, and
   deepEqual(sums.sort(), [[1, 1], [2, 2], [3, 3]]);
   const { prepare_round = 0, decide_member = 0 } = node.statistics().commands ?? {};
   deepEqual([prepare_round > 0, decide_member], [true, 0]);
+
+  // The later members of its round are evaluated on its writes, which must not count.
+  const small = transaction({ mutations: hot.map(add) });
+  const mixed = await world.scheduler.until(
+    Promise.all([command, small, small].map((one) => node.database.run(one, member.soon))),
+  );
+  const laterSums = mixed.map((one) => one.outcome === "committed" && one.numbers);
+  deepEqual(laterSums.sort(), [[4, 4], [5, 5], [6, 6]]);
+  ok((node.statistics().commands?.decide_member ?? 0) > 2, "No member had to be decided again");
 });
