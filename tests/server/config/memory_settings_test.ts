@@ -69,10 +69,11 @@ Deno.test("a running node adopts a changed memory limit", async () => {
         ]
           .map((name) => Number(new RegExp(`memory_${name} (\\d+)`).exec(text)?.[1]) >> 20);
       };
-      deepEqual(await sizes(), [1_024, 416, 96, 9]);
+      // The other request pools keep their guarantees, about 26% of the pooled memory.
+      deepEqual(await sizes(), [1_024, 308, 96, 9]);
       process.constrainedMemory = () => 2 ** 29;
       await until("the new limit", async () => (await sizes())[0] === 512);
-      deepEqual(await sizes(), [512, 204, 19, 9]);
+      deepEqual(await sizes(), [512, 172, 19, 9]);
     } finally {
       await server.stop();
     }
