@@ -79,9 +79,6 @@ metadata:
 spec:
   replicas: 3
   serviceName: ankylo-peers
-  persistentVolumeClaimRetentionPolicy:
-    whenDeleted: Retain
-    whenScaled: Retain
   # No pod is ready before a majority is running.
   podManagementPolicy: Parallel
   updateStrategy:

@@ -5,7 +5,6 @@ kind: NetworkPolicy
 spec:
   podSelector:
     {{ include "ankylo.match" . }}
-  policyTypes: [Ingress]
   ingress:
     # All ports, because each data thread has its own peer port.
     - from:

@@ -10,7 +10,6 @@ spec:
     {{ include "ankylo.match" . }}
   endpoints:
     - port: api
-      path: /metrics
       scheme: {{ include "ankylo.scheme" . }}
       {{- with .Values.tls.secretName }}
       tlsConfig:

@@ -12,9 +12,6 @@ kind: StatefulSet
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "ankylo.name" . }}-peers
-  persistentVolumeClaimRetentionPolicy:
-    whenDeleted: Retain
-    whenScaled: Retain
   # No pod is ready before a majority is running.
   podManagementPolicy: Parallel
   updateStrategy:
