@@ -85,6 +85,11 @@ export class Rotation {
     }
   }
 
+  /** The time that the ended jobs have used, and that the running ones are expected to use. */
+  get grantedSeconds(): number {
+    return this.#queues.values().reduce((sum, { seconds }) => sum + seconds, 0);
+  }
+
   /** Returns a job that fits into the time, from the track that is furthest behind its part. */
   take(secondsLeft: number): Assignment | undefined {
     const queues = [...this.#queues].sort(([a, x], [b, y]) =>

@@ -50,6 +50,9 @@ interface JobOptions extends Pick<SweepOptions, "print"> {
 /** The first part of a sweep, in which jobs run. It leaves over 80% to fresh seeds, even if jobs are slow to stop. */
 const jobFraction = 0.18;
 
+/** The jobs' budget, as a part of all cores' time in that period. The period is longer so that long jobs fit. */
+const jobUtilization = 2 / 3;
+
 /** A job starts only if this multiple of its expected duration is left. */
 const headroom = 1.25;
 
@@ -65,8 +68,13 @@ export async function sweep(tracks: readonly Track[], options: SweepOptions): Pr
   const rotation = new Rotation(tracks, { state, jobSecondsMax: jobsMs / 1_000 / headroom });
   const startMs = performance.now();
   const limits = { endMs: startMs + jobsMs, hangMs: 4 * jobSecondsMax * 1_000 };
-  const take = (): Assignment | undefined =>
-    rotation.take((limits.endMs - performance.now()) / 1_000 / headroom);
+  const budgetSeconds = simulators.length > 0
+    ? Math.max(1, coreCount * jobUtilization) * jobsMs / 1_000
+    : Infinity;
+  const take = (): Assignment | undefined => {
+    const secondsLeft = (limits.endMs - performance.now()) / 1_000 / headroom;
+    return rotation.take(Math.min(secondsLeft, budgetSeconds - rotation.grantedSeconds));
+  };
   const ended: EndedJob[] = [];
   await Promise.all(Array.from({ length: coreCount }, async () => {
     for (let next = take(); next !== undefined; next = take()) {

@@ -59,6 +59,16 @@ Deno.test("tracks share the time by weight, and a long job waits for a sweep tha
   equal(rotate(tracks, state, 60)[0], "long7");
 });
 
+Deno.test("a job is charged its expected duration while it runs, and then the measured one", () => {
+  const tracks = [{ name: "t", weight: 1, jobs: [job("a", 5), job("b", 5)] }];
+  const rotation = new Rotation(tracks, { state: newState(), jobSecondsMax: 9 });
+  const first = rotation.take(9);
+  ok(first && rotation.take(9));
+  equal(rotation.grantedSeconds, 10);
+  rotation.finish(first, { outcome: "passed", seconds: 2 });
+  equal(rotation.grantedSeconds, 7);
+});
+
 Deno.test("a sweep continues after a failure, and the next one starts with that case", async () => {
   const jobs = [job("a"), job("bad", 1, ["deno task sim --seed 7"]), job("c"), job("long", 600)];
   const state = newState();
