@@ -16,7 +16,7 @@ import { batchesOf, suiteFiles } from "./suites.ts";
 import { runTestFiles, type TestOptions, type TestRun } from "./test_run.ts";
 
 /** With a few cases of each test, a batch that takes longer hangs. */
-const batchMsMax = 900_000;
+const batchMsMax = 1_800_000;
 
 /** Runs test files on all cores, and prints their output. */
 export function runLongTests(paths: readonly string[], options: TestOptions): Promise<TestRun[]> {

@@ -11,8 +11,8 @@ import { durationOf } from "./durations.ts";
 /** A slower file belongs to the long suite. */
 const defaultSecondsMax = 1;
 
-/** Long enough to pay for starting and warming up a process, and short enough to keep all cores busy. */
-const batchSecondsMax = 150;
+/** Each process loads and optimizes the server's code anew, so batches are long. Simulations use any idle core. */
+const batchSecondsMax = 300;
 
 /** Returns the files of both suites. A file that does more in a long run is long, so that none runs twice. */
 export function suiteFiles(): Record<"default" | "long", string[]> {

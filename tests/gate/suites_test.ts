@@ -11,8 +11,8 @@ Deno.test("every test file is in exactly one suite", () => {
 });
 
 Deno.test("batchesOf() groups neighbors, and starts with the slowest group", () => {
-  const batches = batchesOf(["10", "20", "200", "70", "75", "9"], Number);
-  deepEqual(batches, [["200"], ["70", "75"], ["10", "20"], ["9"]]);
+  const batches = batchesOf(["10", "20", "400", "140", "155", "9"], Number);
+  deepEqual(batches, [["400"], ["140", "155"], ["10", "20"], ["9"]]);
 });
 
 Deno.test("measuredDurations() extrapolates samples, and leaves out steps and ignored files", () => {

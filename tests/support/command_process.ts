@@ -11,10 +11,13 @@ const main = new URL("../../server/main.ts", import.meta.url).pathname;
  */
 export const launcherFlags = "--v8-flags=--max-semi-space-size=8,--expose-gc";
 
+/** As in `deno task ankylo`: a command loads only the modules that it uses. */
+export const commandFlags: readonly string[] = [launcherFlags, "--unstable-lazy-dynamic-imports"];
+
 /** Runs a command to its end, and returns what it printed. @throws if it fails, with what it said. */
 export async function runCommand(...args: readonly string[]): Promise<string> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", launcherFlags, "--no-prompt", "--no-check", "-A", main, ...args],
+    args: ["run", ...commandFlags, "--no-prompt", "--no-check", "-A", main, ...args],
     stdin: "null",
     env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
   }).output();

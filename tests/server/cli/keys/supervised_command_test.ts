@@ -9,7 +9,7 @@ import { canUse, untilPasses } from "../../../support/installed_programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { withNode } from "../harness.ts";
-import { launcherFlags } from "../../../support/command_process.ts";
+import { commandFlags, launcherFlags } from "../../../support/command_process.ts";
 
 const isLinux = Deno.build.os === "linux";
 const slow = { ignore: !isLongRun || !isLinux };
@@ -174,7 +174,7 @@ for (const verb of verbs) {
         const command = ["sh", "-c", "kill -HUP $PPID $$; sleep 0.3; echo finished"];
         const args = [...verb, "--url", url, ...start, "--", ...command];
         const { code, stdout } = await new Deno.Command("nohup", {
-          args: [Deno.execPath(), "run", "-A", main, ...args],
+          args: [Deno.execPath(), "run", ...commandFlags, "-A", main, ...args],
         }).output();
         deepEqual([code, new TextDecoder().decode(stdout)], [0, "finished\n"]);
       }),
@@ -295,7 +295,9 @@ Deno.test("a command under ankylo lock reads the terminal and receives Ctrl-C", 
   withNode(async (_run, { url }) => {
     const command =
       `trap "" TERM; trap "exit 7" INT; read a; read b </dev/tty; echo got $a $b; read c`;
-    const line = `exec ${Deno.execPath()} run -A ${main} lock a --url ${url} -- sh -c '${command}'`;
+    const line = `exec ${Deno.execPath()} run ${
+      commandFlags.join(" ")
+    } -A ${main} lock a --url ${url} -- sh -c '${command}'`;
     await using terminal = new Deno.Command("script", {
       args: ["-qec", line, "/dev/null"],
       stdin: "piped",
