@@ -7,7 +7,7 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { cli } from "../server/cli/harness.ts";
 import { spawnServe } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { put, until } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import type { NodeProcess } from "./node_process.ts";
@@ -35,51 +35,55 @@ function untilProtected(nodes: readonly NodeProcess[]): Promise<void> {
 }
 
 // Guarantee: BAK-9
-Deno.test("SIGTERM of all nodes under load archives every acknowledged write", long, async () => {
-  await withFolder(async (folder) => {
-    const archive = `file://${folder}/archive`;
-    const cluster = await ClusterProcesses.start({
-      directory: `${folder}/nodes`,
-      nodeCount: 3,
-      shardCount: 2,
-      threadCount: 2,
-      isDirect: true,
-      // With this interval, only the stop ships the writes.
-      arguments: ["--archive", archive, "--archive-every", "1m", "--stop-timeout", "2m"],
-    });
-    const acknowledged: string[] = [];
-    try {
-      const { nodes } = cluster;
-      await untilProtected(nodes);
-      const writers = nodes.map((node) => writeUntilGone(node, acknowledged));
-      await until("some writes", () => Promise.resolve(acknowledged.length >= 100));
-      deepEqual(await Promise.all(nodes.map((node) => node.stop())), [0, 0, 0]);
-      await Promise.all(writers);
-      const lines = nodes.flatMap((node) => node.lines);
-      deepEqual(lines.filter((line) => line.includes("archive_incomplete")), []);
-    } finally {
-      await cluster.remove();
-    }
-    const restore = await cli([
-      "restore",
-      "--from",
-      archive,
-      "--to",
-      "latest",
-      "--data-dir",
-      `${folder}/data`,
-    ]);
-    equal(restore.exitCode, 0, restore.stderr);
-    const restored = await spawnServe(folder);
-    try {
-      for (const key of acknowledged) {
-        equal(await (await fetch(`${restored.url}/v1/kv/${key}`)).text(), "1", key);
+Deno.test(
+  "SIGTERM of all nodes under load archives every acknowledged write",
+  { ignore: !isSweep },
+  async () => {
+    await withFolder(async (folder) => {
+      const archive = `file://${folder}/archive`;
+      const cluster = await ClusterProcesses.start({
+        directory: `${folder}/nodes`,
+        nodeCount: 3,
+        shardCount: 2,
+        threadCount: 2,
+        isDirect: true,
+        // With this interval, only the stop ships the writes.
+        arguments: ["--archive", archive, "--archive-every", "1m", "--stop-timeout", "2m"],
+      });
+      const acknowledged: string[] = [];
+      try {
+        const { nodes } = cluster;
+        await untilProtected(nodes);
+        const writers = nodes.map((node) => writeUntilGone(node, acknowledged));
+        await until("some writes", () => Promise.resolve(acknowledged.length >= 100));
+        deepEqual(await Promise.all(nodes.map((node) => node.stop())), [0, 0, 0]);
+        await Promise.all(writers);
+        const lines = nodes.flatMap((node) => node.lines);
+        deepEqual(lines.filter((line) => line.includes("archive_incomplete")), []);
+      } finally {
+        await cluster.remove();
       }
-    } finally {
-      await restored.kill();
-    }
-  });
-});
+      const restore = await cli([
+        "restore",
+        "--from",
+        archive,
+        "--to",
+        "latest",
+        "--data-dir",
+        `${folder}/data`,
+      ]);
+      equal(restore.exitCode, 0, restore.stderr);
+      const restored = await spawnServe(folder);
+      try {
+        for (const key of acknowledged) {
+          equal(await (await fetch(`${restored.url}/v1/kv/${key}`)).text(), "1", key);
+        }
+      } finally {
+        await restored.kill();
+      }
+    });
+  },
+);
 
 Deno.test("SIGTERM names the archive that it cannot complete, and exits with 0", long, async () => {
   await withFolder(async (folder) => {

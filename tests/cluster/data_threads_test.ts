@@ -7,13 +7,12 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { wordsOf } from "../../server/cli/tools/shell_words.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun, isSweep } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";
 
-const long = { ignore: !isLongRun };
 const keys = Array.from({ length: 16 }, (_, at) => `key${at}`);
 const threads = (count: number) => ["--data-threads", String(count)];
 
@@ -112,7 +111,7 @@ function untilSpread(node: NodeProcess, count: number): Promise<void> {
 
 Deno.test(
   "A lone machine with four threads keeps whole transactions under kill -9",
-  long,
+  { ignore: !isSweep },
   async () => {
     await using site = new Site();
     // Autovacuum would change the tables between the two checks that are compared.

@@ -9,7 +9,7 @@ import { silentLogger } from "../../storage/env/mod.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { until } from "./cluster_life.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 
 const files = [
   ".DS_Store",
@@ -46,7 +46,7 @@ function plant(directory: string, outside: string): string[] {
 }
 
 Deno.test("foreign files in a data folder survive a start, a split, encryption and a check", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await withFolder(async (folder) => {
     const dataDir = `${folder}/data`;

@@ -11,7 +11,7 @@ import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { runCommand } from "../support/command_process.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun, withShare } from "../support/share.ts";
+import { isSweep, withShare } from "../support/share.ts";
 import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { NodeProcess } from "./node_process.ts";
 
@@ -291,7 +291,7 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
 
 Deno.test({
   name: "linked clusters of processes live through faults",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: withShare({ few: 1, sweep: 2 }, async (share, context) => {
     for (const [name, life] of share.of(Object.entries(lives))) {
       const ignore = name.includes("certificate") && !hasOpenssl;

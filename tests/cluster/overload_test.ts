@@ -57,7 +57,7 @@ const connectionCount = 14;
 for (const [fronts, limitMebibytes] of [["0", 512], ["2", 768]] as const) {
   Deno.test(
     `unread HTTP/2 responses disturb no other connection (${fronts} fronts)`,
-    { ignore: !isLongRun },
+    { ignore: !(fronts === "0" ? isLongRun : isSweep) },
     () =>
       withServers(
         ["--memory-limit", `${limitMebibytes}MiB`, "--fronts", fronts],

@@ -1,5 +1,5 @@
 import { deepEqual, doesNotMatch, equal, ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
@@ -8,7 +8,7 @@ const batchOf = (count: number, value: string): string =>
 
 Deno.test({
   name: "oversized requests disturb no watch, on a node with an HTTP worker or through a router",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
   async fn() {

@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { withNode, withStub } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import type { KeptArchive } from "./write_archive.ts";
 
 const archives = new URL("archives/", import.meta.url);
@@ -41,7 +41,7 @@ for (const { name } of Deno.readDirSync(archives)) {
       };
       await run("backup", "verify");
       // The last point needs both backups and the log.
-      for (const point of isLongRun ? Object.keys(entries) : ["log"]) {
+      for (const point of isSweep ? Object.keys(entries) : ["log"]) {
         const dataDir = `${folder}/${point}`;
         await run("restore", "--to", point, "--data-dir", dataDir);
         await withNode(async (_, { url }) => {

@@ -70,7 +70,7 @@ async function request(url: string, init?: RequestInit): Promise<string> {
 for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5"]) {
   Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
     // Later permissions include those of bf0fbaca.
-    ignore: !isLongRun && !["ca9cb042", "bf0fbaca"].includes(release),
+    ignore: !isSweep && !["ca9cb042", "bf0fbaca"].includes(release),
   }, () =>
     withSavedCommand(`${release}_http_worker`, async (url) => {
       await untilHolds(async () =>

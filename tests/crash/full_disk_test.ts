@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { ServerProcess } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { get, put, Writers } from "./writers.ts";
 
 /** Mounts a file system in memory, or changes the size of one. @returns False if that is not allowed. */
@@ -127,7 +127,7 @@ Deno.test({
 Deno.test({
   name:
     "a full disk with shards and data threads keeps headroom, and takes deletes and a restart without it",
-  ignore: !isLongRun || !canMount(),
+  ignore: !isSweep || !canMount(),
   fn: async () => {
     const path = Deno.makeTempDirSync({ prefix: "ankylo_full_" });
     ok(mount(path, "size=260m"));
@@ -188,7 +188,7 @@ Deno.test({
 
 Deno.test({
   name: "a disk smaller than the log's size limit keeps accepting overwrites",
-  ignore: !isLongRun || !canMount(),
+  ignore: !isSweep || !canMount(),
   fn: async () => {
     const path = Deno.makeTempDirSync({ prefix: "ankylo_full_" });
     await using stack = new AsyncDisposableStack();

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Watcher } from "../datasets/watcher.ts";
 import { type ServerProcess, withServers } from "../support/server_process.ts";
-import { numbersTo, withShare } from "../support/share.ts";
+import { isSweep, numbersTo, withShare } from "../support/share.ts";
 import { get, put, smallTree, Writers } from "./writers.ts";
 
 async function putForAWhile(server: ServerProcess, key: string, ttl: string): Promise<void> {
@@ -22,6 +22,7 @@ function checkWatch({ commits }: Watcher, { acknowledged }: Writers): void {
 
 Deno.test(
   "over kill -9 a watch misses nothing, and what has expired stays away",
+  { ignore: !isSweep },
   withShare(2, (share) =>
     withServers(smallTree, async (start) => {
       const writers = new Writers();

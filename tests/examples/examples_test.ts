@@ -80,7 +80,7 @@ for (
 }
 
 Deno.test("Chromium runs the example, and never reads a stale value", {
-  ignore: needs("nginx").ignore || (!hasChromium && !areProgramsRequired),
+  ignore: !isSweep || needs("nginx").ignore || (!hasChromium && !areProgramsRequired),
   // Playwright keeps pipes and timers after the browser has closed.
   sanitizeOps: false,
   sanitizeResources: false,

@@ -6,7 +6,7 @@
 import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { dirname } from "node:path";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runProcess } from "./processes.ts";
 import { addingCommand } from "./regressions.ts";
 
@@ -46,7 +46,7 @@ const files = {
     }));`,
 };
 
-Deno.test("the gate", { ignore: !isLongRun }, async (t) => {
+Deno.test("the gate", { ignore: !isSweep }, async (t) => {
   const cwd = Deno.makeTempDirSync();
   using _ = { [Symbol.dispose]: () => Deno.removeSync(cwd, { recursive: true }) };
   const filter = (path: string) => !path.endsWith("_test.ts");

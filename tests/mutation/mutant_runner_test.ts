@@ -2,6 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { readKills } from "./kills.ts";
 import { fits, MutantRunner, type PlantedBug, type PlantOptions } from "./mutant_runner.ts";
 import { plantedBugs } from "./planted_bugs.ts";
+import { isSweep } from "../support/share.ts";
 
 Deno.test("every planted bug fits the tree", () => {
   deepEqual(plantedBugs.filter((bug) => !fits(".", bug)).map(({ name }) => name), []);
@@ -16,7 +17,9 @@ const harmless: PlantedBug = {
   tests: ["tests/storage/env/invariant_test.ts"],
 };
 
-Deno.test("a change that no test minds, or that does not fit or load, is not called caught", async () => {
+Deno.test("a change that no test minds, or that does not fit or load, is not called caught", {
+  ignore: !isSweep,
+}, async () => {
   const bugs = [
     harmless,
     { ...harmless, find: "nowhere in the file" },
@@ -35,7 +38,9 @@ Deno.test("every recorded kill belongs to one planted bug", () => {
   deepEqual([...readKills().keys()].filter((name) => !bugs.has(name)), []);
 });
 
-Deno.test("a recorded kill is replayed, and a bounded search replaces a stale one", async () => {
+Deno.test("a recorded kill is replayed, and a bounded search replaces a stale one", {
+  ignore: !isSweep,
+}, async () => {
   const file = "tests/mutation/seeds_fixture.ts";
   const bug = { name: "a bug", file, find: "seed < 8", replace: "seed < 3", tests: [file] };
   const test = "seeds (1 to 9), of which the last two fail";

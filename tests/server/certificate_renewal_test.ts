@@ -10,13 +10,13 @@ import { hasOpenssl } from "../support/certificates.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { launcherFlags } from "../support/command_process.ts";
 
 Deno.test({
   name: "any node reports another's certificates, and all its threads use renewed ones",
-  ignore: !isLongRun || !hasOpenssl || Deno.build.os !== "linux",
+  ignore: !isSweep || !hasOpenssl || Deno.build.os !== "linux",
   fn: () =>
     withFolder(async (folder) => {
       const issuer = await authority("ca");

@@ -5,6 +5,7 @@ import { launcherFlags, runProgram } from "../support/command_process.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess, spawnServe } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
+import { isSweep } from "../support/share.ts";
 
 Deno.test("main.ts prints version and help without permissions", async () => {
   await withFolder(async (folder) => {
@@ -39,7 +40,7 @@ Deno.test("main.ts says how to run with files that it may not read", async () =>
   });
 });
 
-Deno.test("serve keeps what it acknowledged over kill -9", async () => {
+Deno.test("serve keeps what it acknowledged over kill -9", { ignore: !isSweep }, async () => {
   await withFolder(async (folder) => {
     const first = await spawnServe(folder, ["--memtable-size", "64KiB"]);
     const acknowledged: string[] = [];
@@ -210,23 +211,27 @@ Deno.test("SIGHUP reads the tokens anew, and the node goes on", async () => {
   });
 });
 
-Deno.test("a second node on the same folder or port is refused in one line", async () => {
-  await withFolder(async (folder) => {
-    const serve = await spawnServe(folder);
-    const level = ["--log-level", "error"];
-    const same = ["serve", "--data-dir", `${folder}/data`, "--listen", "127.0.0.1:0", ...level];
-    const locked = await runProgram(same, folder);
-    deepEqual([locked.code, locked.stdout], [1, ""]);
-    match(locked.stderr, /^ankylo: cannot_start: [^\n]*\n$/);
-    const listen = new URL(serve.url).host;
-    const other = ["serve", "--data-dir", `${folder}/other`, "--listen", listen, ...level];
-    const taken = await runProgram(other, folder);
-    equal(taken.code, 1);
-    match(taken.stderr, /^ankylo: cannot_start: [^\n]*the port is in use\n$/);
-    serve.signal("SIGINT");
-    equal(await serve.ended, 0);
-  });
-});
+Deno.test(
+  "a second node on the same folder or port is refused in one line",
+  { ignore: !isSweep },
+  async () => {
+    await withFolder(async (folder) => {
+      const serve = await spawnServe(folder);
+      const level = ["--log-level", "error"];
+      const same = ["serve", "--data-dir", `${folder}/data`, "--listen", "127.0.0.1:0", ...level];
+      const locked = await runProgram(same, folder);
+      deepEqual([locked.code, locked.stdout], [1, ""]);
+      match(locked.stderr, /^ankylo: cannot_start: [^\n]*\n$/);
+      const listen = new URL(serve.url).host;
+      const other = ["serve", "--data-dir", `${folder}/other`, "--listen", listen, ...level];
+      const taken = await runProgram(other, folder);
+      equal(taken.code, 1);
+      match(taken.stderr, /^ankylo: cannot_start: [^\n]*the port is in use\n$/);
+      serve.signal("SIGINT");
+      equal(await serve.ended, 0);
+    });
+  },
+);
 
 /** Starts a node over a disk whose syncs fail once the file `brokenPath` exists. */
 function spawnFailing(folder: string, brokenPath: string): Promise<ServerProcess> {

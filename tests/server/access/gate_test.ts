@@ -20,6 +20,7 @@ import { type RealNode, withNode } from "../../support/server/real_node.ts";
 import { commandOfOperation } from "../../../sharding/shard/writes/batch.ts";
 import { grant } from "./made_tokens.ts";
 import { readTree } from "../../lint/tree.ts";
+import { isSweep } from "../../support/share.ts";
 
 const root = { authorization: "Bearer root" };
 const config = { tokens: [{ name: "root", token: "root" }], isMetricsOpen: false };
@@ -507,7 +508,9 @@ async function usedByDeno(url: string, token: string): Promise<string> {
   return new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
 }
 
-Deno.test("a tenant uses the command line and Deno KV through a router, and sees no other's key", async () => {
+Deno.test("a tenant uses the command line and Deno KV through a router, and sees no other's key", {
+  ignore: !isSweep,
+}, async () => {
   const clusterSecretFile = await Deno.makeTempFile();
   await using removal = new AsyncDisposableStack();
   removal.defer(() => Deno.remove(clusterSecretFile));

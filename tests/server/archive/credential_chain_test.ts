@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { chainPermissions } from "../../../server/archive/credential_chain.ts";
 import { sh } from "../../support/programs.ts";
-import { fewOf, isLongRun } from "../../support/share.ts";
+import { fewOf, isSweep } from "../../support/share.ts";
 import { mockProxy } from "../wire/mock_proxy.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { printed } from "../cli/printed_command.ts";
@@ -157,7 +157,7 @@ Deno.test("STS is reached through the proxy, which its errors name", async () =>
   match(output, /store_refused.*via the proxy http:\/\/127\.0\.0\.1:\d+ from HTTP_PROXY/);
 });
 
-Deno.test("a node that cannot load the SDK does not start", { ignore: !isLongRun }, async () => {
+Deno.test("a node that cannot load the SDK does not start", { ignore: !isSweep }, async () => {
   await withFolder(async (folder) => {
     const root = new URL("../../../", import.meta.url);
     const env = { DENO_DIR: `${folder}/cache`, AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "" };

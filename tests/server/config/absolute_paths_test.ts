@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { withAbsolutePaths } from "../../../server/config/absolute_paths.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { launcherFlags } from "../../support/command_process.ts";
 
@@ -28,7 +28,7 @@ Deno.test("withAbsolutePaths() changes the meaning of no setting", () => {
 });
 
 Deno.test("an embedded node keeps its files when the program changes its directory", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await withFolder(async (folder) => {
     // The working directory belongs to the process, so this cannot run beside other tests.

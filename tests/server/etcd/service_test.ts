@@ -4,6 +4,7 @@ import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
 import { type Json, rootToken, until } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { Gateway, prefix } from "./gateway_client.ts";
+import { isSweep } from "../../support/share.ts";
 
 const compacted = { code: 11, message: "etcdserver: mvcc: required revision has been compacted" };
 const denied = { code: 7, message: "etcdserver: permission denied" };
@@ -366,7 +367,9 @@ Deno.test("etcd: a link carries values without their counters, and refuses lease
   match((await east.etcd.call("kv/put", { key: "l/b", lease: ID })).message, /do not cross links/);
 });
 
-Deno.test("etcd: the member list has a node as soon as it serves, and omits one without the port", async () => {
+Deno.test("etcd: the member list has a node as soon as it serves, and omits one without the port", {
+  ignore: !isSweep,
+}, async () => {
   await using nodes = new Nodes();
   const clusterSecretFile = nodes.newPath();
   await Deno.writeTextFile(clusterSecretFile, "the-cluster-secret-of-the-test", { mode: 0o600 });

@@ -3,7 +3,7 @@ import { deserialize, Serializer } from "node:v8";
 import { makeRemoteService } from "npm:@deno/kv@0.14.0";
 import { commitsOf } from "../../../client/mod.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
-import { combinations, isLongRun, withShare } from "../../support/share.ts";
+import { combinations, isSweep, withShare } from "../../support/share.ts";
 import { harness } from "../../support/server/harness.ts";
 import { withNode } from "../cli/harness.ts";
 import { accessToken, call, entriesOf, message, openKv, textKey, withKv } from "./kv_client.ts";
@@ -255,7 +255,7 @@ const troubles = [
 
 Deno.test(
   "both clients commit once on three nodes, while one is killed, paused or stopped",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare(1, async (share) => {
     for (const { client, fault } of share.of(troubles)) {
       await using stack = new AsyncDisposableStack();

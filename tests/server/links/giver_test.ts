@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { idleMs } from "../../../server/links/giver.ts";
 import { decodeMessage } from "../../../server/links/message.ts";
 import { linksOf, unnamedLinks } from "../../../server/node/mod.ts";
-import { isLongRun, withShare } from "../../support/share.ts";
+import { isLongRun, isSweep, withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };
@@ -45,7 +45,7 @@ Deno.test(
 
 Deno.test(
   "A giver sends few keys twice in a mesh in which all write all the time",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   async () => {
     await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
     for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);

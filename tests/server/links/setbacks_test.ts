@@ -4,7 +4,7 @@ import { decodeMessage } from "../../../server/links/message.ts";
 import { recoverQuorum } from "../../../server/node/mod.ts";
 import { linksOf } from "../../../sharding/shard/conflicts/settings.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { isLongRun, withShare } from "../../support/share.ts";
+import { isLongRun, isSweep, withShare } from "../../support/share.ts";
 import { dataDirectory } from "../../support/sharding/test_node.ts";
 import { keysOf, LinkedClusters, type Site } from "./linked_clusters.ts";
 
@@ -285,7 +285,7 @@ Deno.test(
 );
 
 Deno.test("A silent peer costs a new past only after a start of all nodes, and not for ever", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using all = await LinkedClusters.open({ a: { nodeCount: 3 }, b: {}, c: {} });
   const [a, , c] = all.sites.values();

@@ -13,7 +13,7 @@ import {
   placedCluster,
   unplacedCluster,
 } from "../../sharding/router/placed_cluster.ts";
-import { isLongRun, numbersTo } from "../../support/share.ts";
+import { isLongRun, isSweep, numbersTo } from "../../support/share.ts";
 import {
   createIndex,
   putJson,
@@ -761,7 +761,7 @@ Deno.test({
 Deno.test({
   name:
     "An idle cluster reports no job with a witness, a router and a moved replica, or after a restart",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   async fn() {
     await using cluster = await placedCluster({ store: new TestStore() });
     await store(cluster, [createIndex("u/", "id", true), ...users, putJson("a", 1, 65_000_000)]);

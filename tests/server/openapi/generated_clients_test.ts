@@ -15,13 +15,14 @@ import {
   type Operation,
   origin,
 } from "./generated_clients.ts";
+import { isSweep } from "../../support/share.ts";
 
 const awkward = "a b/ü?#%+&=,";
 const realFetch = fetch;
 const needsAnotherCluster =
   /Link$|(override|dismiss)Fencing$|Standby(To)?$|^(startRestore|checkPromotion|rehearsePromotion|listDivergedWrites|runSwitchoverStep|decideConflict|forgetArchive|adoptItems)$/;
 
-Deno.test("generated clients", async (t) => {
+Deno.test("generated clients", { ignore: !isSweep }, async (t) => {
   await using cleanup = new AsyncDisposableStack();
   const directory = await Deno.makeTempDir({ prefix: "ankylo_clients_" });
   cleanup.defer(() => Deno.remove(directory, { recursive: true }));

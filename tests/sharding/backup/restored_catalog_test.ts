@@ -123,7 +123,9 @@ Deno.test(
   }),
 );
 
-Deno.test("restoreFolder() brings back the catalog and the drops of placed shards", async () => {
+Deno.test("restoreFolder() brings back the catalog and the drops of placed shards", {
+  ignore: !isSweep,
+}, async () => {
   await using cluster = await protect(await unplacedCluster({ store: new TestStore() }));
   const { name } = await cluster.shipping();
   await place(cluster, cluster.names.filter((other) => other !== name));
@@ -207,7 +209,9 @@ Deno.test("Backups alone give the catalog, and entries live as long as their ren
   await hasMoment(node.node, history.last);
 });
 
-Deno.test("restoreFolder() heeds a drop and has an index that the cluster has long forgotten", async () => {
+Deno.test("restoreFolder() heeds a drop and has an index that the cluster has long forgotten", {
+  ignore: !isSweep,
+}, async () => {
   await using cluster = await protect(
     await ArchivedCluster.open(["a"], { shardCount: 2, retentionMs: 0 }),
   );

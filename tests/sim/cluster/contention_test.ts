@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Command, CommandResult, RequestIdentity } from "../../../server/node/mod.ts";
 import { type BuggifyPoint, simulation } from "../../../storage/env/buggify.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { fewOf } from "../../support/share.ts";
+import { fewOf, isSweep } from "../../support/share.ts";
 import { noClusterNotes, text } from "./cluster_clients.ts";
 import { ContendedClients } from "./contended_clients.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
@@ -178,27 +178,31 @@ sampled("Transactions that only check a shared key do not wait for each other", 
   ok(ratio >= 0.9, `${ratio}`);
 });
 
-sampled("A hot key takes new values of a unique index without queueing", async () => {
-  using shop = await Shop.open();
-  const declaration = {
-    action: "create_index",
-    prefix: "key/",
-    fields: "email",
-    isUnique: true,
-  } as const;
-  await shop.scheduler.until(shop.run(0, { kind: "declare", declaration }));
-  await shop.scheduler.run(3_000);
-  const { ratio } = await shop.ratio([2, 4], ([user, total]) => {
-    const value = {
-      ...text(JSON.stringify({ email: shop.key() })),
-      contentType: "application/json",
-    };
-    return transaction([add(total), { op: "set", key: user, value }]);
-  });
-  ok(ratio >= 0.3, `${ratio}`);
-});
+Deno.test(
+  "A hot key takes new values of a unique index without queueing",
+  { ignore: !isSweep },
+  async () => {
+    using shop = await Shop.open();
+    const declaration = {
+      action: "create_index",
+      prefix: "key/",
+      fields: "email",
+      isUnique: true,
+    } as const;
+    await shop.scheduler.until(shop.run(0, { kind: "declare", declaration }));
+    await shop.scheduler.run(3_000);
+    const { ratio } = await shop.ratio([2, 4], ([user, total]) => {
+      const value = {
+        ...text(JSON.stringify({ email: shop.key() })),
+        contentType: "application/json",
+      };
+      return transaction([add(total), { op: "set", key: user, value }]);
+    });
+    ok(ratio >= 0.3, `${ratio}`);
+  },
+);
 
-sampled("More buyers of one product do not mean fewer sales", async () => {
+Deno.test("More buyers of one product do not mean fewer sales", { ignore: !isSweep }, async () => {
   using shop = await Shop.open();
   const [product, revenue] = [shop.key(4), shop.key(1)];
   const salesOf = async (buyerCount: number) => {
@@ -317,8 +321,9 @@ for (const leaderLayout of ["together", "spread"] as const) {
   });
 }
 
-sampled(
+Deno.test(
   "A distant node decides a transaction in its own shard instead of forwarding it",
+  { ignore: !isSweep },
   async () => {
     using shop = await Shop.open({ leaderLayout: "spread" });
     shop.network.weather.delayMs = 20;

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { AdminCommand } from "../../../server/node/mod.ts";
 import { LoadedCluster } from "./loaded_cluster.ts";
+import { isSweep } from "../../support/share.ts";
 
 const light = { clientCount: 1, periodMs: 2_000, isCostOnly: true };
 const heavy = { clientCount: 24 };
@@ -16,7 +17,9 @@ async function expectTogether(cluster: LoadedCluster, cause: string): Promise<vo
   deepEqual([layout, cluster.leaders], [`together: ${cause}`, [cluster.oracle.name]]);
 }
 
-Deno.test("leaders spread under load, keep the capacity, do not oscillate, and gather slowly", async () => {
+Deno.test("leaders spread under load, keep the capacity, do not oscillate, and gather slowly", {
+  ignore: !isSweep,
+}, async () => {
   using forced = new LoadedCluster({ leaderLayout: "spread" });
   await forced.settle();
   const capacity = await forced.load(30_000, heavy);

@@ -19,7 +19,8 @@ const wantedCounts: readonly (keyof ClusterCounts)[] = [
 
 Deno.test(
   "each workload passes its checks alone, under short faults",
-  withShare(workloadNames.length, async (share) => {
+  // In the gate, the seeds of the cluster simulator run every workload.
+  withShare({ few: 4, sweep: Infinity }, async (share) => {
     const checked = new Set<string>();
     for (const seed of share.of(numbersTo(workloadNames.length))) {
       for (const [name, count] of Object.entries(await simulateWorkload(seed))) {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Mutation } from "../../../server/node/mod.ts";
-import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { valueOf } from "./clients.ts";
 import { readSite } from "./judge.ts";
 import { addLink, linksOf, settle } from "./operator.ts";
@@ -42,7 +42,7 @@ async function letPass(stage: Stage, durationMs: number): Promise<void> {
 
 Deno.test(
   "after a day's absence with the log gone, only differences travel",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(5))) await stayAway(seed);
   }),

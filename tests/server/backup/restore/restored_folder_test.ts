@@ -132,35 +132,39 @@ Deno.test(
   }),
 );
 
-Deno.test("restoreFolder() brings back what a cluster has archived, at any commit over several shards", async () => {
-  await using cluster = await ArchivedCluster.open(["a", "b"], { shardCount: 3 });
-  const { world: { scheduler }, store } = cluster;
-  await cluster.shipping();
-  await cluster.until(() => cluster.status("a")?.isProtected ?? cluster.figures("b").isProtected);
-  const { node, soon } = cluster.member();
-  const random = new SeededRandom(17);
-  const truth = new Map<number, string[]>();
-  for (let at = 0; at < 40; at++) {
-    const keys = [...new Set(Array.from({ length: 5 }, () => `k${random.below(12)}`))];
-    const value = { bytes: new TextEncoder().encode(`${at}`), contentType: "text/plain" };
-    const mutations = keys.map((key) =>
-      random.below(4) === 0 ? { op: "delete" as const, key } : { op: "set" as const, key, value }
-    );
-    const result = await scheduler.until(node.database.run(transaction({ mutations }), soon));
-    const to = result.outcome === "committed" ? result.version : 0;
-    const read = { deadlineMs: soon.deadlineMs, at: to, limit: 100 };
-    const { entries } = await scheduler.until(node.database.scan({}, read));
-    truth.set(to, textsOf(entries));
-  }
-  await cluster.run(5_000);
-  const { past } = cluster.state();
-  for (const [to, expected] of truth) {
-    const disk = new MemoryDisk();
-    await restore({ store }, { folder: `${past}/`, to, disk });
-    await using restoredNode = await TestNode.openOn(disk, {});
-    deepEqual(await content(restoredNode), expected, `the state at ${to}`);
-  }
-});
+Deno.test(
+  "restoreFolder() brings back what a cluster has archived, at any commit over several shards",
+  { ignore: !isSweep },
+  async () => {
+    await using cluster = await ArchivedCluster.open(["a", "b"], { shardCount: 3 });
+    const { world: { scheduler }, store } = cluster;
+    await cluster.shipping();
+    await cluster.until(() => cluster.status("a")?.isProtected ?? cluster.figures("b").isProtected);
+    const { node, soon } = cluster.member();
+    const random = new SeededRandom(17);
+    const truth = new Map<number, string[]>();
+    for (let at = 0; at < 40; at++) {
+      const keys = [...new Set(Array.from({ length: 5 }, () => `k${random.below(12)}`))];
+      const value = { bytes: new TextEncoder().encode(`${at}`), contentType: "text/plain" };
+      const mutations = keys.map((key) =>
+        random.below(4) === 0 ? { op: "delete" as const, key } : { op: "set" as const, key, value }
+      );
+      const result = await scheduler.until(node.database.run(transaction({ mutations }), soon));
+      const to = result.outcome === "committed" ? result.version : 0;
+      const read = { deadlineMs: soon.deadlineMs, at: to, limit: 100 };
+      const { entries } = await scheduler.until(node.database.scan({}, read));
+      truth.set(to, textsOf(entries));
+    }
+    await cluster.run(5_000);
+    const { past } = cluster.state();
+    for (const [to, expected] of truth) {
+      const disk = new MemoryDisk();
+      await restore({ store }, { folder: `${past}/`, to, disk });
+      await using restoredNode = await TestNode.openOn(disk, {});
+      deepEqual(await content(restoredNode), expected, `the state at ${to}`);
+    }
+  },
+);
 
 /** An archive with `a` written twice and `b` deleted, and the versions of that. */
 async function smallArchive(rules: readonly RetentionRule[] = []): Promise<HandArchive> {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { connect } from "../../../../client/mod.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isSweep } from "../../../support/share.ts";
 import { cli, withNode } from "../harness.ts";
 
 async function call(url: string, method = "GET", body?: unknown) {
@@ -19,7 +19,7 @@ async function until(isMet: () => Promise<boolean>): Promise<void> {
 }
 
 Deno.test("leases come back with a restore or a promotion, but not with an export or a prefix", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   const archive = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
   await using cleanup = new AsyncDisposableStack();

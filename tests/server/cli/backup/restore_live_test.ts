@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { runCli } from "../../../../server/cli/run.ts";
 import { parseVersionstamp, timeText } from "../../../../server/wire/times.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isLongRun, isSweep } from "../../../support/share.ts";
 import { cli, fakeIo, type RunVerb, withNode } from "../harness.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 
@@ -199,21 +199,23 @@ Deno.test("a restore from retained versions refuses a prefix that the token can 
   }, { accessToken });
 });
 
-Deno.test("a restore of a key under a rule by count points to undelete", {
-  ignore: !isLongRun,
-}, async () => {
-  await withNode(async (run) => {
-    await json(run, "retention", "set", "user/", "versions=5");
-    const to = await deleteUsers(run);
-    await untilHolds(async () => {
-      await json(run, "put", "other", "1");
-      const { stderr } = await run(["restore", "--to", to, "--key", "user/1", "--diff"]);
-      match(stderr, /not_covered: .*ankylo undelete/);
-    });
-    await json(run, "undelete", "user/1", "--to", to);
-    deepEqual(await valuesOf(run, "user/"), ["user/1 Ada"]);
-  }, { retention: "1s" });
-});
+Deno.test(
+  "a restore of a key under a rule by count points to undelete",
+  { ignore: !isSweep },
+  async () => {
+    await withNode(async (run) => {
+      await json(run, "retention", "set", "user/", "versions=5");
+      const to = await deleteUsers(run);
+      await untilHolds(async () => {
+        await json(run, "put", "other", "1");
+        const { stderr } = await run(["restore", "--to", to, "--key", "user/1", "--diff"]);
+        match(stderr, /not_covered: .*ankylo undelete/);
+      });
+      await json(run, "undelete", "user/1", "--to", to);
+      deepEqual(await valuesOf(run, "user/"), ["user/1 Ada"]);
+    }, { retention: "1s" });
+  },
+);
 
 Deno.test("a live restore neither replaces nor deletes a held lock", async () => {
   await withNode(async (run) => {

@@ -8,6 +8,7 @@ import { freePorts } from "../../../support/free_ports.ts";
 import { cli } from "../harness.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { launcherFlags } from "../../../support/command_process.ts";
+import { isSweep } from "../../../support/share.ts";
 
 const root = new URL("../../../../", import.meta.url).pathname;
 
@@ -106,17 +107,21 @@ Deno.test("cluster starts three nodes that act as one, and stops them all", asyn
   });
 });
 
-Deno.test("cluster says which node could not start, and stops the others", async () => {
-  await withFolder(async (folder) => {
-    const [port] = freePorts(30);
-    await Deno.writeTextFile(`${folder}/node2`, "no folder");
-    const { code, stderr } = await clusterCommand([
-      ...["--base-port", String(port), "--data-dir", folder],
-    ]).output();
-    equal(code, 1);
-    match(new TextDecoder().decode(stderr), /node_failed: [^\n]*node2 exited/);
-  });
-});
+Deno.test(
+  "cluster says which node could not start, and stops the others",
+  { ignore: !isSweep },
+  async () => {
+    await withFolder(async (folder) => {
+      const [port] = freePorts(30);
+      await Deno.writeTextFile(`${folder}/node2`, "no folder");
+      const { code, stderr } = await clusterCommand([
+        ...["--base-port", String(port), "--data-dir", folder],
+      ]).output();
+      equal(code, 1);
+      match(new TextDecoder().decode(stderr), /node_failed: [^\n]*node2 exited/);
+    });
+  },
+);
 
 Deno.test("cluster starts no node while one of its ports is in use", async () => {
   for (const offset of [0, 1, 21]) {

@@ -6,7 +6,7 @@ import { bucketVariables, openStore } from "../../../../server/archive/open_stor
 import { flagOf } from "../../../../server/config/field.ts";
 import { configFields } from "../../../../server/config/fields.ts";
 import { freePorts } from "../../../support/free_ports.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isLongRun, isSweep } from "../../../support/share.ts";
 import { cli } from "../harness.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
 import { ServerProcess } from "../../../support/server_process.ts";
@@ -182,7 +182,7 @@ Deno.test("narrowestCommand() runs a node that merges in its thread, takes a rep
 
 Deno.test({
   name: "narrowestCommand() runs a cluster with an archive and a standby, and none reads outside",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: () =>
     withFolder(async (folder) => {
       for (const name of ["tokens", "other"]) Deno.writeTextFileSync(`${folder}/${name}`, "root");

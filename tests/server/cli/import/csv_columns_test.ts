@@ -2,6 +2,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { gzipSync } from "node:zlib";
 import { pieces, preview } from "./preview.ts";
+import { isSweep } from "../../../support/share.ts";
 
 async function columnOf(input: string, flags = "") {
   const { first, stderr, exitCode } = await preview(pieces(input), `--key {id} ${flags}`);
@@ -80,7 +81,9 @@ Deno.test("import takes declared booleans, null markers and byte escapes", async
   equal((await columnOf("id\tv\n1\t\\303\\xa9\\q", "--format pg-text")).values, '"éq"');
 });
 
-Deno.test("import infers types from the last row of a file, a gzipped file or stdin", async () => {
+Deno.test("import infers types from the last row of a file, a gzipped file or stdin", {
+  ignore: !isSweep,
+}, async () => {
   const folder = await Deno.makeTempDir();
   try {
     // More than stdin keeps in memory.

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { withRoomForTwoKeys } from "../../../support/sharding/indexed_shard.ts";
 import { withNode } from "../harness.ts";
+import { isSweep } from "../../../support/share.ts";
 
 Deno.test("del removes one key, and tells whether there was one", async () => {
   await withNode(async (run) => {
@@ -11,21 +12,27 @@ Deno.test("del removes one key, and tells whether there was one", async () => {
   });
 });
 
-Deno.test("del --prefix removes more keys than one step may, and no other", async () => {
-  await withNode(async (run) => {
-    let lines = "";
-    for (let index = 0; index < 20_001; index++) lines += `{"key":"p/${index}","value":1}\n`;
-    await run(["import", "-"], { stdin: lines + '{"key":"p0","value":1}\n{"key":"o","value":1}' });
-    const unasked = await run(["del", "--prefix", "p/"]);
-    equal(unasked.exitCode, 2);
-    match(unasked.stderr, /20,001 keys .*use --yes/);
-    const denied = await run(["del", "--prefix", "p/"], { isTerminal: true, answer: false });
-    equal(denied.exitCode, 1);
-    const done = await run(["del", "--prefix", "p/", "--yes", "-o", "json"]);
-    equal(JSON.parse(done.stdout).deleted, 20_001);
-    equal((await run(["list", "--count"])).stdout, "2\n");
-  });
-});
+Deno.test(
+  "del --prefix removes more keys than one step may, and no other",
+  { ignore: !isSweep },
+  async () => {
+    await withNode(async (run) => {
+      let lines = "";
+      for (let index = 0; index < 20_001; index++) lines += `{"key":"p/${index}","value":1}\n`;
+      await run(["import", "-"], {
+        stdin: lines + '{"key":"p0","value":1}\n{"key":"o","value":1}',
+      });
+      const unasked = await run(["del", "--prefix", "p/"]);
+      equal(unasked.exitCode, 2);
+      match(unasked.stderr, /20,001 keys .*use --yes/);
+      const denied = await run(["del", "--prefix", "p/"], { isTerminal: true, answer: false });
+      equal(denied.exitCode, 1);
+      const done = await run(["del", "--prefix", "p/", "--yes", "-o", "json"]);
+      equal(JSON.parse(done.stdout).deleted, 20_001);
+      equal((await run(["list", "--count"])).stdout, "2\n");
+    });
+  },
+);
 
 Deno.test("del wants a key or a prefix", async () => {
   await withNode(async (run) => {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
 import { fastTicks, fastTimeouts, noResponse, stalledBody } from "../../../client/silent_nodes.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isSweep } from "../../../support/share.ts";
 import { cli, withNode } from "../harness.ts";
 import { program } from "../loaded_program.ts";
 
@@ -250,7 +250,7 @@ function freezingProxy(
 }
 
 Deno.test("export, a sorted list and bench finish after their connections freeze", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, () =>
   withNode(async (direct, { url }) => {
     const stdin = Array.from(

@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { isLongRun } from "../../../support/share.ts";
+import { isLongRun, isSweep } from "../../../support/share.ts";
 import { PlainCluster } from "../plain_cluster.ts";
 import { plainStage } from "../plain_stage.ts";
 import { ElectionClients } from "./election_clients.ts";
@@ -50,7 +50,7 @@ Deno.test("candidates lead in order, and observers agree on an election", long, 
   await simulate(ElectionClients, 40_000);
 });
 
-Deno.test("the real client repeats its run in the simulator", long, async () => {
+Deno.test("the real client repeats its run in the simulator", { ignore: !isSweep }, async () => {
   for (const Workload of [LockClients, ElectionClients]) {
     deepEqual(await simulate(Workload, 6_000), await simulate(Workload, 6_000));
   }
