@@ -87,6 +87,8 @@ export const buggifyPoints = [
   "range_search_reversed",
   /** Small files are written and synced in pieces, as those above 256 KiB are. */
   "sync_piece_small",
+  /** A sweep for lagging watches takes long enough to hand out partial pieces. */
+  "watch_sweep_long",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

@@ -9,6 +9,9 @@
  * commit, the remaining watches have caught up and become live in the same step, so they neither miss
  * the next commit nor see it twice.
  *
+ * Two short waits keep watches in the same sweep. It pauses after it has handed out partial pieces, so that prompt
+ * consumers rejoin it. And the next sweep does not start while requests keep arriving.
+ *
  * A sweep lets other work run every two milliseconds, and while it waits for the disk. Watches with
  * very many events of one commit move to a second reader, where they take turns without delaying the others.
  *
@@ -19,7 +22,7 @@
  *
  * @module
  */
-import { type Clock, Slices } from "../../../storage/env/mod.ts";
+import { buggify, type Clock, coverageMark, Slices } from "../../../storage/env/mod.ts";
 import {
   type Drop,
   dropsOf,
@@ -101,6 +104,8 @@ interface Member {
 
 /** Time after which members of a sweep get the events found so far. */
 const pieceMsMax = 50;
+/** Requests that arrive within this time of each other belong to one burst. */
+const burstGapMs = 10;
 const turnCheckMs = 100;
 const changesPerLook = 16;
 
@@ -154,8 +159,23 @@ export class CatchUp {
       } catch (error) {
         for (const member of [...this.#members]) this.#fail(member, error);
       }
+      if (this.#turns === undefined && this.#waiting.size > 1) await this.#awaitBurst();
     }
     this.#running = undefined;
+  }
+
+  /**
+   * Waits until no more requests arrive, because etcd's clients resume their watches one after another. The wait is
+   * at most as long as the last sweep, which is what it can save.
+   */
+  async #awaitBurst(): Promise<void> {
+    const { clock } = this.#config;
+    const startMs = clock.monotonicMs();
+    const endMs = startMs + (startMs - this.#sweepStartMs);
+    for (let count = 0; count < this.#waiting.size && clock.monotonicMs() + burstGapMs <= endMs;) {
+      count = this.#waiting.size;
+      await clock.sleep(burstGapMs);
+    }
   }
 
   async #sweep(): Promise<void> {
@@ -202,9 +222,10 @@ export class CatchUp {
         }
         this.#finishCommit(commit.version);
       }
+      if (buggify("watch_sweep_long") && !this.#isLong) await this.#config.clock.sleep(pieceMsMax);
       if (this.#slices.isOver) {
         await this.#giveWay();
-        this.#review();
+        await this.#review();
       }
       if (this.#hasChanged && this.#skip()) return false;
     }
@@ -289,16 +310,28 @@ export class CatchUp {
     this.#touched.clear();
   }
 
+  get #isLong(): boolean {
+    return this.#config.clock.monotonicMs() - this.#sweepStartMs >= pieceMsMax;
+  }
+
   /** Hands out pieces that are due, and admits requests whose position is still ahead. */
-  #review(): void {
-    const isLong = this.#config.clock.monotonicMs() - this.#sweepStartMs >= pieceMsMax;
+  async #review(): Promise<void> {
+    const memberCount = this.#members.size;
+    const isLong = this.#isLong;
     for (const member of [...this.#members]) {
       const { request, events } = member;
       if (this.#position <= request.after) continue;
       const isDue = events.length > 0 ? isLong : request.isProgressDue();
       if (isDue) this.#handOver(member, false);
     }
-    if (this.#turns === undefined) this.#admit();
+    if (this.#turns !== undefined) return;
+    const hasHandedOver = this.#members.size < memberCount;
+    this.#admit();
+    // Watches that rejoin prolong the sweep, which they must not do while others wait for the next one.
+    if (!hasHandedOver || this.#waiting.size > 0) return;
+    await this.#giveWay();
+    coverageMark("watch rejoins its sweep", this.#waiting.size > 0);
+    this.#admit();
   }
 
   #admit(requests: readonly CatchUpRequest[] = [...this.#waiting]): void {

@@ -30,6 +30,7 @@ const thresholdShares: Partial<Record<BuggifyPoint, readonly number[]>> = {
   transaction_wide: [1, 1, 3],
   leaders_hashed: [1],
   sync_piece_small: [1],
+  watch_sweep_long: [1, 3, 30],
   round_joined: [3, 3, 30],
   home_nearby: [3, 3, 30],
   round_settle_lost: [3, 30, 30],

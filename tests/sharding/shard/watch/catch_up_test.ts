@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import type { KeyRange } from "../../../../sharding/shard/api/database.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
@@ -16,6 +16,7 @@ interface Given {
   readonly range?: KeyRange;
   readonly withPrevious?: boolean;
   readonly isWanted?: () => boolean;
+  readonly take?: (piece: CatchUpPiece) => void;
 }
 
 /** Asks for pieces; what each came to is in `answers`. */
@@ -165,4 +166,85 @@ Deno.test("CatchUp tells of a failure only whom it concerns", async () => {
   const failure = asking.answers[full];
   equal(failure instanceof ShardError && failure.code, "storage_failed");
   deepEqual(asking.shown(plain), ["set a 1"]);
+});
+
+/** Watches of one key each, over 400 commits that write 20 keys in rotation. Reading a commit takes a slice. */
+class Resuming {
+  readonly fixture = new WatchFixture();
+  readonly versions = new Map<string, number[]>();
+  /** The keys whose watches have caught up. */
+  readonly live = new Set<string>();
+  /** The records that all sweeps have read. */
+  readCount = 0;
+  openCount = 0;
+  readonly #asking = new Asking(this.fixture);
+
+  constructor() {
+    const { fixture } = this;
+    for (let count = 0; count < 400; count++) fixture.apply([[`k${count % 20}/`, "v"]]);
+    fixture.clock.yield = () => fixture.clock.sleep(1);
+    const open = fixture.cursor.bind(fixture);
+    fixture.cursor = (range) => {
+      this.openCount++;
+      const cursor = open(range);
+      const next = cursor.next.bind(cursor);
+      cursor.next = () => {
+        this.readCount++;
+        fixture.clock.advance(2);
+        return next();
+      };
+      return cursor;
+    };
+  }
+
+  /** Asks for pieces until the watch has caught up. Its consumer needs `delayMs` for each. */
+  follow(key: string, { after = 1_000_000, delayMs = 0 } = {}): void {
+    const take = ({ events, through, isNewest }: CatchUpPiece): void => {
+      this.versions.getOrInsert(key, []).push(...events.map(({ version }) => version));
+      if (isNewest) this.live.add(key);
+      else {this.fixture.clock.setTimer(delayMs, () =>
+          this.follow(key, { after: through, delayMs }));}
+    };
+    this.#asking.want({ after, range: prefixRange(key), take });
+  }
+
+  async runUntil(isDone: () => boolean): Promise<void> {
+    for (let count = 0; !isDone(); count++) {
+      ok(count < 100_000, "the watches make progress");
+      this.fixture.clock.advance(1);
+      for (let turn = 0; turn < 20; turn++) await Promise.resolve();
+    }
+  }
+}
+
+Deno.test("CatchUp keeps prompt consumers in one sweep, and does not wait for a slow one", async () => {
+  const resuming = new Resuming();
+  for (let key = 0; key < 20; key++) resuming.follow(`k${key}/`, { delayMs: key < 19 ? 0 : 1e9 });
+  await resuming.runUntil(() => resuming.live.size === 19);
+  for (let key = 0; key < 19; key++) {
+    const expected = resuming.fixture.history.filter((_, at) => at % 20 === key);
+    deepEqual(resuming.versions.get(`k${key}/`), expected.map(({ version }) => version));
+  }
+  ok(resuming.readCount < 420, `${resuming.readCount} reads`);
+  equal(resuming.openCount, 2, "one cursor for the records, and one for the expiries");
+});
+
+Deno.test("CatchUp reads once for all watches of a burst that missed the first sweep", async () => {
+  const resuming = new Resuming();
+  for (let key = 0; key < 400; key++) {
+    resuming.fixture.clock.setTimer(5 * key, () => resuming.follow(`quiet${key}`));
+  }
+  await resuming.runUntil(() => resuming.live.size === 400);
+  equal(Math.round(resuming.readCount / 400), 2);
+});
+
+Deno.test("CatchUp serves watches during a burst that never ends", async () => {
+  const resuming = new Resuming();
+  const arrive = (key: number): void => {
+    resuming.follow(`quiet${key}`);
+    resuming.fixture.clock.setTimer(5, () => arrive(key + 1));
+  };
+  arrive(0);
+  await resuming.runUntil(() => resuming.live.has("quiet10"));
+  equal(Math.round(resuming.readCount / 400), 2);
 });
