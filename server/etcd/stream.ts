@@ -215,7 +215,7 @@ export class MessageStream {
     if (this.#unsent.length === 0 && !this.#isFinishing && !this.ended.aborted) {
       await new Promise<void>((resolve) => this.#wakeReader = resolve);
       // The other watches of this commit then share the write.
-      await exchange.context.clock.yield();
+      await new Promise<void>((resolve) => exchange.context.clock.defer(resolve));
       this.#wakeReader = undefined;
     }
     if (this.#isShed) await this.drained();

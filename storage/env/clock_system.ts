@@ -99,15 +99,15 @@ const hostTime = new HostTime({
 
 /** While immediates are pending, Deno polls its sockets only once in this many turns of the event loop. */
 const turnsPerPoll = 61;
-/** Jobs wait for a poll after both this time and this number of yields, so that short jobs rarely do. */
-const pollInterval = { ms: 10, yieldCount: 4 };
-let lastPoll = { atMs: 0, yieldCount: 0 };
+/** The least time between two waits for a poll, which cost about 0.2 ms each. It is one default slice. */
+const pollIntervalMs = 2;
+let polledAtMs = 0;
 let nextPoll: Promise<void> | undefined;
 
-/** Lets turns pass without the work of any job. A timer would leave the thread idle for longer. */
+/** Lets turns pass without the work of any job. A timer would leave the thread idle for 2 ms. */
 async function awaitPoll(): Promise<void> {
   for (let turn = 0; turn < turnsPerPoll; turn++) await new Promise((next) => setImmediate(next));
-  lastPoll = { atMs: performance.now(), yieldCount: 0 };
+  polledAtMs = performance.now();
   nextPoll = undefined;
 }
 
@@ -142,8 +142,8 @@ export class SystemClock implements Clock {
 /** The clock of a thread that serves sockets. The pauses of its long jobs admit network input. */
 export class ServingClock extends SystemClock {
   override yield(): Promise<void> {
-    const isPollDue = ++lastPoll.yieldCount >= pollInterval.yieldCount &&
-      performance.now() - lastPoll.atMs >= pollInterval.ms;
-    return isPollDue ? nextPoll ??= awaitPoll() : super.yield();
+    if (performance.now() - polledAtMs < pollIntervalMs) return super.yield();
+    // Each job resumes in its own callback. Otherwise all slices would begin at once, and the first job would use them up.
+    return (nextPoll ??= awaitPoll()).then(() => super.yield());
   }
 }

@@ -11,8 +11,8 @@ import { invariant } from "./invariant.ts";
 
 /** The longest that a slice works. If more time has passed, the process stood still, or the job waited. */
 const workedMsMax = 50;
-/** A yield that takes longer shows that others want the thread. */
-const idleMsMax = 0.5;
+/** A yield that takes longer shows that others want the thread. It includes a poll of the sockets. */
+const idleMsMax = 0.9;
 
 /** Only a job with a `threadShare` needs `sleep`. */
 export type SliceClock = Pick<Clock, "monotonicMs" | "yield"> & Partial<Pick<Clock, "sleep">>;

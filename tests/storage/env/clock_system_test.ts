@@ -1,6 +1,6 @@
-import { equal, ok } from "node:assert/strict";
+import { equal, match, ok } from "node:assert/strict";
 import { HostTime } from "../../../storage/env/clock_system.ts";
-import { SystemClock } from "../../../storage/env/mod.ts";
+import { ServingClock, SystemClock } from "../../../storage/env/mod.ts";
 import { clockSuite } from "../../suites/clock_suite.ts";
 
 clockSuite("SystemClock", () => ({ clock: new SystemClock(), until: (promise) => promise }));
@@ -83,7 +83,7 @@ Deno.test("HostTime.wallMicros() is less than a millisecond behind, and never fa
   }
 });
 
-Deno.test("ServingClock.yield() admits network input within a few slices of a long job", async () => {
+Deno.test("ServingClock.yield() admits network input at each pause of a long job", async () => {
   // Other work in this isolate would change when the runtime polls.
   const program = `
     import { ServingClock } from "${import.meta.resolve("../../../storage/env/clock_system.ts")}";
@@ -105,5 +105,19 @@ Deno.test("ServingClock.yield() admits network input within a few slices of a lo
   const args = ["eval", "--no-config", program];
   const { stdout } = await new Deno.Command(Deno.execPath(), { args, stderr: "inherit" }).output();
   const median = parseInt(new TextDecoder().decode(stdout));
-  ok(median < 30, `The input waited for ${median} slices`);
+  ok(median <= 2, `The input waited for ${median} slices`);
+});
+
+Deno.test("ServingClock.yield() resumes jobs one after another, so each gets a whole slice", async () => {
+  const clock = new ServingClock();
+  const steps: string[] = [];
+  // Makes a poll due.
+  await clock.sleep(5);
+  await Promise.all(["a", "b"].map(async (job) => {
+    await clock.yield();
+    steps.push(job);
+    for (let count = 0; count < 10; count++) await Promise.resolve();
+    steps.push(job);
+  }));
+  match(steps.join(""), /^(aabb|bbaa)$/);
 });
