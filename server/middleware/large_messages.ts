@@ -13,6 +13,7 @@ import {
   runSteps,
   type Steps,
 } from "../../storage/env/mod.ts";
+import type { parseBatchJson } from "../wire/batch_json.ts";
 import { BodySurvey, type SurveyLimits } from "../wire/body_survey.ts";
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
@@ -33,7 +34,10 @@ const encoder = new TextEncoder();
 const queues = new WeakMap<object, Promise<unknown>>();
 
 /** What a route expects of a body that may be large. */
-export type MessageShape = Pick<SurveyLimits, "fields" | "hasIndependentItems">;
+export interface MessageShape extends Pick<SurveyLimits, "fields" | "hasIndependentItems"> {
+  /** A parser that is tried first for JSON. */
+  readonly parseFast?: typeof parseBatchJson;
+}
 
 /** As `Exchange.readMessage`, for a body that may be large. */
 export async function readLargeMessage(
@@ -58,6 +62,9 @@ export function parseLargeMessage(
   if (bytes.length > exchange.resources.unscannedBytesMax) {
     return exchange.resources.memory.retrying(() => parseInSlices(exchange, bytes, shape));
   }
+  const form = formOfBody(exchange.header("content-type"));
+  exchange.asked = form === "json" ? shape.parseFast?.(bytes, false) : undefined;
+  if (exchange.asked !== undefined) return { form, bytes, value: exchange.asked };
   // Even a small body needs several steps if it has thousands of long numbers.
   let rest: Steps<unknown> | undefined;
   const message = exchange.messageOf(bytes, (text) => {
@@ -94,7 +101,7 @@ async function parseInSlices(
   await clock.yield();
   if (form === "msgpack") await runSteps(surveyMessagePack(bytes, survey), clock);
   const steps = form === "json"
-    ? parseJsonInSteps(bytes, survey)
+    ? parseJsonInSteps(bytes, survey, undefined, shape.parseFast)
     : unpackInSteps(bytes, survey.skipped);
   exchange.asked = await runSteps(steps, clock);
   return { form, bytes, value: exchange.asked };

@@ -24,3 +24,4 @@ export {
 } from "../../sharding/shard/documents/v8_values.ts";
 export { calculate } from "../../sharding/shard/model/decimal.ts";
 export { contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
+export * from "../../sharding/shard/patches/json_scan.ts";

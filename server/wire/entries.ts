@@ -21,12 +21,14 @@ import {
   valueForm,
 } from "../node/values.ts";
 import { latin1Bytes, parseUserJson, tryParseJson } from "../../storage/env/mod.ts";
+import { JsonDocument } from "./batch_json.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
+import { decodeBody } from "./json_steps.ts";
 import { keyText, packedKey } from "./keys.ts";
 import { contentTypeLengthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
-import { exactNumber, isRawNumber } from "./exact_json.ts";
+import { exactNumber, isRawNumber, parseExactJson } from "./exact_json.ts";
 import { doubleOf, numberText, packableJson } from "./numbers.ts";
 import { unportablePart } from "./portable_json.ts";
 
@@ -254,14 +256,16 @@ function decodedValue(
   switch (valueForm(type) === "text" ? "text" : documentForm(type)) {
     case "json":
     case "+json": {
-      const json = JSON.stringify(
-        value,
-        checkJson(value, field, 0) & hasBigint ? printBigint : undefined,
-      );
-      return { bytes: encoder.encode(json), contentType: type };
+      if (value instanceof JsonDocument && value.isCanonical) {
+        return { bytes: value.bytes, contentType: type };
+      }
+      const tree = parsedValue(value);
+      const replacer = checkJson(tree, field, 0) & hasBigint ? printBigint : undefined;
+      return { bytes: encoder.encode(JSON.stringify(tree, replacer)), contentType: type };
     }
     case "v8": {
-      const plain = checkJson(value, field, 0) ? withDoubles(value, field) : value;
+      const tree = parsedValue(value);
+      const plain = checkJson(tree, field, 0) ? withDoubles(tree, field) : tree;
       return { bytes: v8OfJson(plain), contentType: type };
     }
     case "text":
@@ -272,6 +276,10 @@ function decodedValue(
     case "bytes":
       throw unreadable({ field }, `a value of type ${type} must be given as valueBase64`);
   }
+}
+
+function parsedValue(value: unknown): unknown {
+  return value instanceof JsonDocument ? parseExactJson(decodeBody(value.bytes)) : value;
 }
 
 function printBigint(_name: string, item: unknown): unknown {

@@ -8,6 +8,7 @@
  * @module
  */
 import type { Steps } from "../../storage/env/mod.ts";
+import type { parseBatchJson } from "./batch_json.ts";
 import type { BodySurvey } from "./body_survey.ts";
 import { RequestError } from "./errors.ts";
 import { parseExactJsonInSteps } from "./exact_json.ts";
@@ -24,6 +25,7 @@ export function* parseJsonInSteps(
   bytes: Uint8Array,
   survey: BodySurvey,
   stepSizeBytes = 65_536,
+  parseFast?: typeof parseBatchJson,
 ): Steps<unknown> {
   const scanner = new ArrayScanner(bytes, survey, stepSizeBytes);
   while (scanner.advance()) yield;
@@ -41,10 +43,9 @@ export function* parseJsonInSteps(
         continue;
       }
       const where = `in the elements after byte ${cuts[at - 1]}`;
-      const some = (yield* parse(
-        `[${decodeBody(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,
-        where,
-      )) as unknown[];
+      const excerpt = bytes.subarray(cuts[at - 1] + 1, cuts[at]);
+      const parsed = parseFast?.(excerpt, true);
+      const some = (parsed ?? (yield* parse(`[${decodeBody(excerpt)}]`, where))) as unknown[];
       if (some.length === 0 && cuts.length > 2) throw malformed(where, "one is missing");
       for (const item of some) items.push(item);
       yield;

@@ -34,6 +34,7 @@ import {
 } from "../../middleware/large_messages.ts";
 import { workerRoute, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
+import { parseBatchJson } from "../../wire/batch_json.ts";
 import { entryObject, type EntryShape, keyJson, storedJson } from "../../wire/entries.ts";
 import {
   flag,
@@ -90,7 +91,7 @@ const batchFields = {
     list({ anyOf: [schemaOf(operationFields), enqueueSchema] }, batchOperationCountMax),
   ),
 };
-const batchShape = { fields: batchFields, hasIndependentItems: true };
+const batchShape = { fields: batchFields, hasIndependentItems: true, parseFast: parseBatchJson };
 const status = { const: 200 } as const;
 const result = {
   anyOf: [

@@ -74,7 +74,7 @@ export function isNumber({ bytes, start }: Span): boolean {
 }
 
 /** Returns the end of the ASCII that a string can hold without escapes. */
-function plainEnd(bytes: Uint8Array, start: number): number {
+export function plainEnd(bytes: Uint8Array, start: number): number {
   let at = start;
   while (isPlain[bytes[at]] === 1) at++;
   return at;
@@ -197,7 +197,7 @@ function characterEnd(bytes: Uint8Array, start: number): number {
   return end;
 }
 
-function numberEnd(bytes: Uint8Array, start: number): number {
+export function numberEnd(bytes: Uint8Array, start: number): number {
   let at = bytes[start] === minus ? start + 1 : start;
   at = bytes[at] === zero ? at + 1 : digitsEnd(bytes, at);
   if (at >= 0 && bytes[at] === point) at = digitsEnd(bytes, at + 1);
