@@ -27,7 +27,7 @@
  *
  * @module
  */
-import { type Cursor, EntryKind, type FoundEntry } from "../model/cursor.ts";
+import { type Cursor, EntryKind, type FoundEntry, type ValueSink } from "../model/cursor.ts";
 import { invariant } from "../env/mod.ts";
 import type { Drop } from "../model/catalog.ts";
 import { changeSpace } from "../model/key_space.ts";
@@ -329,6 +329,19 @@ class MemtableCursor implements Cursor {
     if (this.#changeCount !== this.#tree.changeCount) this.#locate(this.key);
     this.#slot++;
     this.#showNewestHere();
+  }
+
+  drain(sink: ValueSink, end: string, version: number): void {
+    const { keys, heads } = this.#leaf;
+    if (this.#changeCount !== this.#tree.changeCount || keys[keys.length - 1] >= end) return;
+    let taken = this.#row;
+    for (let slot = this.#slot + 1; slot < keys.length; this.#slot = slot++) {
+      this.#showVersion(heads[slot]);
+      if (this.kind !== EntryKind.value || this.version > version) break;
+      if (!sink.take(this, keys[slot].length)) break;
+      taken = this.#row;
+    }
+    this.#show(taken);
   }
 
   previous(): void {

@@ -55,4 +55,15 @@ export interface Cursor {
   next(): void;
   /** Goes one entry back. Only if `isValid`. */
   previous(): void;
+  /**
+   * Advances over the following keys before `end`, while their newest entry is a value at or below `version` that the
+   * sink takes. Stays on the last one taken. May stop anywhere, and loads no block. Only after a forward move.
+   */
+  drain?(sink: ValueSink, end: string, version: number): void;
+}
+
+/** Takes values without their keys, which saves building and comparing a string for each. */
+export interface ValueSink {
+  /** Returns false, without any effect, to refuse a value. It must refuse any that has an expiry. */
+  take(value: Omit<Cursor, "key">, keySize: number): boolean;
 }

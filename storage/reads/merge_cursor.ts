@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { type Cursor, EntryKind } from "../model/cursor.ts";
+import { type Cursor, EntryKind, type ValueSink } from "../model/cursor.ts";
 import { mapReads } from "./read_ahead.ts";
 
 const noBytes = new Uint8Array(0);
@@ -79,6 +79,12 @@ export class MergeCursor implements Cursor {
     } while (
       heap.length > 0 && heap[0].cursor.version === version && heap[0].cursor.key === key
     );
+    this.#show();
+  }
+
+  drain(sink: ValueSink, end: string, version: number): void {
+    const otherKey = this.#runnerUp?.cursor.key ?? end;
+    this.#heap[0].cursor.drain?.(sink, otherKey < end ? otherKey : end, version);
     this.#show();
   }
 

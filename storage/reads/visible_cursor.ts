@@ -17,7 +17,7 @@
  * @module
  */
 import type { Drop } from "../model/catalog.ts";
-import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
+import { type Cursor, EntryKind, type ValueSink, versionMax } from "../model/cursor.ts";
 import { ReadAhead } from "./read_ahead.ts";
 import { DeadRangeSkipper, type WrittenKeys } from "../mvcc/dead_range_skipper.ts";
 import type { DeadRange, DeadRanges } from "../mvcc/dead_ranges.ts";
@@ -132,6 +132,13 @@ export class VisibleCursor {
     this.#task?.waitFor(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
     this.#needsSeek = true;
     this.#pause();
+  }
+
+  /** As `Cursor.drain`, over visible values. Only if `isValid`. */
+  drain(sink: ValueSink): void {
+    if (this.#isReverse || this.#drops.length > 0 || this.#end === undefined) return;
+    this.#inner.drain?.(sink, this.#end, this.#readVersion);
+    this.#show();
   }
 
   /** Continues after a pause. Only if `isPaused`. */

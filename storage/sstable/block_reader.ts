@@ -13,7 +13,7 @@
  * @module
  */
 import { invariant, latin1Decode, latin1Encode } from "../env/mod.ts";
-import { type Cursor, EntryKind } from "../model/cursor.ts";
+import { type Cursor, EntryKind, type ValueSink } from "../model/cursor.ts";
 import type { StorageError } from "../model/errors.ts";
 import { treeKeySizeBytesMax } from "./block_builder.ts";
 import { corruptionAt, readU32 } from "./physical_block.ts";
@@ -169,6 +169,30 @@ export class BlockCursor implements Cursor {
     this.#runIndex = -1;
     if (this.valueEnd >= this.#entriesEnd) this.isValid = false;
     else this.#decode(this.valueEnd);
+  }
+
+  drain(sink: ValueSink, end: string, version: number): void {
+    const bytes = this.source;
+    const start = this.#position;
+    let taken = start;
+    // A key that shares the first character at which the current key differs from `end` is before `end` too.
+    let commonSize = 0;
+    while (commonSize < end.length && this.key[commonSize] === end[commonSize]) commonSize++;
+    while (this.valueEnd < this.#entriesEnd && commonSize < end.length) {
+      this.#readHeader(this.valueEnd);
+      const keyStart = this.#suffixStart - this.#shared;
+      const size = this.valueStart - keyStart;
+      let shared = this.#shared;
+      const sharedMax = Math.min(size, this.#scratchKeySize);
+      while (shared < sharedMax && bytes[keyStart + shared] === this.#scratch[shared]) shared++;
+      const isNewKeyInRange = shared < size && shared > commonSize;
+      if (!isNewKeyInRange || this.kind !== EntryKind.value || this.version > version) break;
+      if (!sink.take(this, size)) break;
+      this.#takeSuffix();
+      taken = this.#position;
+    }
+    this.#readHeader(taken);
+    if (taken !== start) this.key = latin1Decode(this.#scratch, 0, this.#scratchKeySize);
   }
 
   previous(): void {

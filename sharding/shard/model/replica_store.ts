@@ -47,6 +47,8 @@ export interface StoreCursor {
   readonly valueEnd: number;
   /** Moves to the next value. Only while `isValid`. */
   next(): void;
+  /** As `VisibleCursor.drain`. */
+  drain?(sink: { take(value: LocatedValue, keySize: number): boolean }): void;
   /** Goes on after a pause. Only while `isPaused`. */
   resume(): void;
   /** Releases the files that the cursor reads. */

@@ -20,7 +20,7 @@ import {
 } from "../documents/fields.ts";
 import type { ValuePath } from "../documents/positions.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
-import { checkedEnd, memberOf, stringOf } from "../patches/json_scan.ts";
+import * as jsonScan from "../patches/json_scan.ts";
 import { operandOfText, shortDigitCountMax } from "./exact_sum.ts";
 
 /** A set of paths is a bit mask, which must remain a small integer. */
@@ -29,26 +29,10 @@ const pathCountMax = 30;
 const itemCountMax = 1_024;
 const declined = -1;
 // The inner loops use only local constants and functions, which the compiler folds, unlike imported ones.
-const space = 0x20;
-const quote = 0x22;
-const comma = 0x2c;
-const colon = 0x3a;
-const arrayStart = 0x5b;
-const backslash = 0x5c;
-const arrayEnd = 0x5d;
-const objectStart = 0x7b;
-const objectEnd = 0x7d;
-const minus = 0x2d;
-const decimalPoint = 0x2e;
-const digitZero = 0x30;
-const digitNine = 0x39;
-const letterF = 0x66;
-const letterN = 0x6e;
-const letterT = 0x74;
-const isPlain = Uint8Array.from(
-  { length: 256 },
-  (_, byte) => Number(byte >= space && byte < 0x80 && byte !== quote && byte !== backslash),
-);
+const { checkedEnd, Mark, memberOf, numberEnd, plainEnd, spaceEnd, stringOf } = jsonScan;
+const { quote, comma, colon, backslash, arrayStart, arrayEnd, objectStart, objectEnd } = Mark;
+const [space, minus, decimalPoint, digitZero, digitNine] = latin1Bytes(" -.09");
+const [letterF, letterN, letterT] = latin1Bytes("fnt");
 
 /** Reads some fields from one document after another. */
 export class FieldScanner {
@@ -82,13 +66,14 @@ export class FieldScanner {
   }
 
   /** Scans a document, and keeps a reference to its bytes. Returns false if it must be parsed instead. */
-  scan(bytes: Uint8Array): boolean {
-    const start = spaceEnd(bytes, 0);
+  scan(bytes: Uint8Array, from = 0, to: number = bytes.length): boolean {
+    const start = spaceEnd(bytes, from);
     if (bytes[start] !== objectStart || this.#paths.length > pathCountMax) return false;
     this.#bytes = bytes;
     this.#itemsEnd = 0;
     const end = this.#objectEnd(start, (1 << this.#paths.length) - 1, 0, 0);
-    return end >= 0 && spaceEnd(bytes, end) === bytes.length;
+    // The scan of a truncated document continues into the bytes after it.
+    return end === to || (end >= 0 && end < to && spaceEnd(bytes, end) >= to);
   }
 
   /** Returns the values of a field in the accepted document. @param field The same object as in the constructor. */
@@ -165,8 +150,9 @@ export class FieldScanner {
     let seen = 0;
     let at = spaceEnd(bytes, start + 1);
     if (bytes[at] === objectEnd) return at + 1;
-    for (;; at = spaceEnd(bytes, at + 1)) {
-      if (bytes[at] !== quote) return declined;
+    // Whitespace is rare, so the loop first tests for the token that it expects.
+    for (;; at++) {
+      if (bytes[at] !== quote && bytes[at = spaceEnd(bytes, at)] !== quote) return declined;
       let nameEnd = plainEnd(bytes, at + 1);
       if (bytes[nameEnd] !== quote) {
         nameEnd = checkedEnd(bytes, at, 0) - 1;
@@ -177,14 +163,14 @@ export class FieldScanner {
         : this.#namedPaths(at + 1, nameEnd, mask, nameCount);
       if ((named & seen) !== 0) return declined;
       seen |= named;
-      at = spaceEnd(bytes, nameEnd + 1);
-      if (bytes[at] !== colon) return declined;
-      at = spaceEnd(bytes, at + 1);
+      at = nameEnd + 1;
+      if (bytes[at] !== colon && bytes[at = spaceEnd(bytes, at)] !== colon) return declined;
+      if (bytes[++at] <= space) at = spaceEnd(bytes, at);
       at = named === 0
         ? skippedEnd(bytes, at)
         : this.#valueEnd(at, named, nameCount + 1, depth + 1, false);
       if (at < 0) return declined;
-      at = spaceEnd(bytes, at);
+      if (bytes[at] <= space) at = spaceEnd(bytes, at);
       if (bytes[at] !== comma) return bytes[at] === objectEnd ? at + 1 : declined;
     }
   }
@@ -232,45 +218,15 @@ export class FieldScanner {
   }
 }
 
-function spaceEnd(bytes: Uint8Array, start: number): number {
-  let at = start;
-  while (at < bytes.length && bytes[at] <= space && isSpace(bytes[at])) at++;
-  return at;
-}
-
-function isSpace(byte: number): boolean {
-  return byte === space || byte === 0x0a || byte === 0x0d || byte === 0x09;
-}
-
-/** Returns the end of the ASCII that a string can hold without escapes. */
-function plainEnd(bytes: Uint8Array, start: number): number {
-  let at = start;
-  while (isPlain[bytes[at]] === 1) at++;
-  return at;
-}
-
-/** Validates a value and returns its end, with shortcuts for plain strings and decimals. */
+/** Validates a value and returns its end, with shortcuts for plain strings and numbers. */
 function skippedEnd(bytes: Uint8Array, start: number): number {
   const first = bytes[start];
   if (first === quote) {
     const end = plainEnd(bytes, start + 1);
     if (bytes[end] === quote) return end + 1;
-  } else if (first > digitZero && first <= digitNine) {
-    let end = digitsEnd(bytes, start + 1);
-    if (bytes[end] === decimalPoint && isDigit(bytes[end + 1])) end = digitsEnd(bytes, end + 2);
-    if (bytes[end] === comma || bytes[end] === objectEnd) return end;
   }
-  return checkedEnd(bytes, start, jsonDepthMax);
-}
-
-function digitsEnd(bytes: Uint8Array, start: number): number {
-  let at = start;
-  while (isDigit(bytes[at])) at++;
-  return at;
-}
-
-function isDigit(byte: number): boolean {
-  return byte >= digitZero && byte <= digitNine;
+  const isNumber = first >= minus && first <= digitNine;
+  return isNumber ? numberEnd(bytes, start) : checkedEnd(bytes, start, jsonDepthMax);
 }
 
 /** Most fields have one value, and a push to an empty array would allocate space for 17. */

@@ -39,8 +39,8 @@ async function runWith(
   replacement: (scan: () => boolean) => boolean,
 ): Promise<StepResult> {
   const { scan } = FieldScanner.prototype;
-  FieldScanner.prototype.scan = function (bytes: Uint8Array): boolean {
-    return replacement(() => scan.call(this, bytes));
+  FieldScanner.prototype.scan = function (...span: Parameters<typeof scan>): boolean {
+    return replacement(() => scan.apply(this, span));
   };
   try {
     return await laneOver(entries)({
