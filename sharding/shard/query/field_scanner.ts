@@ -111,6 +111,14 @@ export class FieldScanner {
     return operands ?? [];
   }
 
+  /** Returns the value of a field if it is a short number, and the scan has found no other value. */
+  onlyNumberOf(field: ValuePath): number | undefined {
+    const items = this.#items;
+    const isOnly = this.#itemsEnd === 3 && (items[0] & this.#bitOf(field)) !== 0;
+    if (!isOnly || this.#bytes[items[1]] === quote) return undefined;
+    return shortNumberAt(this.#bytes, items[1], items[2]);
+  }
+
   #bitOf(field: ValuePath): number {
     let index = 0;
     while (index < this.#paths.length && this.#paths[index] !== field) index++;

@@ -18,6 +18,7 @@ import type {
   TotalsState,
 } from "../api/totals_state.ts";
 import { compareNumbers, ExactSum } from "./exact_sum.ts";
+import type { FieldScanner } from "./field_scanner.ts";
 
 /** What one match contributes. */
 export interface TotalsInput {
@@ -131,6 +132,20 @@ export class TotalsTable {
       this.#sizeBytes += lengthOf(measures[place]);
     }
     this.#checkSize();
+  }
+
+  /** As `add`, if the table is a single sum or mean and the match has one short term. Otherwise returns false. */
+  addTerm(scanner: FieldScanner): boolean {
+    const group = this.#onlyGroup;
+    const sum = group?.measures[0];
+    if (group?.measures.length !== 1 || !(sum instanceof ExactSum)) return false;
+    const term = scanner.onlyNumberOf(this.totals.measures[0].field);
+    if (term === undefined) return false;
+    const { placeCount } = sum;
+    sum.add(term);
+    group.count++;
+    this.#sizeBytes += sum.placeCount - placeCount;
+    return true;
   }
 
   /** Adds the state of another table for the same totals. */

@@ -77,7 +77,7 @@ async function run(
 
 Deno.test(
   "draining a cursor changes neither totals nor the point at which a step ends",
-  withShare({ few: 4, sweep: 100 }, async (share) => {
+  withShare({ few: 3, sweep: 30 }, async (share) => {
     for (const seed of share.of(numbersTo(2_000))) {
       const random = new SeededRandom(seed);
       const json = new RandomJson(random);

@@ -100,6 +100,8 @@ Deno.test(
         entryOf("3/packed", packed, "application/msgpack"),
         entryOf("3/v8", serialize({ a: 1 }), contentTypeV8),
       ).sort((left, right) => left.key < right.key ? -1 : 1);
+      await compare(entries, sumOf("a"));
+      await compare(entries, { ...sumOf("b"), where: [parseCondition("a")] });
       const counts = { accepted: 0, declined: 0, matched: 0 };
       for (const _ of numbersTo(25)) {
         const { result, acceptedCount, declinedCount } = await compare(entries, random.query());
