@@ -296,12 +296,7 @@ export class PeerChannel {
       this.#counts.lostMessageCount++;
       return;
     }
-    const sizeBytes = message.kind === "append"
-      ? message.entries.reduce((sum, { payload }) => sum + payload.length, 0)
-      : 0;
-    const lane: Lane = message.kind === "append"
-      ? this.#lanes.forAppend(message.to, groupId, sizeBytes)
-      : "control";
+    const lane = message.kind === "append" ? this.#lanes.forAppend(groupId, message) : "control";
     const item = { target: message.to, lane, kind: itemKinds.raft };
     this.#gatherer.add(item, (out, version) => {
       out.varint(groupId);
@@ -495,6 +490,9 @@ export class PeerChannel {
           );
         }
         checkMessage(message);
+        if (message.kind === "appendResponse" && message.isAccepted) {
+          this.#lanes.acknowledged(source, groupId, message.matchIndex);
+        }
         return this.#onRaft(source, groupId, message);
       }
       case itemKinds.call: {

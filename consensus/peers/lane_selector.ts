@@ -6,11 +6,13 @@
  * to the timestamp oracle, do not queue behind them.
  *
  * The appends of a group stay on one lane. If a small append overtook a large one, the follower would reject
- * it and the leader would resend its whole window.
+ * it and the leader would resend its whole window. The bulk lane can be seconds behind, so a group leaves it only after
+ * the follower has acknowledged its large appends.
  *
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
+import type { AppendRequest } from "../raft/message.ts";
 import type { NodeId } from "../raft/types.ts";
 import { bulkItemSizeBytes } from "./frames.ts";
 import type { Lane } from "./transport.ts";
@@ -19,14 +21,14 @@ const smallSizeBytesMax = 1_024;
 /** Payload bytes that the control lane carries in one interval. */
 const intervalSizeBytesMax = 262_144;
 const intervalMs = 50;
-/** Time for which a group's appends stay on the bulk lane. */
+/** Minimum time for which a group's appends stay on the bulk lane. */
 const stickyMs = 1_000;
 
 interface PeerTraffic {
   intervalEndMs: number;
   sizeBytes: number;
-  /** By group. */
-  readonly bulkUntilMs: Map<number, number>;
+  /** The groups on the bulk lane. `pendingIndex` ends the last large append, and is 0 once that is acknowledged. */
+  readonly bulkGroups: Map<number, { readonly untilMs: number; pendingIndex: number }>;
 }
 
 export class LaneSelector {
@@ -51,18 +53,30 @@ export class LaneSelector {
     return traffic.sizeBytes > intervalSizeBytesMax ? "bulk" : "control";
   }
 
-  /** Returns the lane of an append, and counts it. A hot path, hence three arguments. */
-  forAppend(target: NodeId, groupId: number, sizeBytes: number): Lane {
-    const { bulkUntilMs } = this.#trafficOf(target);
-    if (this.forPayload(target, sizeBytes) === "bulk") {
-      bulkUntilMs.set(groupId, this.#clock.monotonicMs() + stickyMs);
+  /** Returns the lane of an append, and counts it. */
+  forAppend(
+    groupId: number,
+    append: Pick<AppendRequest, "to" | "previousIndex" | "entries">,
+  ): Lane {
+    const { to, previousIndex, entries } = append;
+    const { bulkGroups } = this.#trafficOf(to);
+    const sizeBytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+    if (this.forPayload(to, sizeBytes) === "bulk") {
+      const untilMs = this.#clock.monotonicMs() + stickyMs;
+      bulkGroups.set(groupId, { untilMs, pendingIndex: previousIndex + entries.length });
       return "bulk";
     }
-    const untilMs = bulkUntilMs.get(groupId);
-    if (untilMs === undefined) return "control";
-    if (this.#clock.monotonicMs() < untilMs) return "bulk";
-    bulkUntilMs.delete(groupId);
+    const bulk = bulkGroups.get(groupId);
+    if (bulk === undefined) return "control";
+    if (bulk.pendingIndex > 0 || this.#clock.monotonicMs() < bulk.untilMs) return "bulk";
+    bulkGroups.delete(groupId);
     return "control";
+  }
+
+  /** Records that a follower has a group's entries up to an index. */
+  acknowledged(source: NodeId, groupId: number, matchIndex: number): void {
+    const bulk = this.#peers.get(source)?.bulkGroups.get(groupId);
+    if (bulk !== undefined && matchIndex >= bulk.pendingIndex) bulk.pendingIndex = 0;
   }
 
   /** Drops the state of a disconnected node. */
@@ -73,7 +87,7 @@ export class LaneSelector {
   #trafficOf(target: NodeId): PeerTraffic {
     let traffic = this.#peers.get(target);
     if (traffic === undefined) {
-      traffic = { intervalEndMs: -Infinity, sizeBytes: 0, bulkUntilMs: new Map() };
+      traffic = { intervalEndMs: -Infinity, sizeBytes: 0, bulkGroups: new Map() };
       this.#peers.set(target, traffic);
     }
     return traffic;

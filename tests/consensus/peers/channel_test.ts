@@ -86,6 +86,22 @@ Deno.test("PeerChannel.sendRaft() has large entries take the other lane", async 
   equal(pair.heard.length, 2);
 });
 
+Deno.test("PeerChannel.sendRaft() keeps appends behind a large one until that is acknowledged", async () => {
+  const pair = await new Pair().start();
+  const lanes: string[] = [];
+  pair.transports[0].send = (_target, _frame, lane) => lanes.push(lane) > 0;
+  pair.a.sendRaft(2, append(new Uint8Array(65_536)));
+  for (const [isAccepted, matchIndex] of [[true, 6], [false, 7], [true, 7]] as const) {
+    const head = { kind: "appendResponse", from: 2, to: 1, term: 4 } as const;
+    const rest = { hintTerm: 0, previousIndex: 8, durableIndex: 0, isFull: false };
+    pair.b.sendRaft(2, { ...head, ...rest, isAccepted, matchIndex });
+    await pair.pass(2_000);
+    pair.a.sendRaft(2, append(new Uint8Array(10)));
+  }
+  await pair.pass(5);
+  deepEqual(lanes, ["bulk", "bulk", "bulk", "control"]);
+});
+
 Deno.test("PeerChannel loses messages to nodes that are not connected, and counts them", async () => {
   const pair = await new Pair().start();
   pair.a.sendRaft(1, { kind: "timeoutNow", from: 1, to: 9, term: 3 });

@@ -15,8 +15,19 @@ Deno.test("LaneSelector moves heavy traffic to the bulk lane, but no small call"
 Deno.test("LaneSelector lets no append overtake a large one of its group", () => {
   const clock = clockAtZero();
   const lanes = new LaneSelector(clock);
-  equal(lanes.forAppend(2, 7, 100_000), "bulk");
-  deepEqual([lanes.forAppend(2, 7, 0), lanes.forAppend(2, 8, 0)], ["bulk", "control"]);
+  const laneOf = (groupId: number, sizeBytes = 0): string => {
+    const entry = {
+      kind: "command",
+      index: 5,
+      term: 1,
+      payload: new Uint8Array(sizeBytes),
+    } as const;
+    return lanes.forAppend(groupId, { to: 2, previousIndex: 4, entries: [entry] });
+  };
+  deepEqual([laneOf(7, 100_000), laneOf(9, 100_000)], ["bulk", "bulk"]);
+  lanes.acknowledged(2, 7, 5);
+  deepEqual([laneOf(7), laneOf(8)], ["bulk", "control"]);
   clock.jump(1_000);
-  equal(lanes.forAppend(2, 7, 0), "control");
+  lanes.acknowledged(3, 9, 5);
+  deepEqual([laneOf(7), laneOf(9)], ["control", "bulk"]);
 });
