@@ -125,6 +125,12 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #writer: CommandWriter;
   readonly #steps: StepQueue;
   readonly #ranges: RangeTransactions;
+  /**
+   * Any number of gets may continue at once, as when a follower has caught up. So the blocks that they pin, and the
+   * values that they read between two pauses, are each limited to the size of one result.
+   */
+  readonly #gets = { pinnedBytes: 0, readBytes: 0, sizeBytesMax: Infinity };
+  #getPause: Promise<void> | undefined;
   /** Consecutive gets that had to wait for the disk. */
   #missCount = 0;
 
@@ -179,20 +185,27 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
+    this.#gets.sizeBytesMax = this.#config.resultSizeBytesMax ?? Infinity;
     const task = new ReadTask({
       limitWait: (wait) =>
         waitForDisk(wait, { clock: this.#clock, deadlineMs: options.deadlineMs }),
       check: () => this.#config.checkServing?.(),
+      getBudget: this.#gets,
     });
     let isFirst = true;
     const read = (version: number): GetResult | Promise<GetResult> => {
       const remote = this.#getPlaced(key, options);
       if (remote !== undefined) return remote;
       // VACUUM, a Raft snapshot or a split may occur during a wait, so it starts over with routing and the gate.
+      if (this.#getPause !== undefined) return this.#getPause.then(start);
       const found = task.get(localGet(this.#replica, key, version), start);
       if (isFirst) this.#missCount = found instanceof Promise ? this.#missCount + 1 : 0;
       isFirst = false;
       if (found instanceof Promise) return found;
+      if ((this.#gets.readBytes += found.value?.bytes.length ?? 0) >= this.#gets.sizeBytesMax) {
+        this.#gets.readBytes = 0;
+        this.#getPause = this.#clock.yield().then(() => this.#getPause = undefined);
+      }
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
     };

@@ -132,6 +132,22 @@ Deno.test("a small node reads no more for a batch or a transaction than its limi
   );
 });
 
+Deno.test("gets that start together on a small node read their values in turns", async () => {
+  await using node = await TestNode.open({ resultSizeBytesMax: 2_500 });
+  const { database } = node;
+  const options = { deadlineMs: Infinity };
+  await database.run(putText("k", "x".repeat(1_000)), options);
+  let readCount = 0;
+  const gets = Array.from(
+    { length: 10 },
+    () => database.get("k", options).finally(() => readCount++),
+  );
+  await gets[2];
+  await Promise.resolve();
+  equal(readCount, 3);
+  for (const { value } of await Promise.all(gets)) equal(value?.bytes.length, 1_000);
+});
+
 Deno.test("the read limit of a small node covers a keyed transaction, but not its retry", async () => {
   await using node = await TestNode.open({ resultSizeBytesMax: 2_500 });
   const { database } = node;
