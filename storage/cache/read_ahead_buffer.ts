@@ -35,6 +35,10 @@ export class ReadAheadBuffer {
     if (file !== this.#file || offset < this.#start || end > this.#end) {
       this.#file = file;
       this.#start = this.#end = offset;
+      // Otherwise a compaction of large values would produce as much garbage as it reads.
+      if (this.#isReused && sizeBytes > this.#buffer.length) {
+        this.#buffer = new Uint8Array(sizeBytes);
+      }
       if (sizeBytes <= this.#buffer.length && file !== this.#failedFile) this.#fill(file, dataEnd);
       if (end > this.#end) return readBytes(file, offset, sizeBytes);
     }
