@@ -192,7 +192,10 @@ export class ReadAhead implements MissHandler, Disposable {
     if (window === undefined) return;
     const kept = new BlockPins();
     for (let neighbor = Math.max(0, block - 2); neighbor <= block + 2; neighbor++) {
-      if (table.loads.get(neighbor) !== undefined) kept.add(table, neighbor);
+      const pin = table.loads.get(neighbor);
+      // A block of large values is a whole window, and a scan has windows in many tables.
+      const distanceMax = (pin?.handle.sizeBytes ?? 0) > windowSizeBytesMax ? 1 : 2;
+      if (pin !== undefined && Math.abs(neighbor - block) <= distanceMax) kept.add(table, neighbor);
     }
     unpin(table, window);
     window.pins = kept;
