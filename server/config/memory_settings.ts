@@ -52,6 +52,22 @@ export function memoryLimitOf(config: { number(name: "memoryLimit"): number }): 
   return Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes());
 }
 
+/** Has glibc return freed buffers at once, as `deploy/with_cgroup_limits.sh` does for narrower permissions. */
+export function tuneAllocator(readLimitBytes: () => number = cgroupLimitBytes): void {
+  if (!hasAllPermissions() || Deno.env.has("MALLOC_MMAP_THRESHOLD_")) return;
+  const mebibytes = Math.floor(readLimitBytes() / mebibyte);
+  if (mebibytes >= 32_768) return;
+  const thresholdBytes = 1_024 * Math.max(128, mebibytes - 384);
+  try {
+    const signature = { parameters: ["i32", "i32"], result: "i32" } as const;
+    const { mallopt } = Deno.dlopen("libc.so.6", { mallopt: signature }).symbols;
+    mallopt(-3, thresholdBytes); // M_MMAP_THRESHOLD
+    mallopt(-1, 2 * thresholdBytes); // M_TRIM_THRESHOLD
+  } catch {
+    // The system has another C library.
+  }
+}
+
 /** Returns the host's limit, or an estimate: the runtime limits its heap to about half of a small host. */
 function hostMemoryBytes(): number {
   const limitBytes = hostMemoryLimitBytes();

@@ -16,7 +16,7 @@ import { memoryPlan } from "../../config/memory_plan.ts";
 import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
-import { memoryLimitOf } from "../../config/memory_settings.ts";
+import { memoryLimitOf, tuneAllocator } from "../../config/memory_settings.ts";
 import { lowerHelperPriority } from "../../config/thread_priority.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { servedPath } from "../support/caller_paths.ts";
@@ -48,6 +48,7 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     return await io.write(`${narrowest.command}\n`);
   }
   if (Deno.args[0] === "serve") {
+    tuneAllocator();
     await lowerHelperPriority(memoryPlan(memoryLimitOf(config)).helperNiceness);
   }
   const exitCode = await runServer({ config, io });
