@@ -298,6 +298,7 @@ export class CallQueue {
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
+      readsText: true,
       read: async (answer, doubt) => {
         const response = await this.#connection.json.read<{ results: Shown[] }>(answer);
         const failure = results.settle(response.results, doubt);

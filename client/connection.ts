@@ -28,6 +28,7 @@ import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { SearchLeader } from "./search_leader.ts";
 import { defaultFetch } from "./default_fetch.ts";
+import { textFetch } from "./text_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
 import { warningsOf } from "./warnings.ts";
 
@@ -59,6 +60,8 @@ export interface RouteRequest<Answer> {
    * earlier try that may have been applied.
    */
   readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
+  /** Set if `read` uses only `status` and `text()`, which allows a faster transport. */
+  readonly readsText?: boolean;
   /** Without `read`, a field of the response. An attempt whose response lacks it has failed. */
   readonly expects?: string;
   /** Returns whether an attempt has applied a part of the write, which a retry must not repeat. */
@@ -233,7 +236,8 @@ export class Connection {
     let appliedSince: Instant | undefined;
     /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
     let refusedCount = 0;
-    const { fetch = defaultFetch } = this.#options;
+    const isText = !request.headers && (!read || request.readsText);
+    const { fetch = isText ? textFetch : defaultFetch } = this.#options;
     const { endpoints } = this;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.

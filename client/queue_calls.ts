@@ -148,6 +148,7 @@ export class QueueCalls {
         options.failed?.(error);
       },
       options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
+      readsText: true,
       read: async (answer) =>
         answer.status === 204
           ? {}

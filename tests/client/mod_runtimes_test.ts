@@ -4,9 +4,11 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { hasChromium, launchChromium } from "../support/chromium.ts";
 import { withNode } from "../server/cli/harness.ts";
 import { isLongRun } from "../support/share.ts";
+import { transpileClient } from "../support/transpiled_client.ts";
 import { examples } from "./examples.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -30,23 +32,9 @@ async function run([program, ...args]: readonly string[], cwd: string): Promise<
 }
 
 /** Writes the client and its examples into a folder, as JavaScript. */
-async function transpile(folder: string): Promise<void> {
-  const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
-    .filter((path) => path.endsWith(".ts"));
-  const files = [
-    ...sources,
-    "tests/client/examples.ts",
-    "tests/client/document_examples.ts",
-    `${main}.ts`,
-  ];
-  await run([Deno.execPath(), "transpile", "--no-check", "--outdir", folder, ...files], root);
-  for (const file of files) {
-    const path = `${folder}/${file.replace(/ts$/, "js")}`;
-    const text = (await Deno.readTextFile(path)).replaceAll(/(from ".*)\.ts"/g, '$1.js"');
-    // Node 20 does not know `using`. The client's end is the mirror's too.
-    await Deno.writeTextFile(path, text.replaceAll("await using", "const"));
-  }
-  await Deno.writeTextFile(`${folder}/package.json`, '{ "type": "module" }');
+function transpile(folder: string): Promise<void> {
+  const names = ["examples", "document_examples", "node_main", "transport_cases"];
+  return transpileClient(folder, { files: names.map((name) => `tests/client/${name}.ts`) });
 }
 
 for (const [program, versionMin] of [["node", 20], ["bun", 1]] as const) {
@@ -61,6 +49,20 @@ for (const [program, versionMin] of [["node", 20], ["bun", 1]] as const) {
       }),
   });
 }
+
+Deno.test({
+  name: "on Node, the default transport sends, returns and fails as fetch does",
+  ignore: versionOf("node") < 20,
+  async fn() {
+    await using stack = new AsyncDisposableStack();
+    const folder = await Deno.makeTempDir();
+    stack.defer(() => Deno.remove(folder, { recursive: true }));
+    await transpile(folder);
+    const args = ["tests/client/transport_cases.js", `${root}tests/client/failure_cases.json`];
+    if (hasOpenssl) args.push(JSON.stringify(await certificates("node", "IP:127.0.0.1")));
+    equal(await run(["node", ...args], folder), "ok\n");
+  },
+});
 
 const accessToken = "a-token-for-the-page";
 

@@ -1,5 +1,6 @@
 /**
- * Runs the examples on Node or Bun, against `memory()` and the node whose URL is the argument.
+ * Runs the examples on Node or Bun, against `memory()` and the node whose URL is the argument. The node is
+ * reached both through `fetch` and through the default transport.
  *
  * @module
  */
@@ -9,7 +10,7 @@ import { connect } from "../../client/mod.ts";
 import { examples } from "./examples.ts";
 
 for (const [name, run] of Object.entries(examples)) {
-  for (const options of [{ fetch: memory() }, {}]) {
+  for (const options of [{ fetch: memory() }, { fetch }, {}]) {
     const db = connect(process.argv[2], { timeout: "2m", ...options });
     await db.deleteAll({ start: "" });
     await run(db);

@@ -1,0 +1,106 @@
+/**
+ * The interface beneath Node's `fetch`: undici's global dispatcher, which owns the connections, TLS options and proxies.
+ * undici 8 (Node 26) renamed the callbacks of a request. This module hides the difference.
+ *
+ * @module
+ */
+
+/** Sends requests, and reports their progress to the callbacks in `handler`. */
+export interface Dispatcher {
+  dispatch(request: object, handler: Handler): unknown;
+}
+
+type Handler = Record<string, CallableFunction>;
+type Controller = { readonly rawHeaders: unknown; abort(reason: unknown): void };
+type Fields = Record<string, string | string[]>;
+
+/** The status and headers of a response. */
+export interface Head {
+  readonly status: number;
+  /** By lowercase name. The values of a repeated header are joined. */
+  readonly headers: ReadonlyMap<string, string>;
+  /** Delivers this response to another handler. */
+  replay(handler: Handler, chunks: readonly Uint8Array[]): void;
+}
+
+/** Receives the events of one request. */
+export interface Receiver {
+  /** Called when there is a connection, before anything is sent. */
+  start(abort: (reason: unknown) => void): void;
+  head(head: Head): void;
+  data(chunk: Uint8Array): void;
+  end(): void;
+  error(cause: unknown): void;
+}
+
+const globals = globalThis as unknown as Record<symbol, Dispatcher | undefined> & {
+  readonly process?: { readonly versions?: { readonly undici?: string } };
+};
+const undiciMajor = parseInt(globals.process?.versions?.undici ?? "");
+const isLegacy = undiciMajor < 8;
+const dispatcherKey = Symbol.for(`undici.globalDispatcher.${isLegacy ? 1 : 2}`);
+
+/**
+ * Returns the dispatcher that the global `fetch` would use now. Returns undefined if a program has replaced `fetch`, on
+ * other runtimes, with an untested version of undici, and until Node has loaded undici for the first `fetch`.
+ */
+export function globalDispatcher(): Dispatcher | undefined {
+  if (!(undiciMajor >= 6 && undiciMajor <= 8)) return undefined;
+  // Only the source reveals a replacement from before this module was loaded. A function from another realm, as under
+  // Jest, uses the dispatcher of that realm.
+  const isBuiltIn = fetch instanceof Function &&
+    Function.prototype.toString.call(fetch).includes("internal/deps/undici");
+  return isBuiltIn ? globals[dispatcherKey] : undefined;
+}
+
+/** Returns the callbacks that this version of Node expects. */
+export const handlerOf: (receiver: Receiver) => Handler = isLegacy ? legacyHandler : currentHandler;
+
+function currentHandler(receiver: Receiver): Handler {
+  return {
+    onRequestStart: (request: Controller) => receiver.start((reason) => request.abort(reason)),
+    onResponseStart({ rawHeaders }: Controller, status: number, fields: Fields) {
+      const headers = new Map<string, string>();
+      for (const name in fields) append(headers, name, fields[name]);
+      const replay: Head["replay"] = (handler, chunks) => {
+        const controller = { rawHeaders, abort() {}, pause() {}, resume() {} };
+        handler.onRequestStart(controller);
+        handler.onResponseStart(controller, status, fields, "");
+        for (const chunk of chunks) handler.onResponseData(controller, chunk);
+        handler.onResponseEnd(controller, {});
+      };
+      receiver.head({ status, headers, replay });
+    },
+    onResponseData: (_: Controller, chunk: Uint8Array) => receiver.data(chunk),
+    onResponseEnd: receiver.end,
+    onResponseError: (_: Controller, cause: unknown) => receiver.error(cause),
+  };
+}
+
+function legacyHandler(receiver: Receiver): Handler {
+  return {
+    onConnect: receiver.start,
+    onHeaders(status: number, fields: readonly { toString(encoding: string): string }[]) {
+      const headers = new Map<string, string>();
+      for (let at = 0; at < fields.length; at += 2) {
+        append(headers, fields[at].toString("latin1"), fields[at + 1].toString("latin1"));
+      }
+      const replay: Head["replay"] = (handler, chunks) => {
+        handler.onConnect(() => {});
+        handler.onHeaders(status, fields, () => {}, "");
+        for (const chunk of chunks) handler.onData(chunk);
+        handler.onComplete([]);
+      };
+      receiver.head({ status, headers, replay });
+    },
+    onData: receiver.data,
+    onComplete: receiver.end,
+    onError: receiver.error,
+  };
+}
+
+function append(headers: Map<string, string>, name: string, value: string | string[]): void {
+  const key = name.toLowerCase();
+  const text = Array.isArray(value) ? value.join(", ") : value;
+  headers.set(key, headers.has(key) ? `${headers.get(key)}, ${text}` : text);
+}

@@ -1,0 +1,29 @@
+/**
+ * The client as JavaScript, for other runtimes. This is much faster than building the package.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+
+const ownRoot = new URL("../../", import.meta.url).pathname;
+
+/** Writes the client of a checkout and further files into a folder, under their paths in the checkout. */
+export async function transpileClient(
+  folder: string,
+  { root = ownRoot, files }: { readonly root?: string; readonly files: readonly string[] },
+): Promise<void> {
+  const sources = [...Deno.readDirSync(`${root}/client`)].map(({ name }) => `client/${name}`)
+    .filter((path) => path.endsWith(".ts")).concat(files);
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), {
+    args: ["transpile", "--no-check", "--outdir", folder, ...sources],
+    cwd: root,
+  }).output();
+  ok(success, new TextDecoder().decode(stderr));
+  for (const source of sources) {
+    const path = `${folder}/${source.replace(/ts$/, "js")}`;
+    const text = (await Deno.readTextFile(path)).replaceAll(/(from ".*)\.ts"/g, '$1.js"');
+    // Node 20 lacks `using`. Closing a client also ends its mirrors.
+    await Deno.writeTextFile(path, text.replaceAll("await using", "const"));
+  }
+  await Deno.writeTextFile(`${folder}/package.json`, '{ "type": "module" }');
+}
