@@ -15,6 +15,7 @@
 import os from "node:os";
 import { parseArgs } from "node:util";
 import { parseSize } from "../../server/config/values.ts";
+import { runClientsPart, runRuntimesPart } from "./clients_part.ts";
 import { runComparePart } from "./compare_part.ts";
 import { runDecrementPart } from "./decrement_part.ts";
 import { runEtcdApiPart } from "./etcd_api_part.ts";
@@ -43,6 +44,8 @@ import { runYcsbPart } from "./ycsb_part.ts";
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
     compare: runComparePart,
+    clients: runClientsPart,
+    runtimes: runRuntimesPart,
     "etcd-api": runEtcdApiPart,
     tail: runTailPart,
     ycsb: runYcsbPart,
@@ -67,6 +70,8 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
   };
 
 const partsWithCases: readonly string[] = [
+  "clients",
+  "runtimes",
   "etcd-api",
   "tail",
   "lookups",

@@ -1,0 +1,193 @@
+/**
+ * Measures what an application gets from a client library, on one node with synced writes.
+ *
+ * `clients` runs our client on Node beside ioredis, pg and etcd3. `runtimes` runs it on each program in the
+ * comma-separated `ANKYLO_BENCH_RUNTIMES`, by default Node, Deno and Bun. In both, `--before` adds the client and the
+ * server of another checkout.
+ *
+ * @module
+ */
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { basename } from "node:path";
+import { createInterface } from "node:readline";
+import { transpileClient } from "../support/transpiled_client.ts";
+import { chosenCases } from "./cases.ts";
+import { isInstalled, type Peer, programPath, startPeer } from "./peers.ts";
+import { startPostgres } from "./postgres.ts";
+import { cpuSeconds } from "./process_meter.ts";
+import type { RunSettings, Samples } from "./samples.ts";
+import { figure, median } from "./statistics.ts";
+import { runWrk } from "./wrk_load.ts";
+
+/** A client library and its server. */
+interface Contender {
+  readonly name: string;
+  readonly peer: Peer;
+  readonly specifier: string;
+}
+
+/** A process of `client_program.ts`. */
+interface Application extends AsyncDisposable {
+  readonly name: string;
+  readonly pid: number;
+  /** Returns calls per second. */
+  run(load: Load, seconds: number): Promise<number>;
+}
+
+type Load = typeof loads[number];
+
+const loads = [
+  { name: "gets, 1 caller", operation: "get", callerCount: 1, warmUpCount: 8_000 },
+  { name: "puts, 1 caller", operation: "put", callerCount: 1, warmUpCount: 3_000 },
+  { name: "gets, 64 callers", operation: "get", callerCount: 64, warmUpCount: 10_000 },
+  { name: "puts, 64 callers", operation: "put", callerCount: 64, warmUpCount: 8_000 },
+  { name: "web application", operation: "web", callerCount: 32, warmUpCount: 8_000 },
+] as const;
+const libraries = [
+  { name: "ioredis", version: "6.2.0", system: "redis" },
+  { name: "pg", version: "8.23.1", system: "postgres" },
+  { name: "etcd3", version: "1.1.2", system: "etcd" },
+] as const;
+const program = "tests/bench/client_program";
+
+/** Compares the libraries on Node. */
+export async function runClientsPart(settings: RunSettings, samples: Samples): Promise<void> {
+  if (programPath("npm") === undefined) return settings.onStep("skipped: npm is not installed");
+  await using servers = new AsyncDisposableStack();
+  const folder = `${settings.directory}/clients`;
+  const contenders = await startAnkylo(folder, { servers, settings });
+  const packages = libraries.map(({ name, version }) => `${name}@${version}`);
+  const flags = ["--ignore-scripts", "--no-audit", "--prefer-offline", "--prefix", folder];
+  execFileSync("npm", ["install", ...flags, ...packages]);
+  for (const { name, system } of libraries.filter(({ system }) => isInstalled(system))) {
+    const peer = system === "postgres"
+      ? await startPostgres()
+      : await startPeer(system, `${folder}/${system}`);
+    servers.defer(() => peer.kill());
+    contenders.push({ name, peer, specifier: name });
+  }
+  await compare(contenders, { runtime: "node", folder, settings, samples });
+}
+
+/** Measures our client on one runtime after another. */
+export async function runRuntimesPart(settings: RunSettings, samples: Samples): Promise<void> {
+  await using servers = new AsyncDisposableStack();
+  const folder = `${settings.directory}/runtimes`;
+  const contenders = await startAnkylo(folder, { servers, settings });
+  const runtimes = Deno.env.get("ANKYLO_BENCH_RUNTIMES")?.split(",") ??
+    ["node", "deno", "bun"].filter(programPath);
+  for (const runtime of runtimes) await compare(contenders, { runtime, folder, settings, samples });
+}
+
+async function startAnkylo(
+  folder: string,
+  { servers, settings }: { servers: AsyncDisposableStack; settings: RunSettings },
+): Promise<Contender[]> {
+  const start = async (name: string, sourceDirectory?: string): Promise<Contender> => {
+    const files = sourceDirectory === undefined ? [`${program}.ts`] : [];
+    await transpileClient(`${folder}/${name}`, { root: sourceDirectory, files });
+    const peer = await startPeer("ankylo", `${folder}/${name}_data`, { sourceDirectory });
+    servers.defer(() => peer.kill());
+    return { name, peer, specifier: `${folder}/${name}/client/mod.js` };
+  };
+  const before = settings.sourceDirectory;
+  return [await start("ankylo"), ...before === undefined ? [] : [await start("before", before)]];
+}
+
+async function compare(
+  contenders: readonly Contender[],
+  options: { runtime: string; folder: string; settings: RunSettings; samples: Samples },
+): Promise<void> {
+  const { runtime, folder, settings, samples } = options;
+  const version = /[\d.]+/.exec(execFileSync(runtime, ["--version"], { encoding: "utf8" }));
+  const title = `${basename(folder)}, ${basename(runtime)} ${version}`;
+  await using running = new AsyncDisposableStack();
+  const applications: Application[] = [];
+  for (const contender of contenders) {
+    applications.push(running.use(await startApplication(contender, options)));
+  }
+  const seconds = settings.isQuick ? 1 : 3;
+  const rows: string[] = [];
+  for (const load of chosenCases(settings, loads, ({ name }) => name)) {
+    if (load.operation === "web" && programPath("wrk") === undefined) continue;
+    const [rates, costs] = ["calls", "client's CPU"].map((what) =>
+      `${title}, ${load.name}: ${what}`
+    );
+    for (const application of applications) await warmUp(application, load, settings);
+    for (let round = 0; round < settings.repetitionCount; round++) {
+      for (
+        const { name: system, pid, run } of round % 2 ? applications.toReversed() : applications
+      ) {
+        const usedSeconds = cpuSeconds(pid);
+        const rate = await run(load, seconds);
+        const micros = 1e6 * (cpuSeconds(pid) - usedSeconds) / (rate * seconds);
+        samples.add({ metric: rates, system, value: rate, unit: "1/s" });
+        samples.add({ metric: costs, system, value: micros, unit: "µs" });
+        settings.onStep(`${rates}, ${system}: ${figure(rate)}`);
+      }
+    }
+    for (const { name } of applications) {
+      const own = samples.values(rates, name);
+      const ratios = samples.values(rates, "ankylo").map((rate, round) => rate / own[round]);
+      const cells = [own, samples.values(costs, name), ratios].map(medianAndRange);
+      rows.push(`| ${[load.name, name, ...cells].join(" | ")} |`);
+    }
+  }
+  samples.sections.push([
+    `## ${title}\n`,
+    "| load | client | calls/s | client's CPU per call, µs | Ankylo's relative speed |",
+    "| --- | --- | ---: | ---: | ---: |",
+    ...rows,
+  ].join("\n"));
+}
+
+/** Counts calls instead of time, as the JIT compiler does, so that a slow client is as warm as a fast one. */
+async function warmUp({ run }: Application, load: Load, { isQuick }: RunSettings): Promise<void> {
+  const callCount = load.warmUpCount * (isQuick ? 1 : 4);
+  for (let count = 0; count < callCount;) count += await run(load, 1);
+}
+
+async function startApplication(
+  { name, peer, specifier }: Contender,
+  { runtime, folder }: { runtime: string; folder: string },
+): Promise<Application> {
+  const flags = basename(runtime) === "deno" ? ["run", "-A", "--no-config"] : [];
+  const args = [...flags, `${folder}/ankylo/${program}.js`, peer.name, `${peer.port}`, specifier];
+  const child = spawn(runtime, args, { stdio: ["pipe", "pipe", "inherit"] });
+  const exited = once(child, "exit");
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  const readNumber = async (): Promise<number> => {
+    const { done, value } = await lines.next();
+    if (done) throw new Error(`Cannot measure ${name}: its application has exited`);
+    return Number(value);
+  };
+  const port = await readNumber();
+  return {
+    name,
+    pid: child.pid ?? 0,
+    async run({ operation, callerCount }, seconds) {
+      if (operation !== "web") {
+        child.stdin.write(`${operation} ${callerCount} ${seconds}\n`);
+        return await readNumber();
+      }
+      const load = { port, script: "", clientCount: callerCount, seconds, directory: folder };
+      const { goodput, failedCount } = await runWrk(load);
+      if (failedCount > 0) {
+        throw new Error(`Cannot measure ${name}: ${failedCount} requests failed`);
+      }
+      return goodput;
+    },
+    async [Symbol.asyncDispose]() {
+      child.kill("SIGKILL");
+      await exited;
+    },
+  };
+}
+
+function medianAndRange(values: readonly number[]): string {
+  const [middle, low, high] = [median(values), Math.min(...values), Math.max(...values)].map(
+    figure,
+  );
+  return `${middle} (${low} to ${high})`;
+}
