@@ -27,6 +27,7 @@ import {
   withoutForeignObjects,
 } from "../node/mod.ts";
 import {
+  type Clock,
   DenoDisk,
   type NamedKey,
   noKeyId,
@@ -54,6 +55,8 @@ export interface StoreAccess {
   readonly encryptionKeyFile?: string;
   /** The folder that relative paths begin at (default: that of the process). */
   readonly directory?: string;
+  /** A node passes a `ServingClock`, so that long transfers admit requests. */
+  readonly clock?: Clock;
 }
 
 /** An archive that can be read and written. */
@@ -92,14 +95,15 @@ const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
  */
 export function openStore(url: string, access: StoreAccess): OpenedStore {
   const keys = keysOf(access);
+  const { clock = new SystemClock() } = access;
   const { store, ...place } = url.startsWith("s3:")
-    ? openBucket(url, access)
-    : openFolder(archiveUrl(url), access);
+    ? openBucket(url, access, clock)
+    : openFolder(archiveUrl(url), access, clock);
   return {
     store: new EncryptedStore(withoutForeignObjects(store), {
       keys,
       random: secureRandom,
-      clock: new SystemClock(),
+      clock,
     }),
     ...place,
   };
@@ -107,7 +111,7 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
 
 type Opened = Omit<OpenedStore, "store"> & { readonly store: ObjectStore };
 
-function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
+function openFolder(url: string, { directory = "." }: StoreAccess, clock: Clock): Opened {
   const path = /^file:(?:\/\/(?=\/))?([^?#]+)$/.exec(url)?.[1];
   if (path === undefined) throw refused(url, forms);
   if (path.startsWith("//")) {
@@ -117,7 +121,7 @@ function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
     );
   }
   const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
-  const options = { writer: crypto.randomUUID().slice(0, 8), clock: new SystemClock() };
+  const options = { writer: crypto.randomUUID().slice(0, 8), clock };
   const store = new FolderStore(new DenoDisk(), root, { ...options, isOwn: isArchiveName });
   const target = `file://${root}`;
   return { store, target, url: target.replaceAll(/[%?#]/g, encodeURIComponent), past };
@@ -131,7 +135,7 @@ function decodedPath(url: string, path: string): string {
   }
 }
 
-function openBucket(url: string, { environment }: StoreAccess): Opened {
+function openBucket(url: string, { environment }: StoreAccess, clock: Clock): Opened {
   const parsed = URL.parse(url);
   if (parsed === null || parsed.hostname === "") throw refused(url, forms);
   const { hostname: bucket, pathname, username, password } = parsed;
@@ -157,7 +161,7 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
     credentials: credentialsOf(environment, region),
     fetch: proxyAwareFetch,
     routeNote: proxyNote(`${new URL(endpoint).protocol}//${address}`),
-    clock: new SystemClock(),
+    clock,
     random: new SeededRandom(Math.floor(Math.random() * Number.MAX_SAFE_INTEGER)),
   });
   const target = `s3://${bucket}${root}`;
