@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { trimAllocator } from "../../../storage/env/mod.ts";
 import { memoryPlan } from "../../config/memory_plan.ts";
 import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
@@ -26,6 +27,9 @@ import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type OutputForm, printJson, printTable } from "../support/output.ts";
 import { nodeSignals, StopPatience } from "../support/signals.ts";
+
+/** The trim blocks the thread briefly, so the requests that have waited for the node go first. */
+const trimDelayMs = 1_000;
 
 /** Options of `runServer`. */
 export interface RunOptions {
@@ -137,7 +141,10 @@ export async function runServer(options: RunOptions): Promise<number> {
     ]);
     if (isStarted) {
       await io.write(`ready ${server.url}\n`);
+      // Loading the program leaves free pages in the allocator, above all without a code cache.
+      const trim = setTimeout(() => trimAllocator(config.word("dataDir")), trimDelayMs);
       await stopAsked.promise;
+      clearTimeout(trim);
       await server.stop();
     } else {
       started.catch(() => {});
