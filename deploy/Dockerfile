@@ -14,10 +14,12 @@ LABEL org.opencontainers.image.title="Ankylo" \
 
 WORKDIR /ankylo
 COPY . .
-# Cache the runtime dependencies of every thread's entry point, so that startup needs no network. Two warm-up
-# runs fill the code cache, which a read-only container cannot write.
+# `ankylo` runs the bundle in lib/. The source and its packages remain for containers that run Deno directly.
+# Two warm-up runs fill the code cache, which a read-only container cannot write.
 ENV DENO_NO_UPDATE_CHECK=1
 RUN sh deploy/cache.sh \
+  && deno eval --no-config 'await (await import("./deploy/npm/build.ts")).buildProgram(".")' \
+  && rm -r "${DENO_DIR:?}/dl" \
   && deno run --no-prompt --allow-read=deno.lock deploy/sbom.ts > sbom.cdx.json \
   && install -m 755 deploy/ankylo /usr/local/bin/ankylo \
   && install -d -o 1993 -g 1993 -m 700 /data /backup /etc/ankylo \

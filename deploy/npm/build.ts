@@ -1,5 +1,5 @@
 /**
- * Builds the contents of the npm packages.
+ * Builds the contents of the npm packages. The image runs the same bundles.
  *
  * The command and each kind of thread are bundled, because Deno loads no TypeScript below `node_modules` and one
  * file starts faster than hundreds. The command is split at its dynamic imports. Each thread remains one file, which
@@ -14,9 +14,8 @@ import { billOfMaterials } from "../sbom.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Sources of the files in `lib/`, by their names without an ending. */
+/** Sources of the command and its threads in `lib/`, by their names without an ending. */
 const entries: Readonly<Record<string, string>> = {
-  mod: "mod.ts",
   main: "server/cli/entry.ts",
   data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
@@ -28,6 +27,8 @@ const entries: Readonly<Record<string, string>> = {
 const packageFolder = /[^\s"]*\/npm\/[^/\s]+\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d[^/\s]*)\//g;
 
 const bundleArguments: readonly string[] = ["bundle", "--quiet", "--lock=deno.lock", "--frozen"];
+/** This configuration enforces the lockfile too, but keeps the packages of the tests out of the image. */
+const programArguments: readonly string[] = ["bundle", "--quiet", "--config=server/deno.jsonc"];
 
 /**
  * The AWS SDK is the only code of the command that a node can import after it is ready, when an upgrade may have
@@ -49,29 +50,33 @@ export function openServer(options: OpenOptions): Promise<import("./client/mod.j
 
 /** Writes the files that `package.json` lists into a directory. */
 export async function buildPackage(stage: string): Promise<void> {
-  const { main, ...singleFiles } = entries;
-  let bundled = await buildCommand(stage, main);
-  for (const [name, source] of Object.entries(singleFiles)) {
-    const path = `${stage}/lib/${name}.mjs`;
-    const isLibrary = name === "mod";
-    await run(Deno.execPath(), [
-      ...bundleArguments,
-      ...isLibrary ? ["--external=./client/mod.ts"] : [],
-      ...["--output", path, source],
-    ]);
-    const code = Deno.readTextFileSync(path);
-    const linked = isLibrary
-      ? code.replaceAll(/from "[^"]*\/client\/mod\.ts"/g, 'from "./client/mod.js"') + clientExports
-      : code;
-    Deno.writeTextFileSync(path, relocated(linked));
-    bundled += code;
-  }
+  const program = await buildProgram(stage);
+  const path = `${stage}/lib/mod.mjs`;
+  const external = "--external=./client/mod.ts";
+  await run(Deno.execPath(), [...bundleArguments, external, "--output", path, "mod.ts"]);
+  const library = Deno.readTextFileSync(path);
+  const linked = library.replaceAll(/from "[^"]*\/client\/mod\.ts"/g, 'from "./client/mod.js"');
+  Deno.writeTextFileSync(path, relocated(linked + clientExports));
   Deno.writeTextFileSync(`${stage}/lib/mod.d.mts`, embeddingTypes);
   await buildClient(stage);
   Deno.mkdirSync(`${stage}/bin`, { recursive: true });
   Deno.copyFileSync(`${root}deploy/npm/ankylo`, `${stage}/bin/ankylo`);
-  Deno.writeTextFileSync(`${stage}/lib/LICENSES`, licences(bundled));
+  Deno.writeTextFileSync(`${stage}/lib/LICENSES`, licences(program + library));
   Deno.writeTextFileSync(`${stage}/sbom.cdx.json`, billOfMaterials());
+}
+
+/** Writes the command and its threads into `lib` of a directory. @returns Their code as the bundler wrote it. */
+export async function buildProgram(stage: string): Promise<string> {
+  const { main, ...threads } = entries;
+  let bundled = await buildCommand(stage, main);
+  for (const [name, source] of Object.entries(threads)) {
+    const path = `${stage}/lib/${name}.mjs`;
+    await run(Deno.execPath(), [...programArguments, "--output", path, source]);
+    const code = Deno.readTextFileSync(path);
+    Deno.writeTextFileSync(path, relocated(code));
+    bundled += code;
+  }
+  return bundled;
 }
 
 /** Writes `lib/main.mjs`, and its chunks into `lib/command`. @returns Their code as the bundler wrote it. */
@@ -83,8 +88,8 @@ async function buildCommand(stage: string, source: string): Promise<string> {
   const sdk = importer.match(`${sdkPackage}@[^"]+`)?.[0];
   if (sdk === undefined) throw new Error(`Cannot pack: found no import of ${sdkPackage}`);
   const splitting = ["--code-splitting", `--external=${sdk}`, "--outdir", folder];
-  await run(Deno.execPath(), [...bundleArguments, ...splitting, source]);
-  await run(Deno.execPath(), [...bundleArguments, "--output", `${folder}/${sdkFile}`, sdk]);
+  await run(Deno.execPath(), [...programArguments, ...splitting, source]);
+  await run(Deno.execPath(), [...programArguments, "--output", `${folder}/${sdkFile}`, sdk]);
   const chunks = new Map(
     readdirSync(folder).sort().map((name) => [name, Deno.readTextFileSync(`${folder}/${name}`)]),
   );

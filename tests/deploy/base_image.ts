@@ -10,7 +10,7 @@ import { billOfMaterials } from "../../deploy/sbom.ts";
 import { findProgram, sh } from "../support/programs.ts";
 
 /** The Debian base image has them all. */
-const tools = "sh install sed grep cut dirname head od tr cat id touch".split(" ");
+const tools = "sh install sed grep cut dirname head od tr cat id touch rm".split(" ");
 
 /** Writes the image's files into a directory. @returns Its environment. */
 export async function writeBaseImage(folder: string): Promise<Record<string, string>> {
@@ -26,7 +26,7 @@ export async function writeBaseImage(folder: string): Promise<Record<string, str
     chown 1993:1993 ${folder}/deno-dir`);
 
   // The cache has a directory for each registry, named after its host.
-  const { npmCache: cache } = JSON.parse(await sh(`"${deno}" info --json`));
+  const { npmCache: cache, denoDir } = JSON.parse(await sh(`"${deno}" info --json`));
   const registry = readdirSync(cache).find((name) => existsSync(`${cache}/${name}/hono`));
   for (const { type, name, version, scope } of JSON.parse(billOfMaterials()).components) {
     if (type !== "library") continue;
@@ -35,6 +35,9 @@ export async function writeBaseImage(folder: string): Promise<Record<string, str
     ok(isCached || scope !== "required", `${name} is not cached: run deno task cache:tests`);
     if (isCached) cpSync(`${cache}/${path}`, `${folder}/deno-dir/npm/${path}`, { recursive: true });
   }
+  // Deno downloads its bundler on first use.
+  await sh(`"${deno}" bundle --quiet --no-config "${import.meta.resolve("../../deploy/sbom.ts")}"`);
+  cpSync(`${denoDir}/dl`, `${folder}/deno-dir/dl`, { recursive: true });
   return {
     DENO_DIR: "/deno-dir/",
     DENO_USE_CGROUPS: "1",

@@ -7,6 +7,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
+import { buildProgram } from "../../deploy/npm/build.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
@@ -184,8 +185,9 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
     for (const name of ["bin", "data", "backup", "etc", "tmp"]) Deno.mkdirSync(`${folder}/${name}`);
     Deno.symlinkSync(Deno.execPath(), `${folder}/bin/deno`);
     Deno.writeTextFileSync(`${folder}/etc/tokens`, "# of the tests\n\nweb:s:e:cret\nother\n");
+    await buildProgram(folder);
     const script = (files.get("deploy/ankylo") ?? "").replaceAll(
-      /\/etc\/ankylo|\/ankylo\/|\/(?:data|backup|tmp)\b/g,
+      /\/etc\/ankylo|\/ankylo\/(?:lib)?|\/(?:data|backup|tmp)\b/g,
       (path) => path === "/ankylo/" ? root : folder + path.replace("/ankylo", ""),
     );
     Deno.writeTextFileSync(`${folder}/ankylo`, script);
@@ -281,6 +283,8 @@ Deno.test("the service and the image have the printed permissions of a node that
     );
     const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
       .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${forVerbs}`)
+      // The image runs the bundle.
+      .replace(/,\/ankylo\/\S+deno\.json/, ",/ankylo/lib")
       .replace(",no_proxy", `$&${forImports}`);
     const flagsOf = (text: string) =>
       text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
