@@ -20,7 +20,7 @@ const program: Command = new Command("deno task mutate")
   .option("--record", "save the case that catches each mutant")
   .addOption(
     new Option("--tier <name>", "try only this tier's cases, and no recorded one")
-      .choices(tiers).conflicts("record"),
+      .choices(tiers),
   );
 
 function bugsMatching(text: string): PlantedBug[] {
