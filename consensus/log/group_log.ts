@@ -392,12 +392,7 @@ export class GroupLogs extends Map<number, GroupLog> {
 
   /** Returns a group, made if it is new. */
   of(groupId: number): GroupLog {
-    let group = this.get(groupId);
-    if (group === undefined) {
-      group = new GroupLog(groupId, this.#segments);
-      this.set(groupId, group);
-    }
-    return group;
+    return this.getOrInsertComputed(groupId, () => new GroupLog(groupId, this.#segments));
   }
 
   /**

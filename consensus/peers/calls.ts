@@ -105,11 +105,7 @@ export class SentCalls {
   }
 
   #callsOf(target: NodeId): Target {
-    let calls = this.#targets.get(target);
-    if (calls === undefined) {
-      this.#targets.set(target, calls = { lastNumber: 0, open: new Map() });
-    }
-    return calls;
+    return this.#targets.getOrInsertComputed(target, () => ({ lastNumber: 0, open: new Map() }));
   }
 
   #arm(dueMs: number): void {
@@ -168,8 +164,7 @@ export class ReceivedCalls {
   }
 
   #callerOf(source: NodeId, incarnation: number): Caller {
-    let callers = this.#callers.get(source);
-    if (callers === undefined) this.#callers.set(source, callers = []);
+    const callers = this.#callers.getOrInsert(source, []);
     let caller = callers.find((other) => other.incarnation === incarnation);
     if (caller === undefined) {
       caller = { incarnation, lastNumber: 0, missing: new Set() };

@@ -65,8 +65,7 @@ export class ManyGatherer {
 
   /** Adds a part that is too small for the bulk lane. Its body must not change until it is sent. */
   add(target: NodeId, { incarnation, kind }: ManyHead, part: Part): void {
-    let all = this.#waiting.get(target);
-    if (all === undefined) this.#waiting.set(target, all = []);
+    const all = this.#waiting.getOrInsert(target, []);
     const sizeBytes = part.body.length + partOverheadBytes;
     const at = all.findIndex((many) => many.kind === kind && many.incarnation === incarnation);
     if (at >= 0) {

@@ -100,8 +100,7 @@ export async function readBackups(
     readonly past?: string;
   },
 ): Promise<Required<BackupsView>> {
-  const manifests = manifestsRead.get(store) ?? new Map() as ManifestCache;
-  manifestsRead.set(store, manifests);
+  const manifests = manifestsRead.getOrInsertComputed(store, () => new Map() as ManifestCache);
   const inventory = await readInventory(store, { manifests });
   const points = new Map(
     await Promise.all(

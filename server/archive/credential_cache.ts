@@ -66,8 +66,6 @@ export function cachedCredentials(
 export function sharedByKey<T>(load: (key: string) => Promise<T>): (key: string) => Promise<T> {
   const running = new Map<string, Promise<T>>();
   return (key) => {
-    const loading = running.get(key) ?? load(key).finally(() => running.delete(key));
-    running.set(key, loading);
-    return loading;
+    return running.getOrInsertComputed(key, () => load(key).finally(() => running.delete(key)));
   };
 }

@@ -16,6 +16,7 @@ import {
   type Span,
   spanOf,
 } from "./snapshot.ts";
+import { sumBy } from "../../storage/env/mod.ts";
 
 /** A `RangeResponse` without its header. */
 export interface RangeResult {
@@ -131,10 +132,7 @@ function isWorthEncoding(kvs: readonly KeyValue[]): boolean {
 }
 
 function sizeOfShown(kvs: readonly KeyValue[]): number {
-  return kvs.reduce(
-    (sum, { key, value }) => sum + entryOverheadBytes + key.length + value.length,
-    0,
-  );
+  return sumBy(kvs, ({ key, value }) => entryOverheadBytes + key.length + value.length);
 }
 
 /** Copies a value that would keep a much larger block in memory. */
@@ -171,8 +169,5 @@ export function sizeOf(
   isShown = true,
 ): number {
   const overheadBytes = isShown ? entryOverheadBytes : keyOverheadBytes;
-  return entries.reduce(
-    (sum, { key, bytes }) => sum + overheadBytes + key.length + bytes.length,
-    0,
-  );
+  return sumBy(entries, ({ key, bytes }) => overheadBytes + key.length + bytes.length);
 }

@@ -42,16 +42,12 @@ const sharedStates = new WeakMap<AppContext, SharedState>();
 
 /** Returns the state of a node. */
 export function sharedStateOf(context: AppContext): SharedState {
-  const known = sharedStates.get(context);
-  if (known !== undefined) return known;
   const { clock, onFatal } = context;
-  const state = {
+  return sharedStates.getOrInsertComputed(context, () => ({
     keyTurns: new Turns(clock),
     scanTurns: new Turns(clock, scanTurnMs),
     serializable: new SerializableReads(onFatal),
-  };
-  sharedStates.set(context, state);
-  return state;
+  }));
 }
 
 /** The store of one request. */

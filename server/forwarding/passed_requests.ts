@@ -255,8 +255,7 @@ export class PassedRequests {
         : this.#bodies.receive(source, bodyId as number, { endsAtClosing: false }),
     });
     request.auditRank = auditRank as number;
-    let running = this.#running.get(source);
-    if (running === undefined) this.#running.set(source, running = new Map());
+    const running = this.#running.getOrInsertComputed(source, () => new Map());
     // An older node sends no id.
     const key = requestId ?? cancelled;
     running.set(key, cancelled);

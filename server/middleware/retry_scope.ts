@@ -102,11 +102,7 @@ export function stateRetryScope(exchange: Exchange, response: Response): void {
 }
 
 function suffixOf(caller: Caller): string {
-  let suffix = suffixes.get(caller);
-  if (suffix === undefined) {
-    suffixes.set(caller, suffix = crc32(caller.id).toString(16).padStart(8, "0"));
-  }
-  return suffix;
+  return suffixes.getOrInsertComputed(caller, () => crc32(caller.id).toString(16).padStart(8, "0"));
 }
 
 function asks(exchange: Pick<Exchange, "header">): boolean {

@@ -209,8 +209,7 @@ export class Outcomes {
         const id = `${group.groupId} ${name}`;
         held.add(id);
         locks.setInDoubt(attempt.name, nowMs - (this.#askedAtMs.get(id) ?? nowMs) >= inDoubtMs);
-        const sinceMs = this.#seenAtMs.get(id) ?? nowMs;
-        this.#seenAtMs.set(id, sinceMs);
+        const sinceMs = this.#seenAtMs.getOrInsert(id, nowMs);
         if (nowMs - sinceMs < orphanMs) continue;
         this.#seenAtMs.set(id, Infinity);
         if (!this.#askedAtMs.has(id)) this.#askedAtMs.set(id, nowMs);

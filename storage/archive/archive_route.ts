@@ -250,8 +250,6 @@ class Downloads {
 
   #start(segment: Segment): Promise<FetchedSegment> {
     const name = segmentName(segment);
-    const download = this.#started.get(name) ?? fetchSegment(segment, this.#options);
-    this.#started.set(name, download);
-    return download;
+    return this.#started.getOrInsertComputed(name, () => fetchSegment(segment, this.#options));
   }
 }

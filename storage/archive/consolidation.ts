@@ -103,9 +103,7 @@ export class LogConsolidator {
       const sinceMs = before.get(name) ?? nowMs;
       this.#replacedAtMs.set(name, sinceMs);
       if (nowMs - sinceMs < replacedMs) continue;
-      const replaced = deletable.get(replacement);
-      if (replaced === undefined) deletable.set(replacement, [segment]);
-      else replaced.push(segment);
+      deletable.getOrInsert(replacement, []).push(segment);
     }
     for (const [replacement, replaced] of deletable) {
       const fetched = await this.#fetch(replacement, options);

@@ -46,11 +46,10 @@ scope.onmessage = ({ data: { memory, descriptorCountMax } }) => {
 
 function serve({ id, path, target, position }: QueuedRead, nowMs: number): number {
   try {
-    let file = files.get(id);
-    if (file === undefined) {
-      file = { handle: Deno.openSync(decoder.decode(path.slice())), usedAtMs: nowMs };
-      files.set(id, file);
-    }
+    const file = files.getOrInsertComputed(
+      id,
+      () => ({ handle: Deno.openSync(decoder.decode(path.slice())), usedAtMs: nowMs }),
+    );
     file.usedAtMs = nowMs;
     file.handle.seekSync(position, Deno.SeekMode.Start);
     return file.handle.readSync(target) ?? 0;

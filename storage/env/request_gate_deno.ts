@@ -53,14 +53,13 @@ export class RequestGate {
     const acquiring = this.#slots.acquire(hostname, signal);
     this.#probeAsNeeded();
     const slot = await acquiring;
-    const host = this.#hosts.get(hostname) ?? {
+    const host = this.#hosts.getOrInsertComputed(hostname, () => ({
       hostname,
       port: Number(port || (protocol === "https:" ? 443 : 80)),
       slots: new Set(),
       aborted: new Set(),
       isProbing: false,
-    };
-    this.#hosts.set(hostname, host);
+    }));
     host.slots.add(slot);
     this.#probeAsNeeded();
     try {

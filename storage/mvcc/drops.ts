@@ -65,15 +65,11 @@ export function standingDrops(horizons: Horizons): readonly Drop[] {
 /** Returns the indexes, dropped ones too: the start of their entries, and a prefix of their user keys. */
 export function indexesOf({ catalog }: Horizons): readonly IndexedPrefix[] {
   if (catalog === undefined) return [];
-  let known = knownIndexes.get(catalog);
-  if (known !== undefined) return known;
-  known = [
+  return knownIndexes.getOrInsertComputed(catalog, () => [
     ...catalog.indexes.map(({ version, prefix }) => ({ start: indexPrefix(version), prefix })),
     ...catalog.drops.filter(({ prefix }) => prefix[0] === indexSpace)
       .map(({ prefix }) => ({ start: prefix, prefix: userSpace })),
-  ];
-  knownIndexes.set(catalog, known);
-  return known;
+  ]);
 }
 
 /** Tells whether a drop may lie over keys of a range. */

@@ -12,6 +12,7 @@ import { certificateAdvice } from "../support/network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
 import { proxyNote } from "../../wire/proxy.ts";
+import { sumBy } from "../../../storage/env/mod.ts";
 
 export interface EtcdPair {
   readonly key: string;
@@ -136,10 +137,7 @@ export class EtcdGateway {
       const nextKey = new Uint8Array([...Uint8Array.fromBase64(pairs[pairs.length - 1].key), 0]);
       yield { pairs, nextKey };
       key = nextKey.toBase64();
-      const sizeBytes = pairs.reduce(
-        (sum, { key, value = "" }) => sum + key.length + value.length,
-        0,
-      );
+      const sizeBytes = sumBy(pairs, ({ key, value = "" }) => key.length + value.length);
       limit = Math.min(pageCountMax, 4 * limit, Math.ceil(limit * pageSizeBytes / sizeBytes));
     }
   }

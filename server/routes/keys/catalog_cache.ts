@@ -38,11 +38,10 @@ export class CatalogCache<Value> {
   /** Returns undefined until a read has succeeded. */
   async read(exchange: Exchange): Promise<Value | undefined> {
     const { context } = exchange;
-    let state = this.#states.get(context);
-    if (state === undefined) {
-      state = { isReading: false, readsLeft: 0, refillAtMs: -Infinity };
-      this.#states.set(context, state);
-    }
+    const state = this.#states.getOrInsertComputed(
+      context,
+      () => ({ isReading: false, readsLeft: 0, refillAtMs: -Infinity }),
+    );
     const nowMs = context.clock.monotonicMs();
     if (nowMs >= state.refillAtMs) {
       [state.readsLeft, state.refillAtMs] = [this.#rate.readCountMax, nowMs + this.#rate.periodMs];

@@ -106,9 +106,7 @@ const cache = new WeakMap<RoleState, ClusterRole>();
 
 /** Returns the role of a cluster. */
 export function roleOf(state: RoleState): ClusterRole {
-  let role = cache.get(state);
-  if (role === undefined) cache.set(state, role = derived(state));
-  return role;
+  return cache.getOrInsertComputed(state, () => derived(state));
 }
 
 /** Returns the record of the replay, while the cluster replays an archive. */

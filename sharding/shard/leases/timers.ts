@@ -31,8 +31,7 @@ export class LeaseTimers<Lease extends TimedLease> {
   /** Starts the timer of a lease. */
   add(lease: Lease): void {
     lease.bucket = Math.ceil(lease.deadlineMs / tickMs);
-    const bucket = this.#buckets.get(lease.bucket) ?? new Set();
-    this.#buckets.set(lease.bucket, bucket.add(lease));
+    this.#buckets.getOrInsertComputed(lease.bucket, () => new Set()).add(lease);
     this.#firstBucket = Math.min(this.#firstBucket, lease.bucket);
   }
 

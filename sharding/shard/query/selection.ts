@@ -57,13 +57,12 @@ class Wanted {
   element(index: number): Wanted {
     if (this.#positions.size === 0) return this;
     const position = this.hasPosition(index) ? index : -1;
-    const wanted = this.#elements.get(position) ?? new Wanted(
-      this.#paths.flatMap(([first, ...rest]) =>
-        first === position ? [[`${first}`, ...rest], rest] : [[`${first}`, ...rest]]
-      ),
-    );
-    this.#elements.set(position, wanted);
-    return wanted;
+    return this.#elements.getOrInsertComputed(position, () =>
+      new Wanted(
+        this.#paths.flatMap(([first, ...rest]) =>
+          first === position ? [[`${first}`, ...rest], rest] : [[`${first}`, ...rest]]
+        ),
+      ));
   }
 }
 
