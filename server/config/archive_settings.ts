@@ -13,6 +13,7 @@ import { splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { withoutSecrets } from "./values.ts";
 import type { SettingName } from "./settings.ts";
+import { ignoring } from "../../storage/env/mod.ts";
 
 /** The limits of expiry. */
 export interface KeepTerms {
@@ -119,11 +120,7 @@ export function checkSchedules(config: ServerConfig, nowMs: number): void {
 
 /** Tells whether a text is "never", or a cron expression that occurs after a time. */
 export function isUsableSchedule(text: string, afterMs: number): boolean {
-  try {
-    return text === "never" || nextTime(text, afterMs) !== undefined;
-  } catch {
-    return false;
-  }
+  return ignoring(Error, () => text === "never" || nextTime(text, afterMs) !== undefined) ?? false;
 }
 
 function impossibleJobs(policy: PartialPolicy, nowMs: number): ScheduledJob[] {

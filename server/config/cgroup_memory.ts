@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ignoring } from "../../storage/env/mod.ts";
 
 /** The files that hold a controller's limits, by cgroup version. */
 export interface LimitNames {
@@ -68,18 +69,9 @@ export function readFiles(paths: string[]): string {
   if (Deno.build.os !== "linux" || paths.length === 0) return "";
   // Anything less than all permissions could prompt the user.
   if (hasAllPermissions()) {
-    return paths.map((path) => orEmpty(() => Deno.readTextFileSync(path))).join("");
+    return paths.map((path) => ignoring(Error, () => Deno.readTextFileSync(path)) ?? "").join("");
   }
   if (!isGranted("run")) return "";
   const command = new Deno.Command("cat", { args: paths, stdin: "null", stderr: "null" });
-  return orEmpty(() => new TextDecoder().decode(command.outputSync().stdout));
-}
-
-/** Most of the files do not exist, and a minimal image has no `cat`. */
-function orEmpty(read: () => string): string {
-  try {
-    return read();
-  } catch {
-    return "";
-  }
+  return ignoring(Error, () => new TextDecoder().decode(command.outputSync().stdout)) ?? "";
 }

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Timer } from "../../storage/env/mod.ts";
+import { ignoring, type Timer } from "../../storage/env/mod.ts";
 import { type AppConfig, type AppContext, auditLevels } from "../http/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -238,10 +238,6 @@ export function plainOf(
 
 /** Returns the address of the client; empty without one. */
 function addressOf({ address, connection }: Exchange): string {
-  try {
-    return address ?? connection?.remoteAddr.hostname ?? "";
-  } catch {
-    // The runtime has let go of a request that its client has left.
-    return "";
-  }
+  // The runtime has let go of a request that its client has left.
+  return ignoring(Error, () => address ?? connection?.remoteAddr.hostname ?? "") ?? "";
 }

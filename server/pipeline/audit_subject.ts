@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { parseUserJson } from "../../storage/env/mod.ts";
+import { ignoring, parseUserJson } from "../../storage/env/mod.ts";
 import { footprint, type KeyRange } from "../node/mod.ts";
 import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -174,9 +174,5 @@ function aboutField(about: object): string {
 
 /** Returns the bytes of a part of a URL; a broken one as it came. */
 function decoded(text: string): string {
-  try {
-    return percentDecode(text, "it");
-  } catch {
-    return text.replace(/[^\0-\xff]/g, "?");
-  }
+  return ignoring(Error, () => percentDecode(text, "it")) ?? text.replace(/[^\0-\xff]/g, "?");
 }

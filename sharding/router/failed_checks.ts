@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ignoring } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import type { Database } from "../shard/api/database.ts";
 import type { PartAnswer } from "../shard/commands/part.ts";
@@ -74,12 +75,10 @@ function isOvertaken(check: Check, { map, shards }: Plan): boolean {
   const { key, version } = check;
   const replica = shards[map.shardOf(key)].local?.replica;
   if (replica === undefined || replica.readPolicy?.isSlow === true) return false;
-  try {
-    const found = replica.store.get(treeKeyOf(key), replica.newestVersion);
-    return found !== undefined && found.version > (version ?? 0);
-  } catch (error) {
-    // The attempt itself reads the key on its leader.
-    if (error instanceof StorageError) return false;
-    throw error;
-  }
+  // If this fails, the attempt itself reads the key on its leader.
+  const found = ignoring(
+    StorageError,
+    () => replica.store.get(treeKeyOf(key), replica.newestVersion),
+  );
+  return found !== undefined && found.version > (version ?? 0);
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { parseXml, XmlElement } from "npm:@rgrove/parse-xml@5.0.0";
+import { ignoring } from "../env/mod.ts";
 
 /** An element of a response; undefined if the body is not XML. */
 export type S3Element = XmlElement | undefined;
@@ -17,11 +18,7 @@ export function parseS3Xml(bytes: Uint8Array): S3Element {
   // A slow copy is kept alive with whitespace.
   const text = new TextDecoder().decode(bytes).trim().replaceAll(forbiddenCharacters, "\ufffd");
   if (text === "") return undefined;
-  try {
-    return parseXml(text).root ?? undefined;
-  } catch {
-    return undefined;
-  }
+  return ignoring(Error, () => parseXml(text).root ?? undefined);
 }
 
 /** Returns the name of an element without its namespace prefix, or "". */

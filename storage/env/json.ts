@@ -8,6 +8,7 @@
  * @module
  */
 import { jsonStringEnd } from "./json_text.ts";
+import { ignoring } from "./errors.ts";
 
 const escapedNamePattern = /\\.[^"\\]*"\s*:/;
 const stepTokenCount = 2_048;
@@ -148,9 +149,5 @@ function isDigit(code: number): boolean {
 
 /** Returns the value of a JSON text; undefined if the text is not JSON. */
 export function tryParseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  return ignoring(Error, () => JSON.parse(text));
 }

@@ -8,7 +8,7 @@
  */
 import { blockMiss, type OrMiss } from "../cache/block_miss.ts";
 import type { BlockPins } from "../cache/block_pins.ts";
-import { runSteps, type SliceClock, type Steps } from "../env/mod.ts";
+import { ignoring, runSteps, type SliceClock, type Steps } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 
 /** Work that yields undefined where it may be paused, and a promise where it has to wait. */
@@ -58,12 +58,7 @@ export function loadAll<Item>(
 /** Makes a read optional: it returns a miss instead of blocking, and leaves storage errors to the real read. */
 export function hint(pins: BlockPins, read: Read): Read {
   return () => {
-    try {
-      return pins.isFull ? undefined : pins.attempt(read);
-    } catch (error) {
-      if (error instanceof StorageError) return undefined;
-      throw error;
-    }
+    return pins.isFull ? undefined : ignoring(StorageError, () => pins.attempt(read));
   };
 }
 

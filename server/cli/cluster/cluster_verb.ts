@@ -8,7 +8,7 @@
  */
 import type { Command } from "commander";
 import { fileURLToPath } from "node:url";
-import { SystemClock } from "../../../storage/env/mod.ts";
+import { ignoring, SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { onSignals } from "../support/signals.ts";
@@ -188,12 +188,8 @@ function stopAll(nodes: readonly LocalNode[]): void {
   for (const { child, ready } of nodes) {
     // The error of a node that was never ready is reported already.
     ready.catch(() => {});
-    try {
-      child.kill("SIGTERM");
-    } catch (error) {
-      // The process has ended already.
-      if (!(error instanceof TypeError)) throw error;
-    }
+    // The process has ended already.
+    ignoring(TypeError, () => child.kill("SIGTERM"));
   }
 }
 

@@ -15,6 +15,7 @@ import type { ByteInput } from "./byte_input.ts";
 import { distantDateNote, hasDistantDate } from "./deno_kv_dates.ts";
 import { InputError } from "./input_error.ts";
 import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";
+import { ignoring } from "../../../storage/env/mod.ts";
 
 type Row = {
   readonly k: Uint8Array;
@@ -82,11 +83,7 @@ function checkLog({ head, path, filePath }: ByteInput, context: SourceContext): 
 }
 
 function hasLog(path: string): boolean {
-  try {
-    return statSync(`${realpathSync(path)}-wal`).size > 0;
-  } catch {
-    return false;
-  }
+  return ignoring(Error, () => statSync(`${realpathSync(path)}-wal`).size > 0) ?? false;
 }
 
 async function openDatabase(input: ByteInput, stack: DisposableStack): Promise<DatabaseSync> {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
+import { compactJson, ignoring, parseUserJson } from "../../../storage/env/mod.ts";
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
 import { isExportedWrite } from "./fencing_export.ts";
 import { entryFields } from "./import_line.ts";
@@ -149,11 +149,7 @@ function nestingAdvice(
 /** Stops with one message if none of the first records is an entry, instead of rejecting each. */
 export function requireKeys(texts: readonly RecordText[], { options }: TextInput): void {
   const records = texts.flatMap(({ text }) => {
-    try {
-      return [parseUserJson(text)];
-    } catch {
-      return [];
-    }
+    return ignoring(Error, () => [parseUserJson(text)]) ?? [];
   });
   const isKeyed = texts[0].name !== undefined;
   if (!isKeyed && !records.some(isObject)) return;

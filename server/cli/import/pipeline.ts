@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { ignoring } from "../../../storage/env/mod.ts";
 import { type Change, changeOf, type InputRecord } from "./changes.ts";
 import type { KeySet, Repeats } from "./key_set.ts";
 import type { ValueType } from "./options.ts";
@@ -102,12 +103,8 @@ export class ImportPipeline {
 
   /** Returns the repeats among all keys so far, or undefined if the keys could not be kept. */
   repeats(): Repeats | undefined {
-    try {
-      return this.#seen?.repeats();
-    } catch {
-      // Sorting needs further temporary space.
-      return undefined;
-    }
+    // Sorting needs further temporary space.
+    return ignoring(Error, () => this.#seen?.repeats());
   }
 
   /** Remembers the key of a live record. Returns true for an expired record whose key had one. */

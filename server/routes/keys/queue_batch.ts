@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import {
   type BatchOperation,
   type BatchOperationResult,
@@ -253,7 +254,7 @@ async function enqueuePlanner(
   // After an outage, each write succeeds or fails by itself, and a retry still finds its remembered result.
   const versions = await Promise.all(
     [...new Set(enqueues.map(({ prefix }) => prefix))].map((prefix) =>
-      presentVersion(store, { prefix, deadlineMs }).catch(ignoreOutage)
+      presentVersion(store, { prefix, deadlineMs }).catch(ignore(ShardError))
     ),
   ).then((all) => all.filter((version) => version !== undefined));
   const now = versions.length > 0 ? dueAfter(database, versions) : database.versionNow;
@@ -306,9 +307,4 @@ function settled(enqueued: Enqueued, version: number): BatchOperationResult {
 function withPlan(operation: BatchOperation, planned: Planned): BatchOperation {
   plans.set(operation, planned);
   return operation;
-}
-
-function ignoreOutage(error: unknown): undefined {
-  if (error instanceof ShardError) return undefined;
-  throw error;
 }

@@ -8,7 +8,7 @@
  * @module
  */
 import { ConsensusError, isCallFailure, type PeerChannel } from "../../../consensus/mod.ts";
-import { PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
+import { ignoring, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
 import { groupDirectory, type HostedFolder, metaGroupId } from "../directory/data_folder.ts";
@@ -39,13 +39,8 @@ const legacyRefusal = /versions \d+ to \d+ are not spoken here/;
  */
 export async function checkRollingUpgrade(config: PeerCheckConfig): Promise<void> {
   const { disk, dataDirectory } = config;
-  let identity: NodeIdentity | undefined;
-  try {
-    identity = readLegacyIdentity(disk, dataDirectory);
-  } catch (error) {
-    // Opening the folder reports it.
-    if (!(error instanceof StorageError)) throw error;
-  }
+  // Opening the folder reports a failure.
+  const identity = ignoring(StorageError, () => readLegacyIdentity(disk, dataDirectory));
   if (identity === undefined) return;
   const { nodeId, founders } = identity;
   const table = membersIn(disk, dataDirectory);
