@@ -408,15 +408,11 @@ export class Engine {
   *entries(span: VersionSpan): Generator<ContentEntry | undefined, void, undefined> {
     this.#lifecycle.check();
     const through = Math.min(span.through, this.#memtables.newestVersion);
-    const { inner, release } = openCursor(this.#tree, { start: "", end: undefined }, {
+    using opened = openCursor(this.#tree, { start: "", end: undefined }, {
       after: span.after,
       isFullScan: span.after === 0,
     });
-    try {
-      yield* entriesIn(inner, { ...span, through });
-    } finally {
-      release();
-    }
+    yield* entriesIn(opened.inner, { ...span, through });
   }
 
   /**
@@ -458,7 +454,7 @@ export class Engine {
     if (range.start[0] !== indexSpace) this.#checkRange(range.version, range);
     const drops = dropsInside(this.#memtables.drops, range)
       .filter(({ version }) => version <= range.version);
-    const { inner, release } = openCursor(this.#tree, range, { drops });
+    const { inner, [Symbol.dispose]: release } = openCursor(this.#tree, range, { drops });
     try {
       return new VisibleCursor(inner, {
         // A list opens a cursor in every shard, and spreading `range` would cost more than the seek.
@@ -667,18 +663,14 @@ export class Engine {
     const { index, horizons } = request;
     // The receiver may have forgotten these drops.
     const drops = this.#memtables.drops.filter((drop) => horizons && isPassed(drop, horizons));
-    const { inner, release } = openCursor(this.#tree, request, { drops });
-    try {
-      return readPiece(
-        inner,
-        request,
-        (key, version) =>
-          this.#memtables.isLater(key, version, index) ||
-          (drops.length > 0 && version <= hiddenThrough(drops, key, versionMax)),
-      );
-    } finally {
-      release();
-    }
+    using opened = openCursor(this.#tree, request, { drops });
+    return readPiece(
+      opened.inner,
+      request,
+      (key, version) =>
+        this.#memtables.isLater(key, version, index) ||
+        (drops.length > 0 && version <= hiddenThrough(drops, key, versionMax)),
+    );
   }
 
   /**
@@ -911,13 +903,10 @@ export class Engine {
 
   *#entriesOf(key: string, from: number): Generator<FoundEntry, void, undefined> {
     // The next possible key has a zero byte more at its end.
-    const { inner, release } = openCursor(this.#tree, { start: key, end: `${key}\0` });
-    try {
-      for (inner.seek(key, this.#visible(from)); inner.isValid && inner.key === key; inner.next()) {
-        yield inner;
-      }
-    } finally {
-      release();
+    using opened = openCursor(this.#tree, { start: key, end: `${key}\0` });
+    const { inner } = opened;
+    for (inner.seek(key, this.#visible(from)); inner.isValid && inner.key === key; inner.next()) {
+      yield inner;
     }
   }
 }

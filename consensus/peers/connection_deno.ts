@@ -12,7 +12,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import { countBuffer } from "../../storage/env/mod.ts";
+import { countBuffer, getU32 } from "../../storage/env/mod.ts";
 import { type PeerStream, tlsHandshakeRecord } from "./stream_deno.ts";
 
 /** Size of the longest frame. */
@@ -227,9 +227,6 @@ function grown(
 }
 
 // A `DataView` for each frame would cost more than its checksum.
-function getU32(source: Uint8Array, at: number): number {
-  return (source[at] | source[at + 1] << 8 | source[at + 2] << 16 | source[at + 3] << 24) >>> 0;
-}
 
 function setU32(target: Uint8Array, at: number, value: number): void {
   for (let byte = 0; byte < 4; byte++) target[at + byte] = value >>> 8 * byte;

@@ -10,6 +10,7 @@ import {
   longTermNameOf,
   type ManifestCache,
   type ObjectStore,
+  type OpenedArchive,
   readInventory,
   type RestorePoint,
   type Span,
@@ -89,16 +90,11 @@ const manifestsRead = new WeakMap<ObjectStore, ManifestCache>();
 /**
  * Reads what an archive has.
  *
+ * @param archive.past The timeline to show first; the newest by default.
  * @throws {ArchiveError}
  */
 export async function readBackups(
-  { store, target, url = target, past }: {
-    readonly store: ObjectStore;
-    readonly target: string;
-    readonly url?: string;
-    /** The timeline to show first; the newest by default. */
-    readonly past?: string;
-  },
+  { store, target, url = target, past }: OpenedArchive & { readonly target: string },
 ): Promise<Required<BackupsView>> {
   const manifests = manifestsRead.getOrInsertComputed(store, () => new Map() as ManifestCache);
   const inventory = await readInventory(store, { manifests });

@@ -65,7 +65,6 @@ export function cachedCredentials(
 /** Returns a function whose concurrent calls with the same key share one call of `load`. */
 export function sharedByKey<T>(load: (key: string) => Promise<T>): (key: string) => Promise<T> {
   const running = new Map<string, Promise<T>>();
-  return (key) => {
-    return running.getOrInsertComputed(key, () => load(key).finally(() => running.delete(key)));
-  };
+  return (key) =>
+    running.getOrInsertComputed(key, () => load(key).finally(() => running.delete(key)));
 }

@@ -68,6 +68,7 @@ function isGranted(name: Deno.PermissionName): boolean {
 export function readFiles(paths: string[]): string {
   if (Deno.build.os !== "linux" || paths.length === 0) return "";
   // Anything less than all permissions could prompt the user.
+  // Most of the files do not exist, and a minimal image has no `cat`.
   if (hasAllPermissions()) {
     return paths.map((path) => ignoring(Error, () => Deno.readTextFileSync(path)) ?? "").join("");
   }

@@ -191,6 +191,6 @@ export function slowestOfHundred(counts: readonly number[]): number | null {
   return durationBoundsMs[durationBoundsMs.length - 1];
 }
 
-export function rounded(value: number): number {
+export function rounded(value = 0): number {
   return Math.round(value * 10) / 10;
 }

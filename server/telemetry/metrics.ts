@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { durationBoundsMs, type DurationStatistics } from "../../storage/env/mod.ts";
+import { durationBoundsMs, type DurationStatistics, isRecord } from "../../storage/env/mod.ts";
 import { formerLabels, metricCatalog, metricLabels } from "./metric_catalog.ts";
 
 /** Media type of the text. */
@@ -62,7 +62,7 @@ export function metricsText(
         const [flatName, converted] = inSeconds(place.path, value);
         add(flatName, place.labels, converted);
       } else if (isHistogram(value)) add(`${place.path}_seconds`, place.labels, value);
-      else if (isObject(value) && depth < depthMax) visit(value, place);
+      else if (isRecord(value) && depth < depthMax) visit(value, place);
     }
   }
 
@@ -125,10 +125,6 @@ function inSeconds(path: string, value: number): [string, number] {
 
 function isHistogram(value: unknown): value is DurationStatistics {
   // A queue may have that name too.
-  return isObject(value) && "bucketCounts" in value &&
+  return isRecord(value) && "bucketCounts" in value &&
     Symbol.iterator in Object(value.bucketCounts);
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

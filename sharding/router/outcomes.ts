@@ -209,7 +209,8 @@ export class Outcomes {
         const id = `${group.groupId} ${name}`;
         held.add(id);
         locks.setInDoubt(attempt.name, nowMs - (this.#askedAtMs.get(id) ?? nowMs) >= inDoubtMs);
-        const sinceMs = this.#seenAtMs.getOrInsert(id, nowMs);
+        const sinceMs = this.#seenAtMs.get(id) ?? nowMs;
+        this.#seenAtMs.set(id, sinceMs);
         if (nowMs - sinceMs < orphanMs) continue;
         this.#seenAtMs.set(id, Infinity);
         if (!this.#askedAtMs.has(id)) this.#askedAtMs.set(id, nowMs);

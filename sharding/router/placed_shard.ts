@@ -11,7 +11,7 @@
  * @module
  */
 import { ConsensusError, type Membership, type NodeId } from "../../consensus/mod.ts";
-import { hasLinks, type Horizons } from "../../storage/mod.ts";
+import { hasLinks, type Horizons, noHorizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { ReadScope } from "../shard/api/database.ts";
@@ -59,14 +59,6 @@ export const versionKind: HolderKind<AskOptions & { readonly key?: string }, num
 export const reachKind: HolderKind<number, void> = {
   name: "reach",
   answer: (version, { shard, deadlineMs }) => reachHere(shard, version, { deadlineMs }),
-};
-
-const noHorizons: Horizons = {
-  userVersion: 0,
-  expiryVersion: 0,
-  changeVersion: 0,
-  requestVersion: 0,
-  rules: [],
 };
 
 /** A shard of a cluster whose shards are placed. */

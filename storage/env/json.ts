@@ -151,3 +151,8 @@ function isDigit(code: number): boolean {
 export function tryParseJson(text: string): unknown {
   return ignoring(Error, () => JSON.parse(text));
 }
+
+/** Tells whether a value is an object other than an array. */
+export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}

@@ -104,7 +104,7 @@ export function openCursor(
     /** Uses large reads, and does not fill the block cache. */
     readonly isFullScan?: boolean;
   } = {},
-): { inner: Cursor; release: () => void } {
+): Disposable & { inner: Cursor } {
   const set = files.current.hold();
   const sources = memtables.cursors(drops.length === 0 ? undefined : { drops, range });
   for (const { tables } of runsInside(set, range, after)) {
@@ -122,7 +122,7 @@ export function openCursor(
     sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
   }
   const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
-  return { inner, release: () => set.release() };
+  return { inner, [Symbol.dispose]: () => set.release() };
 }
 
 /** By prefix, whether a set of tables has no entry with it. */
@@ -220,18 +220,15 @@ export function* hasWritesIn(
   tree: Pick<Tree, "files" | "memtables">,
   { start, end, after, through, task }: RangeSpan,
 ): Steps<boolean> {
-  const { inner, release } = openCursor(tree, { start, end }, { after });
-  try {
-    using mover = new CursorMover(inner, task, { start, end });
-    yield* mover.seek(start, versionMax);
-    for (let count = 1; inner.isValid && inner.key < end; yield* mover.next()) {
-      if (inner.version > after && inner.version <= through) return true;
-      if (count++ % passedPerStep === 0) yield;
-    }
-    return false;
-  } finally {
-    release();
+  using opened = openCursor(tree, { start, end }, { after });
+  const { inner } = opened;
+  using mover = new CursorMover(inner, task, { start, end });
+  yield* mover.seek(start, versionMax);
+  for (let count = 1; inner.isValid && inner.key < end; yield* mover.next()) {
+    if (inner.version > after && inner.version <= through) return true;
+    if (count++ % passedPerStep === 0) yield;
   }
+  return false;
 }
 
 /** See `Engine.versionsInSteps`. */
@@ -240,12 +237,9 @@ export function* versionsInSteps(
   { key, from, task }: { key: string; from: number; task: ReadTask },
 ): Generator<FoundEntry | undefined, void, undefined> {
   const range = { start: key, end: `${key}\0` };
-  const { inner, release } = openCursor(tree, range);
-  try {
-    using mover = new CursorMover(inner, task, range);
-    yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
-    for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
-  } finally {
-    release();
-  }
+  using opened = openCursor(tree, range);
+  const { inner } = opened;
+  using mover = new CursorMover(inner, task, range);
+  yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
+  for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
 }

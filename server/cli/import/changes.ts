@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../wire/tuples.js";
-import { documentForm, isInvalidJson, utf8Text } from "../../node/values.ts";
+import { bytesOfText, documentForm, isInvalidJson, utf8Text } from "../../node/values.ts";
 import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
@@ -40,8 +40,6 @@ export interface ChangeContext {
   note(text: string): void;
 }
 
-const nonAscii = /[\x80-\uffff]/;
-
 /** Returns the change for a record. */
 export function changeOf(record: InputRecord, context: ChangeContext): Change | ImportRejection {
   const { keyPrefix, nowMs } = context;
@@ -58,7 +56,7 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
   try {
     id = operation.key === undefined
       ? atob((operation.keyBase64 ?? "").replaceAll("-", "+").replaceAll("_", "/"))
-      : byteString(operation.key);
+      : bytesOfText(operation.key);
   } catch {
     return { line, reason: "invalid_request: keyBase64 is not valid base64" };
   }
@@ -66,7 +64,7 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
     return { line, reason: "invalid_request: the key contains an unpaired surrogate" };
   }
   if (keyPrefix !== "") {
-    id = byteString(keyPrefix) + id;
+    id = bytesOfText(keyPrefix) + id;
     if (operation.op === "set" && isCompanion(id, operation.contentType)) id = renamedCompanion(id);
     operation = { ...operation, key: undefined, keyBase64: btoa(id) };
   }
@@ -148,8 +146,4 @@ function remainingTtl(leftMs: number): string {
 
 function keyFields(key: string | Uint8Array): KeyFields {
   return typeof key === "string" ? { key } : { keyBase64: key.toBase64() };
-}
-
-function byteString(text: string): string {
-  return nonAscii.test(text) ? Buffer.from(text).toString("latin1") : text;
 }

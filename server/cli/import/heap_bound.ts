@@ -4,12 +4,10 @@
  *
  * @module
  */
-import { getHeapStatistics, setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { getHeapStatistics } from "node:v8";
+import { collectGarbage } from "../../../storage/env/mod.ts";
 
 const growthBytesMax = 48 * 1_048_576;
-
-let collect: (() => void) | undefined;
 
 /** Returns a function that collects garbage if the heap has grown enough since it last did. */
 export function heapBound(): () => void {
@@ -19,7 +17,7 @@ export function heapBound(): () => void {
     liveBytes = Math.min(liveBytes, sizeBytes);
     if (sizeBytes < liveBytes + growthBytesMax) return;
     // It blocks, because a fast source outruns incremental marking.
-    (collect ??= exposeCollector())();
+    collectGarbage();
     liveBytes = heapSizeBytes();
   };
 }
@@ -27,9 +25,4 @@ export function heapBound(): () => void {
 function heapSizeBytes(): number {
   const { used_heap_size: used, external_memory: external } = getHeapStatistics();
   return used + external;
-}
-
-function exposeCollector(): () => void {
-  setFlagsFromString("--expose-gc");
-  return runInNewContext("globalThis.gc ?? (() => {})");
 }

@@ -15,6 +15,8 @@
  */
 import { Buffer } from "node:buffer";
 import {
+  ignoring,
+  isRecord,
   jsonName,
   JsonScanner,
   jsonSpaceEnd,
@@ -157,16 +159,10 @@ function readTtl(
 }
 
 function parseObject(line: string): Record<string, unknown> {
-  let parsed: unknown;
-  try {
-    parsed = parseUserJson(line);
-  } catch {
-    throw new TypeError("the line is not JSON");
-  }
-  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
-    throw new TypeError("the line is not a JSON object");
-  }
-  return parsed as Record<string, unknown>;
+  const parsed = ignoring(Error, () => parseUserJson(line));
+  if (parsed === undefined) throw new TypeError("the line is not JSON");
+  if (!isRecord(parsed)) throw new TypeError("the line is not a JSON object");
+  return parsed;
 }
 
 /** Returns a value of Deno KV that a list has shown as JSON. An export has the bytes. */

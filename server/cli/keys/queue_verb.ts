@@ -4,7 +4,6 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { durationText } from "../../wire/durations.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
@@ -33,6 +32,7 @@ import {
 } from "./queue_jobs.ts";
 import { type ListedJob, listJobs } from "./queue_listing.ts";
 import { actionPathOf, bareName, pathOf } from "./queue_paths.ts";
+import { ageText } from "../../wire/times.ts";
 
 interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly delay?: string;
@@ -301,8 +301,4 @@ async function runStats(io: CliIo, name: string | undefined, options: QueueOptio
     queue.oldestAgeMs === null ? "-" : ageText(Number(queue.oldestAgeMs)),
   ]);
   await printTable(io, [...columns, "oldest"], rows);
-}
-
-function ageText(ageMs: number): string {
-  return durationText(ageMs < 1_000 ? ageMs : ageMs - ageMs % 1_000);
 }

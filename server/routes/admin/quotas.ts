@@ -4,16 +4,17 @@
  * @module
  */
 import { ignore } from "../../../storage/env/mod.ts";
-import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from "../../node/mod.ts";
+import { accessLimits, prefixRange, ShardError } from "../../node/mod.ts";
 import type { Quotas, QuotaUse } from "../../access/quotas.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import { integer, readFields, required, schemaOf, text, unreadable } from "../../wire/fields.ts";
+import { integer, readFields, required, schemaOf, text } from "../../wire/fields.ts";
 import { prefixDetails } from "../../wire/keys.ts";
 import { described, listSchema, objectSchema, prefixProperties } from "../../wire/schemas.ts";
+import { checkPrefix } from "./partitions.ts";
 
 const path = "/v1/admin/quotas";
 const refreshMsMax = 1_000;
@@ -124,12 +125,6 @@ async function change(
   throw outcome.code === "too_many_quotas"
     ? new RequestError("invalid_request", message, { limit: accessLimits.quotaCount })
     : new RequestError("refused", message, { reason: outcome.code });
-}
-
-function checkPrefix(prefix: string | undefined): string {
-  if (prefix !== undefined && prefix.length <= rulePrefixSizeBytesMax) return prefix;
-  const reason = `it must be up to ${rulePrefixSizeBytesMax} bytes, or empty for all keys`;
-  throw unreadable({ parameter: "prefix" }, reason);
 }
 
 function quotaObject({ prefix, sizeBytesMax, usedBytes, isExceeded }: QuotaUse) {

@@ -6,13 +6,11 @@
  *
  * @module
  */
-import { tryParseJson } from "../../../storage/env/mod.ts";
+import { isRecord, tryParseJson } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type Patch, utf8Text } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt, warningCountMax } from "../../wire/warnings.ts";
-
-type Members = Readonly<Record<string, unknown>>;
 
 const pathPattern = /^([\p{L}_$][\p{L}\p{N}_$-]*)(?:\.[\p{L}\p{N}_$-]+|\[\d*\])+$/u;
 const positionPattern = /^(?:-?\d+|[-$])(?:\.|$)/;
@@ -55,8 +53,8 @@ function* mistakesOf(
   patch: unknown,
   target: unknown,
 ): Generator<{ readonly kind: "path" | "position"; readonly name: string }> {
-  if (!isObject(patch)) return;
-  const members = new Map(isObject(target) ? Object.entries(target) : []);
+  if (!isRecord(patch)) return;
+  const members = new Map(isRecord(target) ? Object.entries(target) : []);
   // Then the object is probably a map of host names or file names.
   const hasDottedNames = members.keys().some((name) => name.includes("."));
   for (const [name, change] of Object.entries(patch)) {
@@ -68,7 +66,7 @@ function* mistakesOf(
       : !hasDottedNames && pathPattern.test(name);
     if (isPath) yield { kind: "path", name };
     if (!Array.isArray(stored)) yield* mistakesOf(change, stored);
-    else if (isObject(change) && Object.keys(change).some((one) => positionPattern.test(one))) {
+    else if (isRecord(change) && Object.keys(change).some((one) => positionPattern.test(one))) {
       yield { kind: "position", name };
     }
   }
@@ -76,8 +74,4 @@ function* mistakesOf(
 
 function parsed(bytes: Uint8Array): unknown {
   return bytes.length > parsedSizeBytesMax ? undefined : tryParseJson(utf8Text(bytes) ?? "");
-}
-
-function isObject(value: unknown): value is Members {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

@@ -19,6 +19,7 @@ import {
   objectSchema,
   prefixProperties,
 } from "../../wire/schemas.ts";
+import { rounded } from "../../telemetry/load_series.ts";
 
 /** Releases before 0.2.0 report no lock waits. */
 type NodeNames = HotNames & { readonly lockWaits?: Rates };
@@ -99,8 +100,4 @@ export function hotRoutes(server: RequestServer) {
       });
     },
   })];
-}
-
-function rounded(perSecond = 0): number {
-  return Math.round(perSecond * 10) / 10;
 }
