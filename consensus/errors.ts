@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { CodedError } from "../storage/env/mod.ts";
 
 /**
  * Stable codes of a `ConsensusError`. After one of the first seven, the proposal was not applied and never
@@ -41,14 +42,8 @@ export type ConsensusErrorCode =
   | "unsupported_format";
 
 /** A failure of the disk, the network or another node, with a stable code. */
-export class ConsensusError extends Error {
+export class ConsensusError extends CodedError<ConsensusErrorCode> {
   override readonly name = "ConsensusError";
-  readonly code: ConsensusErrorCode;
-
-  constructor(code: ConsensusErrorCode, message: string, options?: ErrorOptions) {
-    super(message, options);
-    this.code = code;
-  }
 }
 
 /** Returns the error for a proposal that may still commit. */

@@ -10,8 +10,9 @@
  */
 import type { StoredMembership } from "../raft/ready.ts";
 import { type Membership, noMembership } from "../raft/types.ts";
-import { EntryIndex, type FramePlace } from "./entry_index.ts";
+import { EntryIndex } from "./entry_index.ts";
 import type { LogBase, PlacedEntry } from "./record.ts";
+import type { LogPlace } from "../../storage/log/mod.ts";
 
 /** Base of a log from its beginning that no record tells of. */
 export const baseNone: LogBase = { index: 0, term: 0, membership: noMembership };
@@ -68,7 +69,7 @@ export class LogBranch {
     return index === this.base.index + 1 && term >= this.base.term;
   }
 
-  add(entry: PlacedEntry, place: FramePlace): void {
+  add(entry: PlacedEntry, place: LogPlace): void {
     const { index, previousTerm, membership } = entry;
     if (index > 1 && (this.isOpen || index <= this.base.index)) {
       this.base = { ...baseNone, index: index - 1, term: previousTerm };

@@ -12,7 +12,7 @@
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
-import { frameAlignmentBytes } from "../../storage/log/mod.ts";
+import { frameAlignmentBytes, type LogPlace } from "../../storage/log/mod.ts";
 import type { EntryKind } from "../raft/types.ts";
 import type { PlacedEntry } from "./record.ts";
 
@@ -25,16 +25,8 @@ const kinds: readonly EntryKind[] = ["command", "membership", "noop"];
 /** Unused entries at the front of the array before it is compacted. */
 const unusedCountMax = 1_024;
 
-/** Place of a frame in the log. */
-export interface FramePlace {
-  /** Number of the segment. */
-  readonly fileNumber: number;
-  /** Start of the frame in the segment, in bytes. */
-  readonly position: number;
-}
-
 /** Place of an entry: its payload is bytes [start, end) of the body of the frame there. */
-export interface EntryLocation extends FramePlace {
+export interface EntryLocation extends LogPlace {
   readonly term: number;
   readonly kind: EntryKind;
   readonly start: number;
@@ -90,7 +82,7 @@ export class EntryIndex {
   }
 
   /** Adds an entry, and drops all that were held from its index on. */
-  add({ index, term, entryKind, start, end }: PlacedEntry, place: FramePlace): void {
+  add({ index, term, entryKind, start, end }: PlacedEntry, place: LogPlace): void {
     invariant(
       this.accepts(index, term),
       () => `Entry ${index} of term ${term} does not follow entry ${this.last}`,

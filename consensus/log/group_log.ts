@@ -33,13 +33,13 @@
  * @module
  */
 import { type FileCipher, invariant } from "../../storage/env/mod.ts";
-import { FrameReader } from "../../storage/log/mod.ts";
+import { FrameReader, type LogPlace } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { isSameMembership } from "../raft/membership.ts";
 import type { StoredLog, StoredMembership } from "../raft/ready.ts";
 import type { Entry, EntryId, HardState, Membership } from "../raft/types.ts";
 import { baseNone, LogBranch } from "./branch.ts";
-import type { EntryLocation, FramePlace } from "./entry_index.ts";
+import type { EntryLocation } from "./entry_index.ts";
 import type { LogBase, PlacedEntry, PlacedRecord } from "./record.ts";
 import type { SegmentList } from "./segment.ts";
 
@@ -232,7 +232,7 @@ export class GroupLog implements StoredLog {
   }
 
   /** Adds a durable entry. Returns false if it follows nothing in any branch. */
-  add(entry: PlacedEntry, place: FramePlace): boolean {
+  add(entry: PlacedEntry, place: LogPlace): boolean {
     this.settle(entry);
     const isFitting = this.#branch.accepts(entry);
     const taking = this.#pending.filter(({ branch }) => branch?.accepts(entry));
@@ -257,7 +257,7 @@ export class GroupLog implements StoredLog {
    * Entries that were replaced, or came between a base and its adoption, may have outlived the segments of
    * those that followed. Then some base covers the gap, or the log is not whole.
    */
-  addBehindGap(entry: PlacedEntry, place: FramePlace): void {
+  addBehindGap(entry: PlacedEntry, place: LogPlace): void {
     this.#pending = this.#pending.filter(({ branch }) => branch !== undefined);
     this.#branch = new LogBranch(baseNone, 0, true);
     this.#branch.add(entry, place);
@@ -402,7 +402,7 @@ export class GroupLogs extends Map<number, GroupLog> {
    */
   add(
     record: PlacedRecord,
-    place: FramePlace,
+    place: LogPlace,
     options: { readonly isRunning: boolean },
   ): boolean {
     if (record.kind === "beginning") return true;

@@ -14,7 +14,6 @@
  * @module
  */
 import {
-  type AbandonedSpan,
   type BatchOperation,
   type BatchOperationResult,
   type Command,
@@ -73,13 +72,10 @@ export interface PortOptions {
 }
 
 /** The part of a database that a front reads without a call. */
-export interface DatabaseTime {
-  readonly versionNow: number;
-  readonly isStill: boolean | undefined;
-  readonly abandoned: AbandonedSpan | undefined;
-  readonly isRestoreUnknown?: boolean;
-  readonly retryScope?: Database["retryScope"];
-}
+export type DatabaseTime = Pick<
+  Database,
+  "versionNow" | "isStill" | "abandoned" | "isRestoreUnknown" | "retryScope"
+>;
 
 /** The same, with all that costs more to tell. */
 export interface DatabaseState extends DatabaseTime {

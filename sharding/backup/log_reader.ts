@@ -17,7 +17,7 @@ import {
   type SegmentWrite,
 } from "../../storage/mod.ts";
 import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
-import { type Change, changesOf } from "../shard/model/change_record.ts";
+import { type Change, changesOf, type ChangeSpan } from "../shard/model/change_record.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { treeKeyOf } from "../shard/model/key_codec.ts";
 import { reachHere } from "../shard/reads/calls.ts";
@@ -32,14 +32,6 @@ import {
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 import { readRecords } from "./record_reader.ts";
 import { pinForBackup } from "./tree_snapshots.ts";
-
-/** A span of versions that is read. */
-export interface LogSpan {
-  /** The span begins after this version. */
-  readonly after: number;
-  /** The last version. All shards have closed it. */
-  readonly through: number;
-}
 
 /** The writes of a span, or of its beginning. */
 export interface LogPart {
@@ -80,7 +72,7 @@ export function shareWithin(sizeBytes: number = Infinity): number {
   return Math.min(1, sizeBytes / sizeBytesMax);
 }
 
-const logCall: ShardCall<LogSpan & { owner: string; share: number }, LogPart | undefined> = {
+const logCall: ShardCall<ChangeSpan & { owner: string; share: number }, LogPart | undefined> = {
   name: "log",
   async answer({ after, through, owner, share }, { shard, clock, deadlineMs }) {
     await reachHere(shard, through, { deadlineMs });
@@ -89,7 +81,7 @@ const logCall: ShardCall<LogSpan & { owner: string; share: number }, LogPart | u
 };
 
 /** The descriptor of {@linkcode readLog}. A merged part ends where the shortest part ends. */
-export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
+export const logRead: ShardRead<ChangeSpan, LogPart | undefined, LogContext> = {
   call: logCall,
   read: readLocal,
   async gather(span, placed, { owner, deadlineMs }) {
@@ -117,7 +109,7 @@ export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
  */
 export async function readLog(
   reading: LogReadOptions,
-  span: LogSpan,
+  span: ChangeSpan,
 ): Promise<LogPart | undefined> {
   const { replica, clock, owner, share, placed } = reading;
   const deadlineMs = clock.monotonicMs() + gatherMsMax;
@@ -128,7 +120,7 @@ export async function readLog(
 /** Returns the beginning of a part, up to the end of a span. */
 export function cutPart(
   part: Pick<LogPart, "writes" | "records"> & { readonly changes?: Partial<CatalogChanges> },
-  { after, through }: LogSpan,
+  { after, through }: ChangeSpan,
 ): LogPart {
   const writes = part.writes.filter(({ version }) => version <= through);
   const records = part.records?.filter(({ version }) => version <= through);
@@ -141,7 +133,7 @@ export function isEmptyPart({ writes, records = [], changes }: LogPart): boolean
   return writes.length === 0 && records.length === 0 && changes === undefined;
 }
 
-async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
+async function readLocal(span: ChangeSpan, reading: LogContext): Promise<LogPart | undefined> {
   const pin = { owner: reading.owner, readsChanges: true };
   const hold = pinForBackup(reading.replica, span.after, pin);
   if (hold === undefined) return undefined;
@@ -171,7 +163,7 @@ async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | 
 /** Adds the idempotency records. If they are large, the part ends earlier, and the caller must cut it. */
 async function withRecords(
   part: LogPart,
-  span: LogSpan,
+  span: ChangeSpan,
   { replica, clock, share = 1 }: LogContext,
 ): Promise<LogPart> {
   using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
@@ -187,7 +179,7 @@ async function withRecords(
 
 async function readCommits(
   { replica: { store }, clock, share = 1 }: LogContext,
-  { after, through }: LogSpan,
+  { after, through }: ChangeSpan,
 ): Promise<LogPart | undefined> {
   const writes: SegmentWrite[] = [];
   let sizeBytes = 0;

@@ -65,7 +65,6 @@ export {
   endWarningsOf,
   type FollowRequest,
   type NewTimeline,
-  type PromotionRefusal,
   type PromotionRequest,
   type ReplayTarget,
   replayTermsOf,
@@ -155,7 +154,6 @@ export {
   isEmptyPart,
   type LogPart,
   type LogReadOptions,
-  type LogSpan,
   readLog,
   shareWithin,
   shippingThreadShare,
@@ -267,3 +265,5 @@ export { isClientRecord, requestTreeKey } from "../shard/model/request_memory.ts
 export { ShardError } from "../shard/model/errors.ts";
 export { answerMsMax, hasCode } from "../shard/model/failures.ts";
 export { pause, unlessAborted, untilStopped } from "../shard/model/pause.ts";
+export type { Refusal } from "../cluster/state/shards_state.ts";
+export type { ChangeSpan } from "../shard/model/change_record.ts";

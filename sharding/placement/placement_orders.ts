@@ -29,9 +29,9 @@ import {
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
 import {
   dataGroupId,
+  type Refusal,
   shardIdOf,
   type ShardRecord,
-  type ShardsRefusal,
   stepOf,
   unknownShard,
 } from "../cluster/state/shards_state.ts";
@@ -169,7 +169,7 @@ export async function beginMoves(
 function planMove(
   parts: ClusterParts,
   { shard, from, to }: Extract<AdminCommand, { kind: "move" }>,
-): MovePlan | ShardsRefusal {
+): MovePlan | Refusal {
   const { machine: { state }, channel, identity } = parts;
   const { current, replicaCount, job } = shardsOf(parts);
   const record = current.find(({ groupId }) => shardIdOf(groupId) === shard);
@@ -204,7 +204,7 @@ function planRebalance(
   parts: ClusterParts,
   command: Extract<AdminCommand, { kind: "rebalance" }>,
   { loads }: Pick<PlanOptions, "loads">,
-): MovePlan | ShardsRefusal {
+): MovePlan | Refusal {
   const { current, replicaCount: known } = shardsOf(parts);
   const { replicaCount = known } = command;
   if (replicaCount === undefined) return notPlaced;
@@ -222,7 +222,7 @@ function planRebalance(
   return { shards, replicaCount, pins: "none", why };
 }
 
-const notPlaced: ShardsRefusal = {
+const notPlaced: Refusal = {
   code: "not_placed",
   reason: "All data nodes hold all shards: run `rebalance --replicas N` first",
 };

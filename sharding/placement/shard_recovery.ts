@@ -30,9 +30,9 @@ import { floorOf, keeps } from "../cluster/state/placement_state.ts";
 import { roleOf } from "../cluster/state/cluster_role.ts";
 import type { StaleShard } from "../cluster/state/reconciliation_state.ts";
 import {
+  type Refusal,
   shardIdOf,
   type ShardRecord,
-  type ShardsRefusal,
   stepOf,
 } from "../cluster/state/shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
@@ -184,7 +184,7 @@ async function survey(
   parts: ClusterParts,
   { but = [], step }: { readonly but?: readonly NodeId[]; readonly step?: number },
   options: Deadline,
-): Promise<readonly Report[] | ShardsRefusal> {
+): Promise<readonly Report[] | Refusal> {
   const { machine: { state }, identity, calls, metaGroup: group, clock } = parts;
   if (but.includes(identity.nodeId)) {
     return { code: "alive", reason: `${identity.nodeName} is running and is the cluster leader` };

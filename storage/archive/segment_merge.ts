@@ -24,18 +24,13 @@ import { type TreeOptions, treeOptionsDefault } from "../model/options.ts";
 import { type FetchedSegment, removeTables } from "./fetched_segment.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
+import type { Bounds } from "../reads/range_size.ts";
 
 /** A downloaded segment, and the versions (after, to] that are read from it. */
 export interface MergeStep {
   readonly fetched: Pick<FetchedSegment, "runs">;
   readonly after: number;
   readonly to: number;
-}
-
-/** A range of tree keys that excludes its end. */
-export interface TreeKeyRange {
-  readonly start: string;
-  readonly end: string;
 }
 
 /** Options of a merge. */
@@ -49,7 +44,7 @@ export interface MergeOptions {
   /** Dropped prefixes. Tables that they hide entirely are skipped, and other hidden entries have `isDropped` set. */
   readonly drops?: readonly Drop[];
   /** The tree keys to read. By default, user keys and the records of links and leases. */
-  readonly range?: TreeKeyRange;
+  readonly range?: Bounds;
   readonly signal?: AbortSignal;
 }
 
@@ -219,13 +214,13 @@ function sizeBytesOf({ tables }: Run): number {
 class SegmentRun extends BlockCursor {
   readonly #run: Run;
   readonly #scratch: Scratch;
-  readonly #range: TreeKeyRange;
+  readonly #range: Bounds;
   /** The index of the open table within the run. */
   #tableIndex = -1;
   #reader: SstableReader | undefined;
   #blockIndex = 0;
 
-  constructor(run: Run, { scratch, range }: { scratch: Scratch; range: TreeKeyRange }) {
+  constructor(run: Run, { scratch, range }: { scratch: Scratch; range: Bounds }) {
     super();
     this.#run = run;
     this.#scratch = scratch;

@@ -39,15 +39,10 @@ import { EntrySorter, type SortedEntry } from "./entry_sorter.ts";
 import type { FetchedSegment, FetchedTable } from "./fetched_segment.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
-import {
-  copyEntries,
-  entriesPerStep,
-  type MergeStep,
-  SegmentMerge,
-  type TreeKeyRange,
-} from "./segment_merge.ts";
+import { copyEntries, entriesPerStep, type MergeStep, SegmentMerge } from "./segment_merge.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
+import type { Bounds } from "../reads/range_size.ts";
 
 /** The trees to build, and the version to restore. */
 export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOptions, TreeContent {
@@ -112,13 +107,13 @@ const noBytes = new Uint8Array(0);
 const syncCountMax = 8;
 
 /** The key range of the expiry index. */
-const expiryIndexKeys: TreeKeyRange = {
+const expiryIndexKeys: Bounds = {
   start: expirySpace,
   end: String.fromCharCode(expirySpace.charCodeAt(0) + 1),
 };
 
 /** The key range of the expiry index and all derived entries. */
-const derivedKeys: TreeKeyRange = { start: expirySpace, end: userSpace };
+const derivedKeys: Bounds = { start: expirySpace, end: userSpace };
 
 /**
  * Builds the trees, and makes them durable.

@@ -1,8 +1,18 @@
 /**
- * Helpers for caught errors.
+ * The base of errors with a code, and helpers for caught errors.
  *
  * @module
  */
+
+/** An operational failure with a stable code. */
+export class CodedError<Code extends string = string> extends Error {
+  readonly code: Code;
+
+  constructor(code: Code, message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}
 
 /** Returns the message of an error, or any other thrown value as text. */
 export function errorText(error: unknown): string {

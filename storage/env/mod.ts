@@ -24,7 +24,7 @@ export * from "./collections.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";
-export { errorText, ignore, ignoring } from "./errors.ts";
+export { CodedError, errorText, ignore, ignoring } from "./errors.ts";
 export { readFile, removeQuietly, withFile } from "./files.ts";
 export {
   brokenInvariant,

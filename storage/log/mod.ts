@@ -11,6 +11,7 @@ export {
   frameSizeBytes,
   type LogMark,
   logMarkNone,
+  type LogPlace,
 } from "./log_format.ts";
 export { checkLogReaches, contentOf, FrameReader, type LogFrame, scanLog } from "./log_reader.ts";
 export { FrameWriter, startFrame } from "./log_writer.ts";

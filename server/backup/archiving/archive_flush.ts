@@ -9,10 +9,10 @@ import { peerSupports } from "../../../consensus/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import {
   archiveOf,
+  type ChangeSpan,
   hasCode,
   isEmptyPart,
   type LogReadOptions,
-  type LogSpan,
   pause,
   readLog,
   untilStopped,
@@ -96,7 +96,7 @@ export async function flushArchive(
 }
 
 /** Tells whether nothing was written in a span. False if that cannot be determined. */
-export async function hasNoWrites(reading: LogReadOptions, span: LogSpan): Promise<boolean> {
+export async function hasNoWrites(reading: LogReadOptions, span: ChangeSpan): Promise<boolean> {
   if (span.through <= span.after) return true;
   const part = await readLog({ ...reading, share: probeShare }, span).catch(ignoreOperational);
   return part?.through === span.through && isEmptyPart(part);
@@ -137,7 +137,7 @@ function progressOf(
 async function isNothingMissing(
   { node, archiver, signal }: FlushedArchive,
   target: string,
-  span: LogSpan,
+  span: ChangeSpan,
 ): Promise<boolean> {
   const { replica, placed, clock, gate, channel, machine } = node;
   const { work } = archiver;

@@ -10,8 +10,8 @@ import {
   writeLogSegment,
 } from "../../../storage/mod.ts";
 import {
+  type ChangeSpan,
   type LogPart,
-  type LogSpan,
   readLog,
   ShardError,
   shareWithin,
@@ -53,7 +53,7 @@ export async function closeVersion(
 }
 
 /** Reads as much of a span as fits into a segment. Returns undefined if VACUUM has passed its start. */
-export function readPart(context: TimelineContext, span: LogSpan): Promise<LogPart | undefined> {
+export function readPart(context: TimelineContext, span: ChangeSpan): Promise<LogPart | undefined> {
   const share = shareWithin(context.segmentSizeBytesMax);
   return readLog({ ...context, owner: context.target, share }, span);
 }

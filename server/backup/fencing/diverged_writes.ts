@@ -23,11 +23,11 @@ import {
 } from "../../../storage/mod.ts";
 import {
   archiveOf,
+  type ChangeSpan,
   cutPart,
   type Failover,
   type LogPart,
   type LogReadOptions,
-  type LogSpan,
   readLog,
   type StoredEntry,
   treeRange,
@@ -79,7 +79,7 @@ export class DivergedExport {
   }
 
   /** See {@linkcode readDiverged}. */
-  page({ target, timeline }: Failover, span: LogSpan): Promise<DivergedPage> {
+  page({ target, timeline }: Failover, span: ChangeSpan): Promise<DivergedPage> {
     const { machine, disk, clock, dataDirectory, storeOf } = this.#node;
     const directory = `${dataDirectory}/archives/export`;
     const sources = {
@@ -95,7 +95,10 @@ export class DivergedExport {
 }
 
 /** Reads the first page of a span. @throws {ShardError} @throws {ArchiveError} */
-export async function readDiverged(sources: DivergedSources, span: LogSpan): Promise<DivergedPage> {
+export async function readDiverged(
+  sources: DivergedSources,
+  span: ChangeSpan,
+): Promise<DivergedPage> {
   const { after, through } = span;
   if (after >= through) return pageOf({ writes: [], through }, span);
   const local = await readLog(sources, span);
@@ -142,7 +145,7 @@ async function readSegment(
   return cutPart({ writes, changes: fetched.metadata.changes }, { after, through });
 }
 
-function pageOf({ writes, changes, through }: LogPart, span: LogSpan): DivergedPage {
+function pageOf({ writes, changes, through }: LogPart, span: ChangeSpan): DivergedPage {
   const isUserKey = (key: string): boolean => key >= userKeys.start && key < userKeys.end;
   const changed = writes.filter(({ key }) => isUserKey(key))
     .map(({ key, version, kind, value }): DivergedWrite =>

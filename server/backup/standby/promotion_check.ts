@@ -30,7 +30,7 @@ import {
 } from "../../../storage/mod.ts";
 import type {
   FeatureGate,
-  PromotionRefusal,
+  Refusal,
   ReplayTarget,
   StandbyState,
 } from "../../../sharding/backup/mod.ts";
@@ -63,7 +63,7 @@ export interface Assessment {
   /** The newest version in the archive; undefined if that cannot be read. */
   readonly archiveEnd: number | undefined;
   /** Omissions that only a forced promotion accepts. */
-  readonly losses: readonly PromotionRefusal[];
+  readonly losses: readonly Refusal[];
   /** Omissions that the target asks for. */
   readonly skipped: readonly string[];
   /** False if the time ran out before all segments were read. */
@@ -91,7 +91,7 @@ export function refusalOf(
   { replayed, target, isForced }: Pick<CheckRequest, "replayed" | "target"> & {
     readonly isForced: boolean;
   },
-): PromotionRefusal | undefined {
+): Refusal | undefined {
   if (typeof target === "number" && target < replayed.target) {
     const reason = `The standby has replayed up to ${exactTime(replayed.target)}, and cannot ` +
       `return to ${exactTime(target)}: restore that time into a new cluster instead`;
@@ -113,7 +113,7 @@ export function refusalOf(
 export function lostWrites(
   { from, to }: Span,
   cause: string,
-): PromotionRefusal {
+): Refusal {
   const span = `${from === 0 ? "" : `after ${exactTime(from)} and `}up to ${exactTime(to)}`;
   return {
     code: "writes_left_behind",
@@ -133,7 +133,7 @@ class PromotionCheck {
   readonly #store: ObjectStore;
   /** Aborts the downloads. */
   readonly #timeLimit = new AbortController();
-  readonly #losses: PromotionRefusal[] = [];
+  readonly #losses: Refusal[] = [];
   readonly #skipped: string[] = [];
   #reaches: number;
   #nextLog: PendingLog | undefined;
@@ -285,7 +285,7 @@ class PromotionCheck {
   }
 
   /** Records the omission of writes after a version. It is no loss if the operator has named an earlier target. */
-  #omit(omission: PromotionRefusal, after: number): void {
+  #omit(omission: Refusal, after: number): void {
     const { target } = this.#request;
     if (typeof target === "number" && target <= after) this.#skipped.push(omission.reason);
     else this.#losses.push(omission);

@@ -12,7 +12,7 @@
 import type { Deadline } from "../../../storage/env/mod.ts";
 import {
   type AdminOutcome,
-  type PromotionRefusal,
+  type Refusal,
   ShardError,
   type StandbyState,
 } from "../../../sharding/backup/mod.ts";
@@ -142,7 +142,7 @@ export class Standby {
   }
 
   /** Checks a promotion, and changes nothing. */
-  planPromotion(request: PromotionOptions & Deadline): Promise<PromotionPlan | PromotionRefusal> {
+  planPromotion(request: PromotionOptions & Deadline): Promise<PromotionPlan | Refusal> {
     return planPromotion(this.node, request);
   }
 

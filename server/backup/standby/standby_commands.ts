@@ -13,8 +13,8 @@ import {
   beingPromoted,
   defaultTarget,
   notStandby,
-  type PromotionRefusal,
   type PromotionRequest,
+  type Refusal,
   refused,
   type ReplayTarget,
   type StandbyControlChange,
@@ -52,7 +52,7 @@ export interface PromotionPlan extends Assessment, Notices {
   readonly target: ReplayTarget;
   /** Descriptions of all writes that the promotion would omit. */
   readonly leftBehind: readonly string[];
-  readonly refusal: PromotionRefusal | undefined;
+  readonly refusal: Refusal | undefined;
 }
 
 /** The outcome of a request. `number` identifies the promotion if the worker can still refuse it. */
@@ -66,7 +66,7 @@ type Reach = (version: number, options: Deadline) => Promise<number>;
 
 /** The directory for a promotion check. Cleanup removes only the names that `own_files.ts` lists. */
 const scratchFolder = "drill";
-const notStarted: PromotionRefusal = {
+const notStarted: Refusal = {
   code: "no_standby",
   reason: "The standby has not started following its archive: ankylo standby shows why",
 };
@@ -91,7 +91,7 @@ export async function changeStandby(
 export async function planPromotion(
   node: StandbyNode,
   request: PromotionOptions & Deadline,
-): Promise<PromotionPlan | PromotionRefusal> {
+): Promise<PromotionPlan | Refusal> {
   await node.config.control.refreshAccess(request);
   const [plan, { effects, warnings }] = await Promise.all([
     checkPromotion(node, request),
@@ -162,7 +162,7 @@ function joinPromotion(
 async function checkPromotion(
   node: StandbyNode,
   { to, force: isForced = false, rehearsal, deadlineMs }: PromotionOptions & Deadline,
-): Promise<PromotionPlan | PromotionRefusal> {
+): Promise<PromotionPlan | Refusal> {
   const { config, config: { clock, disk }, replay: standby } = node;
   if (standby === undefined) return notFollowing(node);
   const replayed = standby.isEnding ? undefined : await replayPosition(config, { deadlineMs });
@@ -194,7 +194,7 @@ async function resolveReplayTarget(
   node: StandbyNode,
   standby: StandbyState,
   to: PromotionOptions["to"],
-): Promise<ReplayTarget | PromotionRefusal> {
+): Promise<ReplayTarget | Refusal> {
   if (to === undefined || to === defaultTarget(standby)) return defaultTarget(standby);
   if (standby.until !== undefined) {
     return { code: "invalid", reason: "The cluster is being restored, to a target of its own" };
@@ -215,17 +215,17 @@ async function resolveReplayTarget(
   }
 }
 
-function notFollowing({ isStarting }: StandbyNode): PromotionRefusal {
+function notFollowing({ isStarting }: StandbyNode): Refusal {
   return isStarting ? notStarted : notStandby;
 }
 
-function olderMemberRefusal({ config }: StandbyNode): PromotionRefusal | undefined {
+function olderMemberRefusal({ config }: StandbyNode): Refusal | undefined {
   const older = whyUnavailable(config, "standbyControl");
   if (older === undefined) return undefined;
   const reason = `A pause, a new delay and a target need all members on a newer version: ${older}`;
   return { code: "older_version", reason };
 }
 
-function refusedBy({ code, reason }: PromotionRefusal): AdminOutcome {
+function refusedBy({ code, reason }: Refusal): AdminOutcome {
   return refused(code, reason);
 }

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { CodedError } from "../../../storage/env/mod.ts";
 import type { SwitchoverState, SwitchoverTarget } from "../../../sharding/backup/mod.ts";
 
 /** A step on the primary. */
@@ -97,12 +98,6 @@ export interface SwitchoverPeer<Status = SwitchoverStatus> {
 }
 
 /** A refusal of a step, or the failure of a switchover. */
-export class SwitchoverError extends Error {
+export class SwitchoverError extends CodedError {
   override readonly name = "SwitchoverError";
-  readonly code: string;
-
-  constructor(code: string, message: string, options?: ErrorOptions) {
-    super(message, options);
-    this.code = code;
-  }
 }

@@ -11,7 +11,7 @@
  * @module
  */
 import { type NodeId, protocolVersionMax } from "../../../consensus/mod.ts";
-import { UnknownFormatError } from "../../../storage/env/mod.ts";
+import { CodedError, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, withArchive } from "./archive_state.ts";
 import {
@@ -826,12 +826,6 @@ function refused(code: string, reason: string): never {
 }
 
 /** Thrown by a command that changes nothing. */
-class MetaRefusedError extends Error {
+class MetaRefusedError extends CodedError {
   override readonly name = "MetaRefusedError";
-  readonly code: string;
-
-  constructor(code: string, reason: string) {
-    super(reason);
-    this.code = code;
-  }
 }

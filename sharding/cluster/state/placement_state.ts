@@ -28,9 +28,9 @@ import {
   type Placement,
   recordsOf,
   type Recovery,
+  type Refusal,
   shardIdOf,
   type ShardRecord,
-  type ShardsRefusal,
   type ShardsState,
   stepOf,
 } from "./shards_state.ts";
@@ -134,7 +134,7 @@ export function firstHolders(members: readonly Member[]): readonly NodeId[] {
 export function withPlacementChange(
   { members, shards: known }: PlacedState,
   change: PlacementChange,
-): PlacementChanged | ShardsRefusal {
+): PlacementChanged | Refusal {
   const before = known ?? (change.step === "moved" ? undefined : firstShards(change.layout));
   if (before === undefined) return changing;
   if (change.step === "move") {
@@ -225,7 +225,7 @@ function withMoves(
   state: ShardsState,
   { shards: moves, replicaCount, pins, reason }: Extract<PlacementChange, { step: "move" }>,
   members: readonly Member[],
-): PlacementChanged | ShardsRefusal {
+): PlacementChanged | Refusal {
   const dataIds = dataMembers(members).map(({ nodeId }) => nodeId);
   const firstIds = firstHolders(members);
   const { job } = state;

@@ -11,7 +11,7 @@ import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
 import { type FencingChange, withFencing } from "./fencing_state.ts";
 import type { ClusterSettings } from "./member.ts";
 import type { Reconciliation } from "./reconciliation_state.ts";
-import type { ShardsState } from "./shards_state.ts";
+import type { Refusal, ShardsState } from "./shards_state.ts";
 import { type StandbyControlChange, withStandbyControl } from "./standby_control.ts";
 import {
   type NewTimeline,
@@ -65,21 +65,15 @@ export interface TransitionState extends RoleState {
   readonly reconciliation?: Reconciliation;
 }
 
-/** The reason why a role does not change. */
-export interface RoleRefusal {
-  readonly code: string;
-  readonly reason: string;
-}
-
 /** The fields that a command changes and the text of its event, or its refusal. */
 export type Transition =
   | { readonly set: Partial<RoleState> & { readonly links?: readonly [] }; readonly event?: string }
-  | RoleRefusal;
+  | Refusal;
 
-const promoted: RoleRefusal = { code: "promoted", reason: "The standby has been promoted" };
-const fenced: RoleRefusal = { code: "read_only", reason: "The cluster is fenced after a failover" };
-const aborted: RoleRefusal = { code: "aborted", reason: "The switchover was aborted" };
-const completed: RoleRefusal = {
+const promoted: Refusal = { code: "promoted", reason: "The standby has been promoted" };
+const fenced: Refusal = { code: "read_only", reason: "The cluster is fenced after a failover" };
+const aborted: Refusal = { code: "aborted", reason: "The switchover was aborted" };
+const completed: Refusal = {
   code: "other_switchover",
   reason: "The switchover is over, and the roles have changed since",
 };
@@ -112,7 +106,7 @@ export function transition(
 }
 
 /** Returns the reason why a cluster cannot begin a switchover, if there is one. */
-export function switchoverObstacle(state: TransitionState): RoleRefusal | undefined {
+export function switchoverObstacle(state: TransitionState): Refusal | undefined {
   const { shards, reconciliation } = state;
   if (roleOf(state).replays) return { code: "standby", reason: "The cluster is a standby itself" };
   if (roleOf(state).role === "fenced") return fenced;

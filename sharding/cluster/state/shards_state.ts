@@ -125,7 +125,7 @@ export type ShardsChange =
   | { readonly step: "cancel"; readonly epoch?: number; readonly reason: string };
 
 /** A change that is not made. */
-export interface ShardsRefusal {
+export interface Refusal {
   readonly code: string;
   readonly reason: string;
 }
@@ -181,7 +181,7 @@ export function mapOf(
 export function planSplit(
   { current }: ShardsState,
   { shard, at }: { readonly shard: number; readonly at?: number },
-): Pick<ReshardJob, "sources" | "ranges"> | ShardsRefusal {
+): Pick<ReshardJob, "sources" | "ranges"> | Refusal {
   const source = current.find(({ groupId }) => shardIdOf(groupId) === shard);
   if (source === undefined) return unknownShard(shard, current);
   if (current.length >= shardCountMax) {
@@ -202,7 +202,7 @@ export function planSplit(
 export function planMerge(
   { current }: ShardsState,
   shards: readonly [number, number],
-): Pick<ReshardJob, "sources" | "ranges"> | ShardsRefusal {
+): Pick<ReshardJob, "sources" | "ranges"> | Refusal {
   const places = shards.map((id) => current.findIndex(({ groupId }) => shardIdOf(groupId) === id));
   if (places.includes(-1)) return unknownShard(shards[places.indexOf(-1)], current);
   if (Math.abs(places[0] - places[1]) !== 1) {
@@ -235,7 +235,7 @@ export function reshardOutcomeOf(
 export function withShardsChange(
   known: ShardsState | undefined,
   change: ShardsChange,
-): ShardsChanged | ShardsRefusal {
+): ShardsChanged | Refusal {
   const state = known ?? (change.step === "begin" ? firstShards(change.layout) : undefined);
   if (change.step === "begin" && state?.job !== undefined) {
     return { code: "resharding", reason: `The ${titleOf(state.job)} is still in progress` };
@@ -345,7 +345,7 @@ function namesOf(groupIds: readonly number[]): string {
 }
 
 /** Returns the refusal of a number that no shard has. */
-export function unknownShard(shard: number, current: readonly ShardRecord[]): ShardsRefusal {
+export function unknownShard(shard: number, current: readonly ShardRecord[]): Refusal {
   return { code: "unknown_shard", reason: `There is no shard ${shard}; ${orderOf(current)}` };
 }
 

@@ -14,12 +14,12 @@
  */
 import type {
   PromotionDecision,
-  PromotionRefusal,
   PromotionRequest,
   ReplayTarget,
   StandbyOutcome,
   StandbyState,
 } from "./standby_state.ts";
+import type { Refusal } from "./shards_state.ts";
 
 /** A change of the state. */
 export type StandbyControlChange =
@@ -32,13 +32,13 @@ export type StandbyControlChange =
   | { readonly step: "decide"; readonly number: number; readonly decision: PromotionDecision };
 
 /** The refusal of a change in a cluster that follows no archive. */
-export const notStandby: PromotionRefusal = {
+export const notStandby: Refusal = {
   code: "no_standby",
   reason: "The cluster is not a standby",
 };
 
 /** The refusal of a change that conflicts with a running promotion. */
-export const beingPromoted: PromotionRefusal = {
+export const beingPromoted: Refusal = {
   code: "changing",
   reason: "Another promotion of this standby is in progress",
 };

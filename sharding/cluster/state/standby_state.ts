@@ -11,6 +11,7 @@ import type { TimelineParent } from "../../../storage/mod.ts";
 import type { ArchiveState } from "./archive_state.ts";
 import type { ImportedConfiguration } from "./imported_configuration.ts";
 import type { SwitchoverState } from "./switchover_state.ts";
+import type { Refusal } from "./shards_state.ts";
 
 /** An archive to follow. */
 export interface FollowRequest {
@@ -102,22 +103,16 @@ export interface PromotionRequest {
   readonly warnings: readonly string[];
 }
 
-/** The reason why a promotion does not take place. */
-export interface PromotionRefusal {
-  readonly code: string;
-  readonly reason: string;
-}
-
 /** The worker's decision, once it has replayed all that it can. */
 export type PromotionDecision =
   | { readonly leftBehind: readonly string[] }
-  | { readonly refusal: PromotionRefusal };
+  | { readonly refusal: Refusal };
 
 /** The last promotion of a standby. */
 export interface Promotion extends PromotionRequest {
   /** Set once it is confirmed: descriptions of the writes that it omits. */
   readonly leftBehind?: readonly string[];
-  readonly refusal?: PromotionRefusal;
+  readonly refusal?: Refusal;
 }
 
 /** A change of the state. */

@@ -9,15 +9,9 @@
  * @module
  */
 import { invariant } from "../../../storage/env/mod.ts";
-import type { KeyRange } from "../model/key_codec.ts";
+import type { KeyRange, TreeRange } from "../model/key_codec.ts";
 
-/** A range with both ends. */
-interface Span {
-  readonly start: string;
-  readonly end: string;
-}
-
-interface Branch<Value> extends Span {
+interface Branch<Value> extends TreeRange {
   readonly value: Value;
   left: Tree<Value>;
   right: Tree<Value>;
@@ -98,7 +92,7 @@ function withLeaf<Value>(tree: Tree<Value>, leaf: Branch<Value>): Branch<Value> 
   return balanced(tree);
 }
 
-function without<Value>(tree: Tree<Value>, span: Span): Tree<Value> {
+function without<Value>(tree: Tree<Value>, span: TreeRange): Tree<Value> {
   if (tree === undefined) return undefined;
   const order = compare(span, tree);
   if (order !== 0) {
@@ -151,11 +145,11 @@ function heightOf(tree: Tree<unknown>): number {
   return tree?.height ?? 0;
 }
 
-function spanOf({ start = "", end = noEnd }: KeyRange): Span {
+function spanOf({ start = "", end = noEnd }: KeyRange): TreeRange {
   return { start, end };
 }
 
-function compare(left: Span, right: Span): number {
+function compare(left: TreeRange, right: TreeRange): number {
   if (left.start !== right.start) return left.start < right.start ? -1 : 1;
   return left.end === right.end ? 0 : left.end < right.end ? -1 : 1;
 }
