@@ -59,7 +59,7 @@ export function defineCheck(command: Command, io: CliIo): void {
     if (options.indexes === true) return await checkIndexes(io, options);
     const report = options.url === undefined
       ? await checkOffline(io, options)
-      : await checkLive(io, options);
+      : await runJob<Report>(io, clientOf(io, options), { path: "/v1/admin/check", name: "check" });
     await printReport(io, report, options);
   });
 }
@@ -73,11 +73,6 @@ async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
     dataDirectory: checkedDirectory(io, options.dataDir),
     onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
   });
-}
-
-async function checkLive(io: CliIo, options: CheckOptions): Promise<Report> {
-  const work = { path: "/v1/admin/check", name: "check" } as const;
-  return await runJob<Report>(io, clientOf(io, options), work);
 }
 
 async function printReport(io: CliIo, report: Report, options: CheckOptions): Promise<void> {

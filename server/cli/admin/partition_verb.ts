@@ -18,7 +18,7 @@ import {
   queryOf,
   withQuery,
 } from "../support/key_argument.ts";
-import { printJson, printTable, visible } from "../support/output.ts";
+import { counted, printJson, printTable, visible } from "../support/output.ts";
 import { countRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
@@ -169,7 +169,7 @@ async function runDrop(
     const partition = rule && localPartitionNamed({ prefix, unit: rule.by }, name);
     if (partition !== undefined) {
       const { count } = await countRange(io, client, { prefix: latin1Bytes(partition.prefix) });
-      if (count > 0) confirmDeletion(io, count);
+      if (count > 0) confirmDeletion(io, counted(count, "key"));
     }
   }
   const answer = await client.json(prefixPath(route, given.prefix, options), {

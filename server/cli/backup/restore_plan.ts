@@ -24,7 +24,7 @@ import {
 } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import { diskOf, type KeyOptions } from "../support/local_disk.ts";
-import type { PastKeys } from "./past_keys.ts";
+import type { KeySelection, PastKeys } from "./past_keys.ts";
 
 /** Bytes of the archive that are read at most. */
 const readBytesMax = 1_073_741_824;
@@ -32,12 +32,7 @@ const readBytesMax = 1_073_741_824;
 /** Shows the plan of a restore. Nothing is changed. */
 export async function showPlan(
   io: CliIo,
-  options: KeyOptions & {
-    readonly prefix?: string;
-    readonly isExactKey?: boolean;
-    readonly keyBase64?: boolean;
-    readonly output: OutputForm;
-  },
+  options: KeyOptions & KeySelection & { readonly output: OutputForm },
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const { past: { folder }, version: to } = moment;

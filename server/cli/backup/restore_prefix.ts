@@ -15,7 +15,7 @@
  */
 import { keyDetails } from "../../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
-import { durationText, timeText } from "../../wire/times.ts";
+import { timeText } from "../../wire/times.ts";
 import { hasPlainType, withoutPlainType } from "../../wire/plain_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -36,6 +36,7 @@ import {
 import { exactEntries } from "./exact_entries.ts";
 import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
 import { JobRestore } from "./restore_jobs.ts";
+import { remainingTtl } from "../import/import_line.ts";
 
 /** Options of a restore into the running cluster. */
 export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOptions {
@@ -62,7 +63,6 @@ type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number>;
 const shownCountMax = 50;
 /** A transaction takes 16 MiB, and base64 is longer than bytes. */
 const stepLengthMax = 8 * 1_048_576;
-const exactMsMax = 999_999_999;
 
 /**
  * Shows how a prefix has changed since a moment and, unless `--diff` is given, brings it back.
@@ -257,7 +257,7 @@ async function writeBack(
     readonly label: string;
   },
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | null }> {
-  const progress = new Progress(io, { unit: "keys", total });
+  using progress = new Progress(io, { unit: "keys", total });
   const left: string[] = [];
   let writtenCount = 0;
   let versionstamp: string | null = null;
@@ -307,8 +307,6 @@ async function writeBack(
       );
     }
     throw error;
-  } finally {
-    progress.stop();
   }
   return { writtenCount, left, versionstamp };
 }
@@ -362,8 +360,7 @@ function mutationOf({ keyBase64, value, expiresAt }: Difference): object {
 
 /** Returns the time that a value has left. Rounded up: it may live a moment too long, but never too short. */
 function ttlText(expiresAt: number): string {
-  const leftMs = Math.max(ttlMsMin, Math.ceil(expiresAt / 1_000 - Date.now()));
-  return durationText(leftMs <= exactMsMax ? leftMs : Math.ceil(leftMs / 1_000) * 1_000);
+  return remainingTtl(Math.max(ttlMsMin, expiresAt / 1_000 - Date.now()));
 }
 
 async function* differencesIn(path: string): AsyncGenerator<Difference, void, undefined> {

@@ -11,7 +11,7 @@ import type { CliIo } from "../cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
 import { printJson, printPairs, printTable, sizeText, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { shardsOf } from "./split_verb.ts";
+import { eventsOf, shardsOf } from "./split_verb.ts";
 import {
   clientOf,
   duration,
@@ -20,7 +20,7 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
-import type { ClusterEvent, ClusterStatus, Events, MemberRow } from "../support/responses.ts";
+import type { ClusterEvent, ClusterStatus, MemberRow } from "../support/responses.ts";
 import type { ClusterVerb } from "../support/api_paths.ts";
 
 interface EventsOptions extends ServerVerbOptions {
@@ -136,7 +136,7 @@ export function ledShards(
 
 async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
   const client = clientOf(io, options);
-  const events = await readEvents(client, `?limit=${options.limit}`);
+  const events = await eventsOf(client, `limit=${options.limit}`);
   if (options.follow !== true) {
     if (options.output === "json") return await printJson(io, { events });
     return await printTable(
@@ -156,16 +156,8 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
   await print(events);
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, followMs));
-    await print(await readEvents(client, `?limit=${followedCountMax}&after=${last}`));
+    await print(await eventsOf(client, `limit=${followedCountMax}&after=${last}`));
   }
-}
-
-async function readEvents(
-  client: ServerCalls,
-  query: `?${string}`,
-): Promise<readonly ClusterEvent[]> {
-  const answer = await client.json<Events>(`/v1/events${query}`);
-  return answer.events;
 }
 
 function rowOf({ time, kind, node, groupName, term, reason }: ClusterEvent): string[] {

@@ -149,9 +149,11 @@ export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]
   return (await client.json<Shards>("/v1/shards")).shards;
 }
 
-async function eventsOf(client: ServerCalls, query: string) {
-  const { events } = await client.json<Events>(`/v1/events?${query}`);
-  return events;
+export async function eventsOf(
+  client: ServerCalls,
+  query: string,
+): Promise<readonly ClusterEvent[]> {
+  return (await client.json<Events>(`/v1/events?${query}`)).events;
 }
 
 function outcomeOf(event: ClusterEvent): ClusterEvent["outcome"] {

@@ -30,6 +30,7 @@ import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { ListedStandby } from "../../routes/monitoring/overview_standbys.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
+import { ignore } from "../../../storage/env/mod.ts";
 
 interface StatusOptions extends ServerVerbOptions {
   readonly all?: boolean;
@@ -108,11 +109,9 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   }));
   // With a timeout, the node waits longer for the reports of busy members.
   const headers = { "ankylo-timeout": "5s" };
-  const overview: Overview = await client.json("/v1/overview", { headers }).catch((error) => {
-    // A node that starts, or was removed, has no overview.
-    if (error instanceof CliError) return {};
-    throw error;
-  });
+  // A node that starts, or was removed, has no overview.
+  const overview: Overview =
+    await client.json("/v1/overview", { headers }).catch(ignore(CliError)) ?? {};
   const { problems, standby, standbys, cannotLose } = overview;
   const { leaders } = cluster;
   const checkStrictly = async (): Promise<void> => {

@@ -9,7 +9,7 @@ import { bytesOfText, documentForm, isInvalidJson, utf8Text } from "../../node/v
 import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
-import type { ExportedEntry, ImportOperation } from "./import_line.ts";
+import { type ExportedEntry, type ImportOperation, remainingTtl } from "./import_line.ts";
 import type { ImportEntry, ImportLease, ImportRecord, ImportRejection } from "./source.ts";
 import type { ContentTypeOf } from "./value_types.ts";
 
@@ -137,11 +137,6 @@ function setOperation(
     ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(Math.max(1, expiresAtMs - nowMs)),
     lease: entry.lease?.id,
   };
-}
-
-/** Rounds up. Earlier releases accept at most nine digits, so long durations use seconds. */
-function remainingTtl(leftMs: number): string {
-  return durationText(leftMs < 999_999_999 ? Math.ceil(leftMs) : Math.ceil(leftMs / 1_000) * 1_000);
 }
 
 function keyFields(key: string | Uint8Array): KeyFields {

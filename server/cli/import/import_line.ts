@@ -40,8 +40,6 @@ export interface ImportOperation {
   readonly lease?: string;
 }
 
-/** The longest duration that the API accepts in milliseconds. */
-const exactMsMax = 999_999_999;
 const exportedTail = /^,"contentType":".*","versionstamp":"/;
 export const entryFields: ReadonlySet<string> = new Set([
   "key",
@@ -154,8 +152,7 @@ function readTtl(
   }
   if (expiryMicros <= nowMicros) return "over";
   // Rounded up: a value may live a moment too long, but never too short.
-  const leftMs = Math.ceil((expiryMicros - nowMicros) / 1_000);
-  return durationText(leftMs <= exactMsMax ? leftMs : Math.ceil(leftMs / 1_000) * 1_000);
+  return remainingTtl((expiryMicros - nowMicros) / 1_000);
 }
 
 function parseObject(line: string): Record<string, unknown> {
@@ -208,4 +205,11 @@ export function rawField(json: string, name: string): string | undefined {
     }
     nameStart = valueEnd + 1;
   }
+}
+
+/** Rounds up. Earlier releases accept at most nine digits, so long durations use seconds. */
+export function remainingTtl(leftMs: number): string {
+  return durationText(
+    leftMs <= 999_999_999 ? Math.ceil(leftMs) : Math.ceil(leftMs / 1_000) * 1_000,
+  );
 }

@@ -9,8 +9,7 @@
 import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { quoted, withWhere, writeWhere } from "./conditional_write.ts";
-import type { FenceOptions } from "./fence_option.ts";
+import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import type { CliIo } from "../cli_io.ts";
 import {
   keyBehind,
@@ -26,12 +25,9 @@ import { countBriefly, countRange, readRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
-interface DeleteOptions extends ServerVerbOptions, KeyFormOptions, FenceOptions {
+interface DeleteOptions extends ServerVerbOptions, KeyFormOptions, ConditionOptions {
   readonly prefix?: string;
-  readonly ifMatch?: string;
-  readonly idempotencyKey?: string;
   readonly yes?: boolean;
-  readonly where?: readonly string[];
 }
 
 /** A step reads its values, which may be large. A retry must still find its idempotency record. */
@@ -91,7 +87,7 @@ async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Pr
   let total: number | undefined;
   if (options.yes !== true) {
     total = (await countRange(io, client, { prefix, end })).count;
-    if (total > 0) confirmDeletion(io, total);
+    if (total > 0) confirmDeletion(io, counted(total, "key"));
   } else if (io.isErrorTerminal) {
     total = (await countBriefly(client, { prefix, end }))?.count;
   }
@@ -144,18 +140,14 @@ export async function deleteRange(
   return { deletedCount, versionstamp };
 }
 
-/** Asks before keys are deleted. @throws {CliError} unless the answer is yes. */
-export function confirmDeletion(io: CliIo, count: number): void {
+/** Asks before keys or jobs are deleted. @throws {CliError} unless the answer is yes. */
+export function confirmDeletion(io: CliIo, what: string, action = "Deletion"): void {
   if (!io.isInputTerminal) {
     throw usageError(
-      `Deleting ${
-        counted(count, "key")
-      } requires confirmation and stdin is not a terminal: use --yes`,
+      `Deleting ${what} requires confirmation and stdin is not a terminal: use --yes`,
     );
   }
-  if (!io.confirm(`Delete ${counted(count, "key")}?`)) {
-    throw new CliError("cancelled", "Deletion cancelled");
-  }
+  if (!io.confirm(`Delete ${what}?`)) throw new CliError("cancelled", `${action} cancelled`);
 }
 
 /** Returns the end of the next step, or `undefined` if it is the last one. */

@@ -11,8 +11,7 @@ import { utf8Text } from "../../node/values.ts";
 import { exactNumber } from "../../wire/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { withWhere, writeWhere } from "./conditional_write.ts";
-import type { FenceOptions } from "./fence_option.ts";
+import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
 import { replaceLeased } from "./leased_write.ts";
 import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
@@ -20,16 +19,13 @@ import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
 
-interface IncrementOptions extends KeyVerbOptions, FenceOptions {
+interface IncrementOptions extends KeyVerbOptions, ConditionOptions {
   readonly ttl?: string;
   readonly window?: string;
   readonly field?: string;
-  readonly where?: readonly string[];
-  readonly orAbsent?: boolean;
 }
 
-interface Increment
-  extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where" | "orAbsent" | "fenced"> {
+interface Increment extends IncrementOptions {
   readonly key: Uint8Array;
   readonly amount: string;
 }
@@ -74,15 +70,12 @@ function amountOf(text: string): string {
 
 async function increment(
   client: ServerCalls,
-  { key, amount, ttl, window, field, where, orAbsent, fenced }: Increment,
+  options: Increment,
 ): Promise<{ value: unknown; versionstamp: unknown }> {
+  const { key, amount, ttl, window, field, where, fenced } = options;
   if ((field ?? where ?? fenced) !== undefined) {
     const mutation = { op: "add", key, value: exactNumber(amount), field, ttl, window };
-    const { results, versionstamp } = await writeWhere(client, mutation, {
-      where,
-      orAbsent,
-      fenced,
-    });
+    const { results, versionstamp } = await writeWhere(client, mutation, options);
     return { value: (results as unknown[])[0], versionstamp };
   }
   const mutations = [{

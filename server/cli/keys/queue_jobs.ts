@@ -7,12 +7,12 @@ import { InvalidArgumentError } from "commander";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
-import { CliError, usageError } from "../support/cli_error.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
 import { queryOf, withQuery } from "../support/key_argument.ts";
 import { counted, printJson, printPairs, visible } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
 import { actionPathOf, pathOf, queueSegment } from "./queue_paths.ts";
+import { confirmDeletion } from "./delete_verb.ts";
 
 /** Options of `queue purge`. */
 export interface PurgeOptions extends ServerVerbOptions {
@@ -91,7 +91,8 @@ export async function runPurge(io: CliIo, queue: string, options: PurgeOptions):
   if (options.yes !== true) {
     const { ready, delayed, dead } = await client.json(`${pathOf(queue)}?fresh`);
     const count = state === "dead" ? Number(dead) : Number(ready) + Number(delayed);
-    confirmPurge(io, `${counted(Math.min(count, limit), `${state} job`)} of ${visible(queue)}`);
+    const jobs = `${counted(Math.min(count, limit), `${state} job`)} of ${visible(queue)}`;
+    confirmDeletion(io, jobs, "Purge");
   }
   let purged = 0;
   let before: string | undefined;
@@ -121,13 +122,4 @@ export async function runAdopt(io: CliIo, queue: string, options: AdoptOptions):
   await (options.output === "json"
     ? printJson(io, { adopted })
     : io.write(`adopted: ${adopted}\n`));
-}
-
-function confirmPurge(io: CliIo, jobs: string): void {
-  if (!io.isInputTerminal) {
-    throw usageError(
-      `Deleting ${jobs} requires confirmation and stdin is not a terminal: use --yes`,
-    );
-  }
-  if (!io.confirm(`Delete ${jobs}?`)) throw new CliError("cancelled", "Purge cancelled");
 }
