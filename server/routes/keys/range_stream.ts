@@ -29,6 +29,7 @@ import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
 import { withPlainType } from "../../wire/plain_type.ts";
 import { plainTypesPreference } from "../../wire/preferences.ts";
+import { snapshotEndedText } from "./cursor_leases.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -87,7 +88,7 @@ export async function openStream(
   const hold = await database.hold({ kind: "stream", owner }, {
     version,
     range,
-    onEnded: () => stream?.fail("version_vacuumed", "an operator released its snapshot"),
+    onEnded: () => stream?.fail("version_vacuumed", snapshotEndedText),
   });
   unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);
