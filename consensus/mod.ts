@@ -13,14 +13,7 @@ export type { ProposeOptions } from "./group/proposals.ts";
 export { RaftGroup, type RaftGroupStatistics } from "./group/raft_group.ts";
 export type { RoleChange } from "./group/role.ts";
 export type { SnapshotOptions } from "./group/snapshot_wire.ts";
-export type {
-  CommittedEntry,
-  EntryPrefetch,
-  PreparedHeader,
-  SnapshotSink,
-  SnapshotSource,
-  StateMachine,
-} from "./group/state_machine.ts";
+export type * from "./group/state_machine.ts";
 export { WitnessMachine } from "./group/witness_machine.ts";
 export { NodeLog, type NodeLogStatistics } from "./log/node_log.ts";
 export type { NodeLogOptions } from "./log/options.ts";

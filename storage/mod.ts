@@ -35,13 +35,7 @@ export {
 export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedSegment, fetchSegment } from "./archive/fetched_segment.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
-export {
-  BackupTables,
-  type PinDirectory,
-  PinnedTables,
-  type TableContent,
-  tablesOf,
-} from "./archive/pinned_tables.ts";
+export * from "./archive/pinned_tables.ts";
 export * from "./model/own_files.ts";
 export {
   type ArchivedCluster,

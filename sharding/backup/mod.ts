@@ -53,13 +53,7 @@ export {
   type PolicyHandover,
   type StoredPolicy,
 } from "../cluster/state/archive_state.ts";
-export {
-  type ClusterRole,
-  replayOf,
-  roleOf,
-  type RoleState,
-  startingStandby,
-} from "../cluster/state/cluster_role.ts";
+export * from "../cluster/state/cluster_role.ts";
 export {
   endText,
   endWarningsOf,
@@ -89,12 +83,7 @@ export type {
 export type { Failover, FencingChange, FoundPromotion } from "../cluster/state/fencing_state.ts";
 export { type RetryScope, retryScopeId, retryScopeOf } from "../cluster/state/retry_scope.ts";
 export { emptyAccess, isNamingKey, type MadeToken } from "../cluster/state/access_state.ts";
-export {
-  type Configuration,
-  inheritedFeatures,
-  nothingImported,
-  withImport,
-} from "../cluster/state/imported_configuration.ts";
+export * from "../cluster/state/imported_configuration.ts";
 export { knownMembers, type MetaProposer } from "../cluster/parts.ts";
 
 // Members: calls to them, and the features that their releases support.

@@ -39,10 +39,7 @@ const jobKinds = [
 ] as const;
 type JobKind = typeof jobKinds[number];
 
-interface Progress {
-  readonly doneBytes: number;
-  readonly totalBytes: number;
-}
+type Progress = TypeOf<typeof progressSchema>;
 
 /** Work for a job. */
 export interface Work {

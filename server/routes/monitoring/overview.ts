@@ -20,7 +20,13 @@ import { word } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { linksInTime } from "../admin/links.ts";
 import { memberVersion, memberVersionProperties } from "../admin/member_versions.ts";
-import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
+import {
+  type DiskFigures,
+  diskFigures,
+  diskSchema,
+  figuresOf,
+  type NodeFigures,
+} from "./overview_figures.ts";
 import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
 import { listStandbys, registeredStandbySchema } from "./overview_standbys.ts";
@@ -43,15 +49,6 @@ const windows = {
 } as const;
 type WindowName = keyof typeof windows;
 
-const diskSchema = objectSchema("DiskFigures", {
-  totalBytes: "number|null",
-  freeBytes: "number|null",
-  liveBytes: described("number", "Newest values, including unflushed ones; estimated"),
-  "logicalBytes?": described("number", "Newest values before compression; estimated"),
-  historyBytes: described("number", "Old versions; estimated"),
-  logBytes: described("number", "Write-ahead log"),
-  reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),
-});
 const nodeSchema = objectSchema("NodeOverview", {
   name: "string",
   role: "string",

@@ -12,22 +12,23 @@ import type { AppContext, NodeView } from "../../http/context.ts";
 import type { Load } from "../../telemetry/load_series.ts";
 import { productVersion } from "../../wire/version.ts";
 import { type PeerFigures, peerFigures } from "./overview_peers.ts";
+import { described, objectSchema } from "../../wire/schemas.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
 
 type ArchivePhase = ArchiveStatus["phase"];
 
-/** Sizes on the disk of a node, in bytes. */
-export interface DiskFigures {
-  readonly totalBytes: number | null;
-  readonly freeBytes: number | null;
-  /** Newest values, old versions, and the log, which has the newest writes again. */
-  readonly liveBytes: number;
-  readonly historyBytes: number;
-  readonly logBytes: number;
-  /** Newest values before compression. Absent on older releases. */
-  readonly logicalBytes?: number;
-  /** The part of the old versions that VACUUM would give back now. */
-  readonly reclaimableBytes: number;
-}
+export const diskSchema = objectSchema("DiskFigures", {
+  totalBytes: "number|null",
+  freeBytes: "number|null",
+  liveBytes: described("number", "Newest values, including unflushed ones; estimated"),
+  "logicalBytes?": described("number", "Newest values before compression; estimated"),
+  historyBytes: described("number", "Old versions; estimated"),
+  logBytes: described("number", "Write-ahead log"),
+  reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),
+});
+
+/** Sizes on the disk of a node, in bytes. Older releases omit `logicalBytes`. */
+export type DiskFigures = TypeOf<typeof diskSchema>;
 
 /** Figures of an archive, from the node that works for it. */
 export interface ArchiveFigures {
