@@ -14,7 +14,7 @@ import {
   sumOf,
   type VacuumRequest,
 } from "../node/mod.ts";
-import { sumByKeyId } from "../../storage/env/mod.ts";
+import { ignore, sumByKeyId } from "../../storage/env/mod.ts";
 import type { AppContext } from "./context.ts";
 import {
   adviceOf,
@@ -71,9 +71,9 @@ const threadWork = {
     node.check(({ checkedBytes: doneBytes, totalBytes }) => tell({ doneBytes, totalBytes })),
   checkIndexes: ({ node }: Context, _: undefined) => node.checkIndexes(),
   vacuum: ({ node }: Context, request: VacuumRequest, onProgress: Tell) =>
-    node.vacuum({ ...request, onProgress }).catch(unlessEmpty),
+    node.vacuum({ ...request, onProgress }).catch(ignore(ShardError, "no_shard")),
   vacuumReport: ({ node }: Context, request: VacuumRequest, onProgress: Tell) =>
-    node.vacuumReport({ ...request, onProgress }).catch(unlessEmpty),
+    node.vacuumReport({ ...request, onProgress }).catch(ignore(ShardError, "no_shard")),
 };
 
 /** Time for which a probe waits for a busy thread. */
@@ -224,11 +224,6 @@ export async function releaseOnMachine({ database, threads }: Context, id: strin
   const [name, own = ""] = id.split("/");
   const thread = threads?.find((thread) => thread.name === name && thread.waiting === undefined);
   return await thread?.port.call<boolean>("release", own) ?? database.releaseHolder(id);
-}
-
-function unlessEmpty(error: unknown): undefined {
-  if (error instanceof ShardError && error.code === "no_shard") return undefined;
-  throw error;
 }
 
 function withShards<Result>(told: ReadonlyMap<string, Result | undefined>): Result[] {

@@ -24,7 +24,7 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import { type Clock, DiskError, type Logger } from "../../storage/env/mod.ts";
+import { type Clock, DiskError, ignore, type Logger } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { HeldShards } from "../../sharding/cluster/directory/identity.ts";
@@ -295,9 +295,7 @@ export class ShardSet {
     for (const { groupId, engine } of shards) {
       if (before.includes(groupId)) continue;
       // Otherwise it has nothing after a start until its leader is found. But only its source may give a full disk room.
-      await engine.flush().catch((error) => {
-        if (!(error instanceof StorageError) || error.code !== "disk_full") throw error;
-      });
+      await engine.flush().catch(ignore(StorageError, "disk_full"));
     }
     await this.#config.keep(held);
     this.#kept = held;

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, type Disk, DiskError, SyncPacer, withFile } from "../env/mod.ts";
+import { type Clock, type Disk, DiskError, ignore, SyncPacer, withFile } from "../env/mod.ts";
 import {
   ArchiveError,
   type ListOptions,
@@ -304,7 +304,4 @@ function ignoreMissing<Result>(run: () => Result): Result | undefined {
   }
 }
 
-function throwUnlessMissing(error: unknown): undefined {
-  if (error instanceof DiskError && error.code === "not_found") return undefined;
-  throw error;
-}
+const throwUnlessMissing = ignore(DiskError, "not_found");

@@ -32,9 +32,12 @@ export function ignoring<Result>(
   }
 }
 
-/** Returns a rejection handler that turns an error of the given class into undefined. */
-export function ignore(kind: new (...args: never[]) => Error): (error: unknown) => undefined {
+/** Returns a rejection handler that turns an error of the given class, and of the code if given, into undefined. */
+export function ignore<Kind extends Error & { readonly code?: unknown }>(
+  kind: new (...args: never[]) => Kind,
+  code?: Kind["code"],
+): (error: unknown) => undefined {
   return (error) => {
-    if (!(error instanceof kind)) throw error;
+    if (!(error instanceof kind) || (code !== undefined && error.code !== code)) throw error;
   };
 }

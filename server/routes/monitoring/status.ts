@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import {
   type ArchiveAdmin,
   backgroundJobs,
@@ -313,13 +314,9 @@ interface TreeStatistics {
 /** Returns the statistics of the cluster; none if no view of it comes in time. */
 async function clusterStatistics(context: AppContext): Promise<object> {
   const { cluster, clock } = context;
-  try {
-    const deadlineMs = clock.monotonicMs() + viewMsMax;
-    return viewStatistics(context, await cluster.view({ deadlineMs }));
-  } catch (error) {
-    if (error instanceof ShardError) return {};
-    throw error;
-  }
+  const deadlineMs = clock.monotonicMs() + viewMsMax;
+  const view = await cluster.view({ deadlineMs }).catch(ignore(ShardError));
+  return view === undefined ? {} : viewStatistics(context, view);
 }
 
 /** Returns the statistics of the archives for which this node works, by target. */
