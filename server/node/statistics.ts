@@ -75,9 +75,6 @@ export interface ShardStatistics {
   readonly versions?: Oracle["counts"];
 }
 
-/** Progress of one shard on this node. */
-export type ShardProgress = ReturnType<typeof shardProgress>;
-
 /** Memory that all trees share. */
 export interface MemoryStatistics {
   readonly memtableBytes: number;
@@ -261,25 +258,6 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       holders: treeFigures.flatMap(({ holders }) => holders)
         .sort((left, right) => left.version - right.version),
     },
-  };
-}
-
-/** Returns the place of one shard in its log and in time. */
-export function shardProgress(
-  { groupId, group, replica: { closedVersion, watermark, locks } }: ShardParts,
-) {
-  const { term, lastIndex, appliedIndex } = group.statistics();
-  const { isLeader } = group;
-  return {
-    groupId,
-    voters: group.membership.voters,
-    isLeader,
-    term,
-    lastIndex,
-    appliedIndex,
-    closedVersion,
-    watermark,
-    locks,
   };
 }
 

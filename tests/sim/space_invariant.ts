@@ -11,6 +11,7 @@ import type { NodeOptions } from "../../server/node/options.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { treeOptionsDefault } from "../../storage/model/options.ts";
 import type { Scheduler } from "./scheduler.ts";
+import { shardProgress } from "../support/server/node_inspection.ts";
 
 /** A node, if it runs, and the options with which it was started. */
 interface Measured {
@@ -53,7 +54,7 @@ function deadFractionMax(deadRatio: number = 0): number {
 }
 
 async function excessOf({ node, options }: Measured): Promise<string | undefined> {
-  const shardCount = node?.cluster.holdsData === true ? node.shardProgress().length : 0;
+  const shardCount = node?.cluster.holdsData === true ? shardProgress(node).length : 0;
   if (node === undefined || shardCount === 0) return undefined;
   const { totals, memory, levels } = await node.vacuumReport();
   const retainedBytes = totals.liveBytes + totals.heldBytes;

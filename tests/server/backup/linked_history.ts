@@ -34,6 +34,7 @@ import { putJson, putText, transaction } from "../../support/sharding/entry_buil
 import { commit } from "../../sharding/router/placed_cluster.ts";
 import { dataDirectory } from "../../support/sharding/test_node.ts";
 import type { ArchivedCluster } from "./archive_fixture.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** The settings with which a history begins. */
 export const settings: LinkSettings = {
@@ -128,7 +129,7 @@ export class Trees {
   static async of({ node, disk }: { readonly node: Node; readonly disk: Disk }): Promise<Trees> {
     const trees = new Trees();
     const copy = new MemoryDisk();
-    for (const { groupId } of node.shardProgress()) {
+    for (const { groupId } of shardProgress(node)) {
       const directory = groupDirectory(dataDirectory, groupId);
       copy.createDirectory(directory);
       for (const [path, text] of Object.entries(filesOf(disk, directory))) {

@@ -18,6 +18,7 @@ import { SimClock } from "../../sim/sim_clock.ts";
 import { restoredState } from "../../support/restored_state.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { TestStore } from "./archive_fixture.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** The shape of a cluster. */
 export interface Layout {
@@ -202,7 +203,7 @@ export class StoppingCluster {
         job === undefined && replicas.length === replicaCount &&
         replicas.every(({ move }) => move === undefined)
       );
-      if (isSettled && this.members.values().every(({ node }) => node.shardProgress().length > 0)) {
+      if (isSettled && this.members.values().every(({ node }) => shardProgress(node).length > 0)) {
         return;
       }
     }

@@ -8,6 +8,7 @@ import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
 import { keyOf, openFilled, rot } from "./filled_members.ts";
+import { compareWithMembers } from "../../support/server/node_inspection.ts";
 
 const request = { index: 1, lastVersion: 1, start: "a", startVersion: 1, end: "b" };
 
@@ -68,7 +69,7 @@ Deno.test("Members that are damaged in different places repair each other, block
     equal(host.fetchedCount, 0, "no raft snapshot");
   }
   const { comparedCount, differences } = await scheduler.until(
-    leader.node.compareReplicas(leader.soon),
+    compareWithMembers(leader.node, leader.soon),
   );
   deepEqual([comparedCount, differences], [2, []]);
   for (const member of members) member.kill();

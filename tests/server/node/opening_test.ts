@@ -12,6 +12,7 @@ import {
 } from "../../sharding/cluster/sim_members.ts";
 import { TestCluster } from "../../support/sharding/test_cluster.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
+import { compareWithMembers } from "../../support/server/node_inspection.ts";
 
 // Guarantee: CON-1
 Deno.test("Node.open() makes a cluster of three, each of which takes writes and linearizable reads", async () => {
@@ -83,7 +84,7 @@ Deno.test("Replicas of one cluster come to the same state", async () => {
     await cluster.put(["a", "b", "c"][count % 3], `key ${count % 20}`, String(count));
   }
   const leader = cluster.node(await cluster.leader());
-  const { comparedCount, differences } = await leader.compareReplicas(cluster.soon);
+  const { comparedCount, differences } = await compareWithMembers(leader, cluster.soon);
   equal(comparedCount, 2);
   deepEqual(differences, []);
 });

@@ -28,6 +28,7 @@ import {
   setAll,
   textsAt,
 } from "../../sharding/resharding/resharded_cluster.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const names = ["a", "b", "c"];
 const split = { kind: "split", shard: 1 } as const;
@@ -131,7 +132,7 @@ Deno.test(
       const again = await scheduler.until(SimMember.open(world, "a", image));
       for (const key of keys.slice(0, 8)) equal(await again.text(key), key);
       await scheduler.run(10_000);
-      const serving = again.node.shardProgress().map(({ groupId }) => groupId);
+      const serving = shardProgress(again.node).map(({ groupId }) => groupId);
       deepEqual([serving.length, groupIdsIn(again.disk, dataDirectory)], [2, serving]);
       await scheduler.until(again.node.close());
       deepEqual(again.fatal, []);
@@ -175,7 +176,7 @@ Deno.test("A member that lacks one new shard leads no other, and keeps VACUUM fr
     await cluster.member("b").put(key, "1");
     await cluster.run(200);
   }
-  deepEqual([servingAt(cluster), node.shardProgress()[0].watermark > first], [[1], true]);
+  deepEqual([servingAt(cluster), shardProgress(node)[0].watermark > first], [[1], true]);
 });
 
 Deno.test("recoverQuorum() has a source reclaim its keys, though the meta group knows of no split", async () => {

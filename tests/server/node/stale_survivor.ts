@@ -10,6 +10,7 @@ import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** Has `a` miss some commands in one of two shards, and kills all nodes. Returns the folder of `a`. */
 export async function staleSurvivor(
@@ -20,7 +21,7 @@ export async function staleSurvivor(
   await cluster.member().run({ kind: "set", settings: { leaderLayout: "spread" } });
   for (const name of "ba") await cluster.member().run({ kind: "drain", name });
   const leads = (name: string) =>
-    cluster.member(name).node.shardProgress().some(({ isLeader }) => isLeader);
+    shardProgress(cluster.member(name).node).some(({ isLeader }) => isLeader);
   await cluster.until(() => cluster.member("c").node.cluster.isDataLeader);
   await cluster.member().run({ kind: "undrain", name: "b" });
   await cluster.until(() => leads("b") && leads("c"));

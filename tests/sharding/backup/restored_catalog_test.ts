@@ -34,6 +34,7 @@ import {
 } from "../../server/backup/linked_history.ts";
 import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
 import type { DrillReport } from "../../../server/backup/archiving/archive_admin.ts";
+import { compareWithMembers } from "../../support/server/node_inspection.ts";
 
 const clock = new SystemClock();
 
@@ -330,7 +331,7 @@ Deno.test("A drill of placed shards with links is passed, and their replicas are
     equal((await new DeclaredHistory(cluster, 1).job(job) as DrillReport).reason, undefined);
   }
   for (const { node, scheduler, soon } of cluster.members.values()) {
-    deepEqual((await scheduler.until(node.compareReplicas(soon))).differences, []);
+    deepEqual((await scheduler.until(compareWithMembers(node, soon))).differences, []);
   }
 });
 

@@ -8,6 +8,7 @@ import type { AdminCommand, Command, CommandResult } from "../../../server/node/
 import type { RequestIdentity } from "../../../sharding/shard/api/database.ts";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** Keys that lie in all shards. */
 export const keys = Array.from({ length: 40 }, (_, at) => `key${String(at).padStart(2, "0")}`);
@@ -19,7 +20,7 @@ export function text(value: string, ttlMicros?: number) {
 
 /** Returns the numbers of the shards by which a node serves. */
 export function servingAt(cluster: ArchivedCluster, name = "a"): number[] {
-  return cluster.member(name).node.shardProgress().map(({ groupId }) => groupId - 1);
+  return shardProgress(cluster.member(name).node).map(({ groupId }) => groupId - 1);
 }
 
 /** Gives an order, once the members know each other. */

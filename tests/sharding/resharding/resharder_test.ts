@@ -5,6 +5,7 @@ import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { all, keys, order, reshard, servingAt, setAll, textsAt } from "./resharded_cluster.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const names = ["a", "b", "c"];
 const split = { kind: "split", shard: 1 } as const;
@@ -18,7 +19,7 @@ function lastJobEvent(cluster: ArchivedCluster, name = "a"): string {
 async function untilCeded(cluster: ArchivedCluster): Promise<string> {
   for (let count = 0; count < 50_000; count++) {
     for (const [name, { node }] of cluster.members) {
-      const [{ isLeader, closedVersion }] = node.shardProgress();
+      const [{ isLeader, closedVersion }] = shardProgress(node);
       const { commands } = node.statistics();
       if (isLeader && (commands?.reshard ?? 0) > 0 && closedVersion > 0) return name;
     }

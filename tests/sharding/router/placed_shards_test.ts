@@ -16,6 +16,7 @@ import {
   textOf,
   watchAt,
 } from "./placed_cluster.ts";
+import { compareWithMembers, shardProgress } from "../../support/server/node_inspection.ts";
 
 Deno.test("A node without shards tells its figures, checks its folder, and refuses VACUUM, also after a restart", async () => {
   await using cluster = await placedCluster();
@@ -28,7 +29,7 @@ Deno.test("A node without shards tells its figures, checks its folder, and refus
     ok(time.closedVersion >= version);
     const { problems, tableCount } = await scheduler.until(node.check());
     deepEqual([problems, tableCount], [[], 0]);
-    equal((await scheduler.until(node.compareReplicas(soon))).comparedCount, 0);
+    equal((await scheduler.until(compareWithMembers(node, soon))).comparedCount, 0);
     throws(() => node.checkVacuum(), { code: "no_shard" });
     await rejects(node.vacuum(), { code: "no_shard" });
     await rejects(node.vacuumReport(), { code: "no_shard" });
@@ -99,7 +100,7 @@ Deno.test("A node without shards goes on with the other replicas once a leader i
   const watch = await watchAt(cluster, "a");
   await setAll(cluster, "0");
   const [leader] = [...cluster.members.values()]
-    .filter(({ node }) => node.shardProgress().some(({ isLeader }) => isLeader));
+    .filter(({ node }) => shardProgress(node).some(({ isLeader }) => isLeader));
   cluster.kill(leader.name);
   deepEqual(await textsAt(cluster), all("0"));
   const events = await eventsThrough(cluster, watch, await setAll(cluster, "1"));

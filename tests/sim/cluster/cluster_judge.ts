@@ -17,6 +17,7 @@ import { whyNotInOneOrder } from "./linearizable.ts";
 import { listPrefix, readFinalLists } from "./list_clients.ts";
 import { compareLogs } from "./log_agreement.ts";
 import type { SimMember } from "./sim_member.ts";
+import { compareWithMembers, shardProgress } from "../../support/server/node_inspection.ts";
 
 /** Counts of checked things. */
 export interface ClusterCounts {
@@ -152,7 +153,7 @@ export async function judgeCluster(
   let comparedEntryCount = 0;
   const replicas = logged.flatMap(({ name, node, disk }) => {
     ok(node !== undefined && disk !== undefined, `${name} is down`);
-    return node.shardProgress().map((shard) => ({ ...shard, name, image: disk.image }));
+    return shardProgress(node).map((shard) => ({ ...shard, name, image: disk.image }));
   });
   for (const [groupId, owners] of Map.groupBy(replicas, ({ groupId }) => groupId)) {
     comparedEntryCount += await compareLogs(owners, groupId);
@@ -239,14 +240,15 @@ export async function compareReplicas(
   const repairCount = (): number =>
     holders.reduce((sum, { node }) => sum + (node?.statistics().damage.repairedCount ?? 0), 0);
   for (let tries = 0; tries < comparisonTriesMax; tries++) {
-    const shards = holders.flatMap(({ node }) => node?.shardProgress() ?? []);
+    const shards = holders.flatMap(({ node }) => shardProgress(node) ?? []);
     const shardCount = new Set(shards.map(({ groupId }) => groupId)).size;
     let leaderlessCount = shardCount -
       shards.filter(({ isLeader }) => isLeader).length;
     let comparedCount = 0;
     for (const leader of holders.filter(({ isLeading }) => isLeading)) {
-      const comparison = await leader.node?.compareReplicas(leader.deadline(readMs))
-        .catch(() => undefined);
+      const comparison = leader.node &&
+        await compareWithMembers(leader.node, leader.deadline(readMs))
+          .catch(() => undefined);
       if (comparison === undefined) leaderlessCount++;
       const { differences = [] } = comparison ?? {};
       equal(differences.length, 0, JSON.stringify(differences));

@@ -4,12 +4,12 @@
  *
  * @module
  */
-import type { ShardProgress } from "../../../server/node/statistics.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { wallStartMicros } from "../sim_clock.ts";
 import type { ClusterNotes } from "./cluster_clients.ts";
 import { LockAgreement } from "./lock_agreement.ts";
 import type { SimMember } from "./sim_member.ts";
+import { type ShardProgress, shardProgress } from "../../support/server/node_inspection.ts";
 
 const everyMs = 100;
 
@@ -76,7 +76,7 @@ export class ClusterObserver {
       this.#identify(member);
       if (node === undefined || !node.cluster.holdsData) continue;
       const { clusterId } = member.identity;
-      const shards = node.shardProgress();
+      const shards = shardProgress(node);
       // A shard that has moved away may come back, and begins empty then.
       for (const groupId of this.#held.get(member) ?? []) {
         if (shards.some((shard) => shard.groupId === groupId)) continue;

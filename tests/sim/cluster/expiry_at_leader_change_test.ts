@@ -12,6 +12,7 @@ import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import { drawJob } from "./resharding_operator.ts";
 import { busyKind } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** A cluster with exact clocks, in which keys expire all the time. */
 class ExpiringCluster extends PlainCluster {
@@ -74,7 +75,7 @@ class ExpiringCluster extends PlainCluster {
   get versionLeader(): SimMember | undefined {
     return this.members.find(({ node }) =>
       node?.cluster.shardMap.count === 1
-        ? node.shardProgress()[0].isLeader
+        ? shardProgress(node)[0].isLeader
         : node?.cluster.isMetaLeader
     );
   }

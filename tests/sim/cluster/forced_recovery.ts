@@ -31,7 +31,6 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { createIndex, transaction } from "../../support/sharding/entry_building.ts";
 import { user } from "../../support/sharding/unique_users.ts";
 import { numbersTo } from "../../support/share.ts";
-import type { ShardProgress } from "../../../server/node/statistics.ts";
 import { note } from "../nemesis.ts";
 import { scanToLimit } from "../scan_to_limit.ts";
 import { SimClock } from "../sim_clock.ts";
@@ -41,6 +40,7 @@ import { finishUpgrade } from "./cluster_nemesis.ts";
 import { administer, type ClusterNemesis, isIntact, sleep, sleepExactly } from "./faults/fault.ts";
 import { isResharded } from "./resharding_operator.ts";
 import type { SimMember } from "./sim_member.ts";
+import { type ShardProgress, shardProgress } from "../../support/server/node_inspection.ts";
 
 /** Keys that keep their unique values, and keys that pass them on. */
 const [kept, moved] = ["kept/", "moved/"];
@@ -277,11 +277,11 @@ export class ForcedRecovery {
    * be at a version before the rebuild, at which the index did lack the entries of the lost shard.
    */
   async #catchUp(member: SimMember): Promise<void> {
-    const leaders = this.#nemesis.members.flatMap(({ node }) => node?.shardProgress() ?? [])
+    const leaders = this.#nemesis.members.flatMap(({ node }) => shardProgress(node) ?? [])
       .filter(({ isLeader }) => isLeader);
     const isBehind = ({ groupId, appliedIndex }: ShardProgress): boolean =>
       leaders.some((leader) => leader.groupId === groupId && leader.appliedIndex > appliedIndex);
-    await this.#until(() => member.node?.shardProgress().some(isBehind) === false);
+    await this.#until(() => shardProgress(member.node)?.some(isBehind) === false);
   }
 
   /** Reads each shard from the disks: a running node shows only the union of all. */
@@ -365,7 +365,7 @@ export class ForcedRecovery {
 
 /** Returns the highest version that a replica on some running nodes has closed. */
 function closedAt(members: readonly SimMember[]): number {
-  const shards = members.flatMap(({ node }) => node?.cluster.holdsData ? node.shardProgress() : []);
+  const shards = members.flatMap(({ node }) => node?.cluster.holdsData ? shardProgress(node) : []);
   return Math.max(0, ...shards.map(({ closedVersion }) => closedVersion));
 }
 

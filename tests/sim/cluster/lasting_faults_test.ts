@@ -12,6 +12,7 @@ import {
 } from "./lasting_faults.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import type { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const three: PlainLayout = { roles: ["data", "data", "data"], shardCount: 3, options: {} };
 const five = Array<"data">(5).fill("data");
@@ -29,7 +30,7 @@ function stageOf({ scheduler, network, members }: PlainCluster, seed = 1): Lasti
 }
 
 function termsOf({ members }: PlainCluster): unknown {
-  return members.map(({ node }) => node?.shardProgress().map(({ term }) => term));
+  return members.map(({ node }) => shardProgress(node)?.map(({ term }) => term));
 }
 
 async function get({ door }: SimMember, path: string): Promise<string> {

@@ -24,6 +24,7 @@ import { type ClusterNemesis, sleepExactly } from "./faults/fault.ts";
 import { cutGroup } from "./faults/group_cut.ts";
 import { LockObserver } from "./lock_observer.ts";
 import type { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** The parts of a run that the fault uses. */
 export type LeaderlessStage =
@@ -97,7 +98,7 @@ async function drawTarget(
   const map = cluster.shardMap;
   if (!isSteady || map.count === 1 || view.replicaCount === 1) return undefined;
   const lost = random.below(map.count);
-  const groupId = members.flatMap(({ node }) => node?.shardProgress() ?? [])
+  const groupId = members.flatMap(({ node }) => shardProgress(node) ?? [])
     .find((one) => shardIdOf(one.groupId) === map.idOf(lost))?.groupId;
   return groupId === undefined ? undefined : { map, lost, groupId };
 }

@@ -7,6 +7,7 @@ import { cutGroup } from "./faults/group_cut.ts";
 import { keyPerShard } from "./lasting_faults.ts";
 import { outlastLeaderlessShard } from "./leaderless_shard.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const roles = ["data", "data", "data"] as const;
 const layouts: Readonly<Record<string, PlainLayout>> = {
@@ -45,7 +46,7 @@ Deno.test(
     ok(node !== undefined);
     const { shardMap } = node.cluster;
     const key = keyPerShard(member).find((one) => shardMap.shardOf(one) === 1) ?? "";
-    const [{ groupId }] = node.shardProgress();
+    const [{ groupId }] = shardProgress(node);
     using cuts = new DisposableStack();
     const { runStep } = Leader.prototype;
     cuts.defer(() => void (Leader.prototype.runStep = runStep));

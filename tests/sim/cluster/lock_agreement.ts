@@ -16,10 +16,10 @@ import {
   type LockKind,
   Locks,
 } from "../../../sharding/shard/commands/locks.ts";
-import type { ShardProgress } from "../../../server/node/statistics.ts";
 import { coverageMark, finishSteps } from "../../../storage/env/mod.ts";
 import { ModelStore } from "../../support/sharding/model_store.ts";
 import type { SimMember } from "./sim_member.ts";
+import type { ShardProgress } from "../../support/server/node_inspection.ts";
 
 /** Remembers the first lock table that was seen at each log index. */
 export class LockAgreement {

@@ -8,6 +8,7 @@ import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { ClusterStage } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const shardCountMax = 6;
 
@@ -108,7 +109,7 @@ export async function isResharded(members: readonly SimMember[]): Promise<boolea
       role === "witness" || replicas.some(({ node }) => node === name)
     );
     return role === "router" ||
-      String(node?.shardProgress().map(({ groupId }) => groupId - 1)) ===
+      String(shardProgress(node)?.map(({ groupId }) => groupId - 1)) ===
         String(wanted.map(({ id }) => id));
   });
 }

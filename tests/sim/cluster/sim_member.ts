@@ -24,6 +24,7 @@ import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
 import { TokenNaming, type TokenNamingConfig } from "../../../server/access/token_naming.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** State that all members share. */
 export interface MemberWorld {
@@ -179,7 +180,7 @@ export class SimMember {
 
   /** True while it leads a shard. */
   get isLeading(): boolean {
-    return this.node?.shardProgress().some(({ isLeader }) => isLeader) === true;
+    return shardProgress(this.node)?.some(({ isLeader }) => isLeader) === true;
   }
 
   /** Its HTTP application, where the node is open. A paused one takes requests, and answers later. */

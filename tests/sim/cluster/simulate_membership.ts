@@ -20,6 +20,7 @@ import { clusterLimits } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 import type { TellLine } from "./trace.ts";
 import { drawZones } from "./zone_loss.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 const failures: Readonly<Record<string, (member: SimMember, cluster: PlainCluster) => void>> = {
   "cut off": (member, cluster) => cut(cluster, [member]),
@@ -112,7 +113,7 @@ async function drawTolerated(
     view.members.some(({ name, state, isReserve }) =>
       name === member.name && state === "voter" && !isReserve
     );
-  const shards = members.flatMap(({ node }) => node?.shardProgress() ?? []);
+  const shards = members.flatMap(({ node }) => shardProgress(node) ?? []);
   const groups = [members.filter(isVoter).map(idOf), ...shards.map(({ voters }) => voters)];
   const failed: SimMember[] = [];
   for (const member of drawSome(random, members, members.length)) {

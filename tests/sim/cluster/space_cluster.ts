@@ -11,6 +11,7 @@ import { Scheduler } from "../scheduler.ts";
 import { tinyTree } from "../single_node.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 export interface SpaceSettings {
   readonly seed: number;
@@ -156,7 +157,7 @@ export class SpaceCluster {
 
   get boundBytes(): number {
     const retainedBytes = this.retained.values().reduce((sum, bytes) => sum + bytes, 0);
-    return 2 * retainedBytes + slackBytesPerShard * this.nodes[0].shardProgress().length;
+    return 2 * retainedBytes + slackBytesPerShard * shardProgress(this.nodes[0]).length;
   }
 
   /** Checks that every node falls to the bound in time. `meanwhile` runs about every second. */

@@ -6,6 +6,7 @@
 import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** A view waits this long for members that do not respond. */
 const viewMsMax = 50;
@@ -90,5 +91,5 @@ export function leadsShardOf({ node }: SimMember, key: string): boolean | undefi
   if (node?.cluster.holdsData !== true) return undefined;
   const { shardMap } = node.cluster;
   const id = shardMap.idOf(shardMap.shardOf(key));
-  return node.shardProgress().find(({ groupId }) => shardIdOf(groupId) === id)?.isLeader;
+  return shardProgress(node).find(({ groupId }) => shardIdOf(groupId) === id)?.isLeader;
 }

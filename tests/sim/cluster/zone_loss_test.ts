@@ -9,6 +9,7 @@ import { dataDirectory } from "../single_node.ts";
 import { expectProgress, failurePointsAt, killZone, noticedMs } from "./lasting_faults.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import { SimMember } from "./sim_member.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** The default suite has time for one simulated cluster. */
 const long = { ignore: !isLongRun };
@@ -294,7 +295,7 @@ Deno.test("a replica that moves within a zone never gives the zone two votes", l
     ok((await run(cluster, { kind: "move", shard, from, to })).isDone);
     for (let step = 0; step < 250; step++) {
       await scheduler.run(20);
-      for (const { voters } of members.flatMap(({ node }) => node?.shardProgress() ?? [])) {
+      for (const { voters } of members.flatMap(({ node }) => shardProgress(node) ?? [])) {
         ok(!inA.every((nodeId) => voters.includes(nodeId)), `voters ${voters}`);
       }
     }

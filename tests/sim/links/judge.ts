@@ -26,6 +26,7 @@ import { whyNotHeld } from "./oracle.ts";
 import { sourcesOf, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** All that a client can read of a cluster, at one version. */
 export interface Reading {
@@ -127,7 +128,7 @@ export async function judgeTrees({ scheduler, plan, count }: Stage, site: Site):
   for (const member of site.members) {
     const { node } = member;
     ok(node !== undefined, `${member.name} is down`);
-    const fresh = node.shardProgress().filter(({ groupId }) => !groupIds.has(groupId));
+    const fresh = shardProgress(node).filter(({ groupId }) => !groupIds.has(groupId));
     if (fresh.length > 0) await node.flush();
     for (const { groupId } of fresh) {
       groupIds.add(groupId);

@@ -20,6 +20,7 @@ import { dataDirectory } from "../single_node.ts";
 import { type SitePlan } from "./plan.ts";
 import { eventually, type World } from "./world.ts";
 import type { Way } from "./way.ts";
+import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** A request to a node. */
 export type Request<Answer> = (node: Node, options: { deadlineMs: number }) => Promise<Answer>;
@@ -151,7 +152,7 @@ export class Site {
   /** Resolves once all nodes are open, have their shards, and each shard has a leader. */
   ready(): Promise<void> {
     return eventually(this.#world, mendedMsMax, async () => {
-      const shards = this.members.flatMap(({ node }) => node?.shardProgress() ?? []);
+      const shards = this.members.flatMap(({ node }) => shardProgress(node) ?? []);
       const led = new Set(shards.filter(({ isLeader }) => isLeader).map(({ groupId }) => groupId));
       const isLed = shards.every(({ groupId }) => led.has(groupId));
       const isReady = isLed && await isResharded(this.members).catch(() => false);

@@ -13,6 +13,7 @@ import { isFenced, promote, standbyOf, whileDown } from "../fencing/failover.ts"
 import { assertFollow, type Pair, scenario, write } from "../switchover/pair.ts";
 import { commit } from "../switchover/continuity_fixture.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 const dayMs = 86_400_000;
 const yearMs = 365 * dayMs;
@@ -229,7 +230,7 @@ scenario("data threads keep archiving to an adopted archive, also after a restar
   ok(main !== undefined);
   ok((await standbyOf(main.node).promote(main.soon)).isDone);
   await sites.until(() =>
-    west.members.values().every(({ node }) => node.shardProgress().length === 1)
+    west.members.values().every(({ node }) => shardProgress(node).length === 1)
   );
   for (const text of ["adopted", "restarted"]) {
     if (text === "restarted") await west.restart(100);

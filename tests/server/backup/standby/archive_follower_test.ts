@@ -55,6 +55,7 @@ import {
   standbyOf,
   url,
 } from "../pair_archive.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Lets virtual time pass until power is lost, or nothing is left to do. */
 async function untilLost({ scheduler }: SimWorld, power: Power, member: Promise<SimMember>) {
@@ -151,7 +152,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
   await pairs.log(9);
   const { scheduler } = members[0];
   const clock = new SimClock(scheduler);
-  const leads = ({ node }: SimMember) => node.shardProgress()[0].isLeader;
+  const leads = ({ node }: SimMember) => shardProgress(node)[0].isLeader;
   // The nodes share the leaderships in the first seconds.
   while (!members.some(leads)) await scheduler.until(clock.sleep(1));
   const worker = members.find(leads);

@@ -4,6 +4,7 @@ import { folder } from "../../../storage/archive/archive_fixture.ts";
 import { fewOf, isLongRun, numbersTo, withShare } from "../../../support/share.ts";
 import { done, follows, has, isEnding, standbyOf } from "../pair_archive.ts";
 import { faultPatterns, faults, StandbyRig } from "../standby_rig.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 // Guarantee: BAK-7
 Deno.test("a fault after the first check refuses the promotion, and the standby goes on", async () => {
@@ -87,7 +88,7 @@ Deno.test(
       const outcome = await rig.request({ force: true });
       done(outcome);
       await rig.run(afterMs);
-      const worker = rig.members.findIndex(({ node }) => node.shardProgress()[0].isLeader);
+      const worker = rig.members.findIndex(({ node }) => shardProgress(node)[0].isLeader);
       ok(worker >= 0);
       rig.members.splice(worker, 1)[0].kill();
       match((await rig.ended(outcome)).notRestored?.[0] ?? "", faultPatterns.corrupt);

@@ -7,6 +7,7 @@ import { createIndex, putJson, putText } from "../../../support/sharding/entry_b
 import { numbersTo, withShare } from "../../../support/share.ts";
 import { setLinks } from "../linked_history.ts";
 import { checkIndexes, commit, eventsOf, openPair, run, switchOver } from "./continuity_fixture.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Moves a few unique values between keys, by updates, deletions, expiries and drops. */
 async function churn({ random }: Sites, site: Site): Promise<void> {
@@ -24,7 +25,7 @@ async function churn({ random }: Sites, site: Site): Promise<void> {
 /** Cuts the power of a standby once it has applied a few more entries, which often leaves a step incomplete. */
 async function interrupt({ clock, random }: Sites, west: Site): Promise<void> {
   const entryCount = (): number =>
-    west.members.get("west0")?.node.shardProgress().reduce(
+    shardProgress(west.members.get("west0")?.node)?.reduce(
       (sum, { appliedIndex }) => sum + appliedIndex,
       0,
     ) ?? 0;

@@ -16,6 +16,7 @@ import {
 import { promote } from "../fencing/failover.ts";
 import { checkIndexes, commit, eventsOf, run } from "./continuity_fixture.ts";
 import { assertFollow, scenario, write } from "./pair.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** No node has all shards. */
 const apart: SiteOptions = { nodeCount: 3, shardCount: 3, replicaCount: 1 };
@@ -24,7 +25,7 @@ const keys: readonly string[] = [..."abcdef"];
 
 function whenPlaced(sites: Sites, { members }: Site, shardCount: number): Promise<void> {
   return sites.until(() =>
-    members.values().every(({ node }) => node.shardProgress().length < shardCount)
+    members.values().every(({ node }) => shardProgress(node).length < shardCount)
   );
 }
 
@@ -99,7 +100,7 @@ scenario("placed shards cross a gap, build an index, move and fail over as a sta
   const to = east.names.find((name) => name !== from) ?? fail();
   const move = { kind: "move", shard: 1, from, to } as const;
   ok((await east.insist(({ cluster }, options) => cluster.run(move, options))).isDone);
-  await sites.until(() => worker.shardProgress().length === 0);
+  await sites.until(() => shardProgress(worker).length === 0);
   await assertFollow(sites, [west, east]);
   await pair.switchOver(west.peer, east.peer);
   await pair.switchOver();
@@ -122,7 +123,7 @@ scenario("a placed standby replays again what a forced recovery has lost", {
   await pair.switchOver();
   await assertFollow(sites, [west, east]);
   const [survivor, ...names] = east.names.filter((name) =>
-    east.members.get(name)?.node.shardProgress().some(({ groupId }) => groupId === 3)
+    shardProgress(east.members.get(name)?.node)?.some(({ groupId }) => groupId === 3)
   );
   east.kill(survivor);
   await commit(west, setAll(keys.map((key) => `u/${key}`), (id) => ({ id })));
@@ -192,7 +193,7 @@ scenario("a node that has missed the switchover does not call a valid read inval
   const { sites, east, west } = pair;
   const findPartial = () =>
     east.members.values().find(({ node }) =>
-      node.shardProgress().length < 2 && !node.archives.status(archiveUrl)
+      shardProgress(node).length < 2 && !node.archives.status(archiveUrl)
     );
   await sites.until(() => findPartial() !== undefined);
   const lagging = findPartial() ?? fail();

@@ -5,6 +5,7 @@ import { type Site, Sites } from "../../../sim/switchover/sites.ts";
 import { createIndex, putJson, transaction } from "../../../support/sharding/entry_building.ts";
 import { isLongRun, numbersTo, withShare } from "../../../support/share.ts";
 import { checkIndexes, commit, eventsOf, openPair, run, switchOver } from "./continuity_fixture.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 function randomCommand(random: Random): Command {
   const key = (): string => `u/${random.below(3)}/${random.below(8)}`;
@@ -56,7 +57,7 @@ function setAll(keys: readonly string[], document: () => unknown): Command {
 async function interruptReplay({ clock, random }: Sites, standby: Site): Promise<void> {
   const name = standby.names[random.below(standby.names.length)];
   const progress = (): string =>
-    `${standby.members.get(name)?.node.shardProgress().map(({ appliedIndex }) => appliedIndex)}`;
+    `${shardProgress(standby.members.get(name)?.node)?.map(({ appliedIndex }) => appliedIndex)}`;
   for (let count = 0, before = progress(); count < 1_000 && progress() === before; count++) {
     await clock.sleep(2);
   }
@@ -166,7 +167,7 @@ Deno.test(
       );
       ok(split.isDone);
       await sites.clock.sleep(20_000);
-      equal(west.members.get("west0")?.node.shardProgress().length, 2);
+      equal(shardProgress(west.members.get("west0")?.node)?.length, 2);
       deepEqual(await eventsOf(west, start, end), expected);
     });
   },

@@ -12,6 +12,7 @@ import {
   placedCluster,
   placementOf,
 } from "../../../sharding/placement/placement_fixture.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Lets a keeper look after a cluster for a while. */
 async function kept(cluster: FakeCluster, ms: number): Promise<ClusterKeeper> {
@@ -639,7 +640,7 @@ Deno.test("ClusterKeeper lets no replica go while the one that stays has damage 
     for (const { disk } of members.toSpliced(soundPlace, 1)) rot(disk.image, 0.5, 2);
     equal((await members[0].run({ kind: "rebalance", replicaCount: 1 })).isDone, true);
     await scheduler.run(10_000);
-    const holders = members.filter(({ node }) => node.shardProgress()[0]?.groupId === 2);
+    const holders = members.filter(({ node }) => shardProgress(node)[0]?.groupId === 2);
     const reports = await scheduler.until(Promise.all(holders.map(({ node }) => node.check())));
     deepEqual(reports.map(({ isSound }) => isSound), [true]);
     for (const member of members) member.kill();

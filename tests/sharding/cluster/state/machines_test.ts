@@ -23,6 +23,7 @@ import { all, servingAt, setAll, textsAt } from "../../resharding/resharded_clus
 import { eventsThrough, settle, settled, watchAt } from "../../router/placed_cluster.ts";
 import { SimMember } from "../sim_members.ts";
 import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "../threaded_cluster.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 const long = { ignore: !isLongRun };
 
@@ -32,7 +33,7 @@ function namesIn(cluster: ArchivedCluster, name = "a"): string {
 
 function leadersIn(cluster: ArchivedCluster): string[] {
   return [...cluster.members.values()].flatMap(({ name, node }) =>
-    node.shardProgress().filter(({ isLeader }) => isLeader).map(() => name)
+    shardProgress(node).filter(({ isLeader }) => isLeader).map(() => name)
   ).sort();
 }
 

@@ -13,6 +13,7 @@ import type { SimMember } from "../sim_member.ts";
 import { machineFaults } from "./machine_faults.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import type { Delay, Passing } from "./traffic.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Does some damage, and ends once it is mended. */
 export type AimedFault = (stage: DenseStage) => Promise<void>;
@@ -158,7 +159,7 @@ function memberOf({ members }: DenseStage, nodeId: NodeId | undefined): SimMembe
 }
 
 function shardsLedBy({ node }: SimMember): number[] {
-  return node?.shardProgress().filter(({ isLeader }) => isLeader).map(({ groupId }) => groupId) ??
+  return shardProgress(node)?.filter(({ isLeader }) => isLeader).map(({ groupId }) => groupId) ??
     [];
 }
 

@@ -10,6 +10,7 @@ import { machineOf } from "../../../../sharding/cluster/state/machines.ts";
 import type { AdminCommand } from "../../../../server/node/mod.ts";
 import { text } from "../cluster_clients.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 const lookMs = 10;
 const probeKeys = Array.from({ length: 64 }, (_, at) => `probe/${at}`);
@@ -36,7 +37,7 @@ export const machineFaults = {
   /** Mostly to one of the same machine. */
   "move to another thread": async (stage) => {
     const from = oneOf(stage, stage.members);
-    const shards = from.node?.shardProgress() ?? [];
+    const shards = shardProgress(from.node) ?? [];
     if (shards.length === 0) return;
     const siblings = stage.members.filter(({ setting }) =>
       machineOf(setting) === machineOf(from.setting)
@@ -62,7 +63,7 @@ export const machineFaults = {
 export function watchVotes({ members, notes, scheduler }: DenseStage): void {
   const machines = new Map(members.map((one) => [one.identity.nodeId, machineOf(one.setting)]));
   const look = () => {
-    for (const { groupId, voters } of members.flatMap(({ node }) => node?.shardProgress() ?? [])) {
+    for (const { groupId, voters } of members.flatMap(({ node }) => shardProgress(node) ?? [])) {
       const names = voters.map((nodeId) => machines.get(nodeId));
       if (new Set(names).size < names.length) {
         notes.wrongs.push(`In group ${groupId} vote ${names}`);

@@ -26,6 +26,7 @@ import { watchVotes } from "./machine_faults.ts";
 import { requests } from "./requests.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import { Traffic } from "./traffic.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {
@@ -159,7 +160,7 @@ async function finish(stage: DenseStage, work: Promise<unknown>): Promise<void> 
 async function ready(stage: DenseStage): Promise<void> {
   const { members } = stage;
   for (;; await pause(stage, lookMs)) {
-    const shards = members.flatMap(({ node }) => node?.shardProgress() ?? []);
+    const shards = members.flatMap(({ node }) => shardProgress(node) ?? []);
     const led = new Set(shards.filter(({ isLeader }) => isLeader).map(({ groupId }) => groupId));
     if (shards.every(({ groupId }) => led.has(groupId)) && await isResharded(members)) return;
   }

@@ -10,6 +10,7 @@ import type { Scheduler } from "../../scheduler.ts";
 import type { RunKind } from "../run_kind.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { SimNetwork } from "../sim_network.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Dependencies of a nemesis. */
 export interface ClusterNemesis {
@@ -78,7 +79,7 @@ export async function isWhole(nemesis: ClusterNemesis): Promise<boolean> {
   const telling = leader?.node?.cluster.shards(leader.deadline(1_000)).catch(() => undefined);
   const shards = await Promise.race([telling, sleepExactly(nemesis, 2_000)]);
   // A replica that is leaving may never have voted, if its move was cancelled.
-  const groups = members.flatMap(({ node }) => node?.shardProgress() ?? []);
+  const groups = members.flatMap(({ node }) => shardProgress(node) ?? []);
   if (groups.some((group) => group.isLeader && group.voters.length < 3)) return false;
   return shards?.every(({ replicas }) =>
     voters.filter(({ name, state }) =>

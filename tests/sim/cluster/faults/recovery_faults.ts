@@ -15,6 +15,7 @@ import { SimDisk } from "../../sim_disk.ts";
 import { dataDirectory } from "../../single_node.ts";
 import type { SimMember } from "../sim_member.ts";
 import { type ClusterNemesis, type Faults, isWhole, sleepExactly } from "./fault.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 const ledMsMax = 10_000;
 const joinedMs = 6_000;
@@ -35,7 +36,7 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   if (!await isWhole(nemesis)) return;
   const { members } = nemesis;
   const applied = new Map(
-    members.map((member) => [member, member.node?.shardProgress() ?? []]),
+    members.map((member) => [member, shardProgress(member.node) ?? []]),
   );
   for (const member of members) member.kill();
   const holders = members.filter(({ setting: { role } }) => role === "data");

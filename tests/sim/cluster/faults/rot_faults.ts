@@ -21,6 +21,7 @@ import {
   sleep,
   sleepExactly,
 } from "./fault.ts";
+import { compareWithMembers, shardProgress } from "../../../support/server/node_inspection.ts";
 
 /** Flipped bits of a table. */
 interface Rot {
@@ -49,7 +50,7 @@ export const rotFaults: Faults = {
     if (!await isWhole(nemesis)) return;
     const { members, random } = nemesis;
     const applied = members.map(({ node }) =>
-      node?.cluster.holdsData === true ? node.shardProgress() : []
+      node?.cluster.holdsData === true ? shardProgress(node) : []
     );
     // It has all that the others have.
     const sound = members.find((_, place) =>
@@ -113,7 +114,7 @@ async function repaired(nemesis: ClusterNemesis): Promise<void> {
   const endMs = scheduler.nowMs + repairedMsMax;
   for (;;) {
     const leader = leaderOf(nemesis);
-    const compared = leader.node?.compareReplicas(leader.deadline(2_000));
+    const compared = leader.node && compareWithMembers(leader.node, leader.deadline(2_000));
     await Promise.race([compared && quiet(compared), sleepExactly(nemesis, 2_000)]);
     await sleepExactly(nemesis, 500);
     const damaged = members.filter(({ node }) => node?.statistics().damage.isDamaged !== false);

@@ -8,6 +8,7 @@ import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import type { SimMember } from "../sim_member.ts";
 import { type ClusterNemesis, sleepExactly } from "./fault.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 type Stage = Pick<ClusterNemesis, "scheduler" | "random" | "members">;
 
@@ -29,7 +30,7 @@ export async function transferGroup(stage: Stage, groupId: number): Promise<void
   );
   const targets = members.filter((member) =>
     member !== leader && member.setting.role === "data" &&
-    member.node?.shardProgress().some((one) => groupId === metaGroupId || one.groupId === groupId)
+    shardProgress(member.node)?.some((one) => groupId === metaGroupId || one.groupId === groupId)
   );
   if (leader === undefined || targets.length === 0) return;
   const target = targets[random.below(targets.length)];
@@ -42,5 +43,5 @@ export async function transferGroup(stage: Stage, groupId: number): Promise<void
 }
 
 function shardsLedBy({ node }: SimMember): number[] {
-  return (node?.shardProgress() ?? []).flatMap(({ isLeader, groupId }) => isLeader ? groupId : []);
+  return (shardProgress(node) ?? []).flatMap(({ isLeader, groupId }) => isLeader ? groupId : []);
 }

@@ -4,6 +4,7 @@ import { onLease } from "../../../../sharding/shard/commands/lease_mutation.ts";
 import { fewOf } from "../../../support/share.ts";
 import { isResharded } from "../resharding_operator.ts";
 import { isolate, keysOf, LeaseCluster } from "./lease_cluster.ts";
+import { shardProgress } from "../../../support/server/node_inspection.ts";
 
 const keys = keysOf("k", 8);
 
@@ -22,7 +23,7 @@ Deno.test("a healthy cluster ends a lease within a second of its time, and renew
   using cluster = await LeaseCluster.open({ roles: ["data", "data", "witness"] });
   const lease = await cluster.grant("3s", keys);
   await cluster.scheduler.run(500);
-  const progress = () => cluster.keeper.node?.shardProgress().map(({ lastIndex }) => lastIndex);
+  const progress = () => shardProgress(cluster.keeper.node)?.map(({ lastIndex }) => lastIndex);
   const before = progress();
   for (const via of [...cluster.members, ...cluster.members]) {
     await cluster.scheduler.run(1_500);
