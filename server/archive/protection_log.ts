@@ -29,26 +29,20 @@ export interface ProtectionLogConfig {
 }
 
 /** Watches the archives of which this node is the archiver. */
-export class ProtectionLog {
+export class ProtectionLog extends PeriodicTask {
   readonly #config: ProtectionLogConfig;
   /** The last event that was logged for each archive. */
   readonly #lastEvents = new Map<string, string>();
-  readonly #task: PeriodicTask;
 
   constructor(config: ProtectionLogConfig) {
-    this.#config = config;
-    this.#poll();
-    this.#task = new PeriodicTask({
+    super({
       clock: config.clock,
       periodMs: pollMs,
       run: () => this.#poll(),
     });
-    this.#task.start();
-  }
-
-  /** Ends the work. */
-  close(): void {
-    this.#task.stop();
+    this.#config = config;
+    this.#poll();
+    this.start();
   }
 
   #poll(): void {

@@ -28,10 +28,9 @@
  * @module
  */
 import { ConsensusError, type PeerChannel } from "../../consensus/mod.ts";
-import { type Clock, type Disk, type Logger, readFile } from "../../storage/env/mod.ts";
+import { type Clock, type Disk, ignoring, type Logger, readFile } from "../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, removeFolderSync, StorageError } from "../../storage/mod.ts";
 import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
-import type { Member } from "../../sharding/cluster/state/member.ts";
 import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
 import { askToBeSpared } from "../../sharding/placement/sparing.ts";
 import { groupName, metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
@@ -265,14 +264,10 @@ function addressesOfOthers(
   identity: Pick<NodeIdentity, "nodeName" | "founders">,
   ending = "",
 ): readonly string[] {
-  const members: Member[] = [...identity.founders];
-  try {
-    const directory = `${dataDirectory}/groups${ending}/${groupName(metaGroupId)}`;
-    members.unshift(...readMetaFile(disk, directory)?.state.members ?? []);
-  } catch (error) {
-    // This file may be the damaged one.
-    if (!(error instanceof StorageError)) throw error;
-  }
+  const directory = `${dataDirectory}/groups${ending}/${groupName(metaGroupId)}`;
+  // This file may be the damaged one.
+  const stored = ignoring(StorageError, () => readMetaFile(disk, directory));
+  const members = [...stored?.state.members ?? [], ...identity.founders];
   // Its own further threads start only after it.
   const others = members.filter(({ name, machine, peerAddress }) =>
     name !== identity.nodeName && machine !== identity.nodeName && peerAddress !== ""

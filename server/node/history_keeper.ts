@@ -38,20 +38,16 @@ const silentMsMax = 10_000;
 const logPauseMs = 600_000;
 
 /** Decides how much history one data thread keeps. */
-export class HistoryKeeper {
+export class HistoryKeeper extends PeriodicTask {
   readonly job: JobTracker = new JobTracker();
   readonly #config: HistoryKeeperConfig;
-  readonly #task: PeriodicTask;
   #loggedAtMs = -Infinity;
 
   constructor(config: HistoryKeeperConfig) {
-    const { clock, options } = this.#config = config;
-    this.#task = new PeriodicTask({ clock, periodMs: options.upkeepMs, run: () => this.#run() });
-    if (options.historySizeBytesMax > 0) this.#task.start();
-  }
-
-  stop(): void {
-    this.#task.stop();
+    const { clock, options } = config;
+    super({ clock, periodMs: options.upkeepMs, run: () => this.#run() });
+    this.#config = config;
+    if (options.historySizeBytesMax > 0) this.start();
   }
 
   /** Leaves the history before a version to the retention period. */
@@ -71,7 +67,7 @@ export class HistoryKeeper {
     try {
       if (parts.shards.length > 0 && parts.history.version < expired) {
         await this.#followCompaction();
-        if (!this.#task.isStopped) await this.#trim(expired);
+        if (!this.isStopped) await this.#trim(expired);
       }
       this.job.succeed();
     } catch (error) {
@@ -120,14 +116,14 @@ export class HistoryKeeper {
       if (sizeBytes > trimmedFraction * budgetBytes) low = middle;
       else high = middle;
     }
-    if (!this.#task.isStopped) this.release(high, "budget");
+    if (!this.isStopped) this.release(high, "budget");
   }
 
   /** Estimates the bytes in tables that VACUUM could free if the watermark rose from one version to another. */
   async #bytesBetween(versions: readonly [number, number], slices: Slices): Promise<number> {
     let sizeBytes = 0;
     for (const { engine } of this.#config.parts.shards) {
-      if (this.#task.isStopped) break;
+      if (this.isStopped) break;
       const { horizons } = engine.applied;
       const [before, after] = versions.map((version) =>
         engine.reclaimableBytes({

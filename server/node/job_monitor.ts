@@ -42,17 +42,16 @@ interface Observed extends JobState {
 }
 
 /** Watches jobs from its creation until `stop`. */
-export class JobMonitor {
+export class JobMonitor extends PeriodicTask {
   readonly #clock: Clock;
   readonly #sources: JobSource[] = [];
-  readonly #task: PeriodicTask;
   #observed = new Map<string, Observed>();
   #troubles: readonly JobTrouble[] = [];
 
   constructor(clock: Clock) {
+    super({ clock, periodMs: jobSampleMs, run: () => this.#sample() });
     this.#clock = clock;
-    this.#task = new PeriodicTask({ clock, periodMs: jobSampleMs, run: () => this.#sample() });
-    this.#task.start();
+    this.start();
   }
 
   /** As of the last sample; at most one for each job and state. */
@@ -62,10 +61,6 @@ export class JobMonitor {
 
   add(source: JobSource): void {
     this.#sources.push(source);
-  }
-
-  stop(): void {
-    this.#task.stop();
   }
 
   #sample(): void {

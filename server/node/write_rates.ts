@@ -28,21 +28,20 @@ const sampleMs = 5_000;
 const spanMsMin = 1_000;
 
 /** Measures how often shards are written to, until it is stopped. */
-export class WriteRates {
+export class WriteRates extends PeriodicTask {
   readonly #config: WriteRatesConfig;
   #before: Sample;
   #last: Sample;
-  readonly #task: PeriodicTask;
 
   constructor(config: WriteRatesConfig) {
-    this.#config = config;
-    this.#before = this.#last = this.#sample();
-    this.#task = new PeriodicTask({
+    super({
       clock: config.clock,
       periodMs: sampleMs,
       run: () => this.#tick(),
     });
-    this.#task.start();
+    this.#config = config;
+    this.#before = this.#last = this.#sample();
+    this.start();
   }
 
   /** Returns the writes per second of a shard. */
@@ -50,10 +49,6 @@ export class WriteRates {
     const { atMs, counts } = this.#before;
     const spanMs = Math.max(spanMsMin, this.#config.clock.monotonicMs() - atMs);
     return (writeCount(replica.counts) - (counts.get(replica) ?? 0)) * 1_000 / spanMs;
-  }
-
-  stop(): void {
-    this.#task.stop();
   }
 
   #tick(): void {

@@ -121,7 +121,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#serve();
     this.#peers.start();
     this.#journal.start();
-    this.#events.start();
+    this.#events.members.start();
     this.#access.start();
     this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
@@ -173,7 +173,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#isStopped = true;
     this.#announcer.stop();
     this.#journal.stop();
-    this.#events.stop();
+    this.#events.members.stop();
     for (const stop of this.#stops.values()) stop();
     const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
     await Promise.all([...stopping, this.#planner.stop(), ...this.#background]);

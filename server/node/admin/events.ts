@@ -19,25 +19,17 @@ const reasonLengthMax = 1_000;
 
 /** Words the events of this node. */
 export class EventRecorder {
+  /** Records the loss and return of members. */
+  readonly members: MemberEvents;
   readonly #parts: ClusterParts;
   readonly #record: (event: EventText) => void;
-  readonly #members: MemberEvents;
   readonly #elections = new ElectionEventLimit();
 
   /** @param record Proposes an event in the background. */
   constructor(parts: ClusterParts, record: (event: EventText) => void) {
     this.#parts = parts;
     this.#record = record;
-    this.#members = new MemberEvents(parts, record);
-  }
-
-  /** Starts to record the loss and return of members. */
-  start(): void {
-    this.#members.start();
-  }
-
-  stop(): void {
-    this.#members.stop();
+    this.members = new MemberEvents(parts, record);
   }
 
   note(kind: "damage" | "clock", reason: string): void {

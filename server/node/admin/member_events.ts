@@ -10,6 +10,7 @@ import { PeriodicTask } from "../../../storage/env/mod.ts";
 import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
 import type { ClusterEvent, Member } from "../../../sharding/cluster/state/member.ts";
 import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
+import { isReachable } from "./voter_choice.ts";
 
 /** The part of a node that is used. */
 export type MemberEventParts = Pick<
@@ -47,31 +48,22 @@ const resetKinds: ReadonlySet<ClusterEvent["kind"]> = new Set([
 ]);
 
 /** Watches the connections from `start` until `stop`. */
-export class MemberEvents {
+export class MemberEvents extends PeriodicTask {
   readonly #parts: MemberEventParts;
   readonly #record: (event: EventText) => void;
-  readonly #task: PeriodicTask;
   readonly #outages = new Map<string, Outage>();
   readonly #recordedAtMs = new Map<string, number>();
   #history: { readonly of: unknown; readonly lost: ReadonlySet<string> } | undefined;
 
   /** @param record Proposes an event in the background. */
   constructor(parts: MemberEventParts, record: (event: EventText) => void) {
-    this.#parts = parts;
-    this.#record = record;
-    this.#task = new PeriodicTask({
+    super({
       clock: parts.clock,
       periodMs: lookMs,
       run: () => this.#look(),
     });
-  }
-
-  start(): void {
-    this.#task.start();
-  }
-
-  stop(): void {
-    this.#task.stop();
+    this.#parts = parts;
+    this.#record = record;
   }
 
   #look(): void {
@@ -80,7 +72,7 @@ export class MemberEvents {
     for (const member of active) {
       // The loss of a machine includes its threads.
       const machine = member.machine && active.find(({ name }) => name === member.machine);
-      if (machine && !this.#isConnected(machine)) this.#outages.delete(member.name);
+      if (machine && !isReachable(this.#parts, machine.nodeId)) this.#outages.delete(member.name);
       else this.#measure(member);
       if (metaGroup.isLeader) this.#compareWithHistory(member);
     }
@@ -93,16 +85,11 @@ export class MemberEvents {
     }
   }
 
-  #isConnected({ nodeId }: Member): boolean {
-    const { channel, identity } = this.#parts;
-    return nodeId === identity.nodeId || channel.isConnected(nodeId);
-  }
-
   #measure(member: Member): void {
     const { clock, machine, metaGroup } = this.#parts;
     const nowMs = clock.monotonicMs();
     const outage = this.#outages.get(member.name);
-    if (this.#isConnected(member)) {
+    if (isReachable(this.#parts, member.nodeId)) {
       if (outage !== undefined) outage.endMs ??= nowMs;
     } else if (outage === undefined || outage.endMs !== undefined) {
       const sequence = machine.state.nextSequence;
@@ -117,7 +104,7 @@ export class MemberEvents {
     if (nowMs - (this.#recordedAtMs.get(name) ?? -Infinity) < repeatMs) return;
     const isRecorded = this.#lostMembers().has(name);
     const outage = this.#outages.get(name);
-    if (this.#isConnected(member)) {
+    if (isReachable(this.#parts, member.nodeId)) {
       if (isRecorded) this.#tell("member_found", name, `it is connected to ${identity.nodeName}`);
     } else if (!isRecorded && outage !== undefined && nowMs - outage.startMs >= lostAfterMs) {
       const reason = `${identity.nodeName} has had no connection to it for ${

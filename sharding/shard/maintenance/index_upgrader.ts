@@ -42,18 +42,16 @@ const idleMs = 1_000;
 const busyMs = 100;
 const stepMsMax = 10_000;
 
-/** Upgrades indexes until it is stopped. */
-export class IndexUpgrader {
+/** Upgrades indexes until it is stopped. After `stop`, a database call in progress ends with the node. */
+export class IndexUpgrader extends PeriodicTask {
   readonly job: JobTracker = new JobTracker();
   readonly #config: IndexUpgraderConfig;
-  readonly #task: PeriodicTask;
   /** The newest successor whose failure was logged. */
   #reportedVersion = 0;
   #isBusy = true;
 
   constructor(config: IndexUpgraderConfig) {
-    this.#config = config;
-    this.#task = new PeriodicTask({
+    super({
       clock: config.clock,
       periodMs: () => this.#isBusy ? busyMs : idleMs,
       run: () => {
@@ -63,12 +61,8 @@ export class IndexUpgrader {
           : this.job.succeed();
       },
     });
-    this.#task.start();
-  }
-
-  /** Stops. A database call in progress ends with the node. */
-  stop(): void {
-    this.#task.stop();
+    this.#config = config;
+    this.start();
   }
 
   async #run(): Promise<void> {
@@ -76,7 +70,7 @@ export class IndexUpgrader {
     try {
       this.#isBusy = await this.job.track(this.#step(clock.monotonicMs() + stepMsMax));
     } catch (error) {
-      if (!this.#task.isStopped) {
+      if (!this.isStopped) {
         logger.log("warn", "index_upgrade_failed", { error: String(error) });
       }
     }
@@ -143,7 +137,7 @@ export class IndexUpgrader {
     deadlineMs: number,
   ): Promise<boolean> {
     const { database, logger, catalog } = this.#config;
-    if (this.#task.isStopped || catalog() === undefined) return false;
+    if (this.isStopped || catalog() === undefined) return false;
     const { outcome } = await database.run({ kind: "declare", declaration }, { deadlineMs });
     // An operator or another leader has changed the index.
     if (outcome === "condition_failed") return false;

@@ -31,25 +31,19 @@ export interface PartitionKeeperConfig {
 /** Time for one rule in one look. The next look goes on. */
 const ruleMsMax = 30_000;
 
-/** Looks for old partitions until it is stopped. */
-export class PartitionKeeper {
+/** Looks for old partitions until it is stopped. After `stop`, a database call in progress ends with the node. */
+export class PartitionKeeper extends PeriodicTask {
   readonly job: JobTracker = new JobTracker();
   readonly #config: PartitionKeeperConfig;
-  readonly #task: PeriodicTask;
 
   constructor(config: PartitionKeeperConfig) {
-    this.#config = config;
-    this.#task = new PeriodicTask({
+    super({
       clock: config.clock,
       periodMs: config.everyMs,
       run: () => this.#look(),
     });
-    this.#task.start();
-  }
-
-  /** Stops. A call of the database that is under way ends with the node, as those of clients do. */
-  stop(): void {
-    this.#task.stop();
+    this.#config = config;
+    this.start();
   }
 
   /** Rejects only if we are wrong. */
@@ -57,13 +51,13 @@ export class PartitionKeeper {
     const { logger } = this.#config;
     let failure: unknown;
     for (const rule of this.#config.catalog()?.partitionings ?? []) {
-      if (rule.keepMicros === 0 || this.#task.isStopped) continue;
+      if (rule.keepMicros === 0 || this.isStopped) continue;
       const prefix = userKeyOf(rule.prefix);
       this.job.advance();
       try {
         await this.#dropOld({ ...rule, prefix });
       } catch (error) {
-        if (this.#task.isStopped) return;
+        if (this.isStopped) return;
         logger.log("warn", "partition_drop_failed", { prefix, error: String(error) });
         failure = error;
       }
@@ -86,7 +80,7 @@ export class PartitionKeeper {
     // The walk reads at later versions, so it finds nothing that was dropped up to this one.
     const foundAt = await database.fresh({ deadlineMs });
     for await (const partition of partitionsOf(database, rule, { deadlineMs })) {
-      if (this.#task.isStopped || !isTooOld(rule, partition, database.versionNow)) return;
+      if (this.isStopped || !isTooOld(rule, partition, database.versionNow)) return;
       const { prefix } = partition;
       if (this.#isTooSoon(prefix)) continue;
       const declaration = { action: "drop", prefix, foundAt } as const;

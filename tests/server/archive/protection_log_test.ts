@@ -34,5 +34,5 @@ Deno.test("ProtectionLog says once that nothing is protected yet, how long it ta
   deepEqual(after({ isProtected: false, job }), []);
   deepEqual(after({}), ["protected undefined"]);
   deepEqual(after({}), []);
-  log.close();
+  log.stop();
 });
