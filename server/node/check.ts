@@ -40,6 +40,7 @@ import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import { threadDirectory, threadsIn } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
+import { ObservedFile } from "./files/guarded_disk.ts";
 
 /** The result of a check. */
 export interface NodeCheckReport {
@@ -328,7 +329,7 @@ export class CheckDisk implements Disk {
 
   open(path: string, mode: OpenMode, options?: OpenOptions): DiskFile {
     if (mode === "create") throw readOnly("create", path);
-    return new CheckFile(this.#disk.open(path, "read", options));
+    return new CheckFile(this.#disk.open(path, "read", options), {});
   }
 
   list(directory: string): DiskEntry[] {
@@ -371,41 +372,20 @@ export class CheckDisk implements Disk {
   }
 }
 
-class CheckFile implements DiskFile {
-  readonly #file: DiskFile;
+/** Passes reads to a file, and discards all changes. */
+class CheckFile extends ObservedFile {
+  override writeSync(_source: Uint8Array, _position: number): void {}
 
-  constructor(file: DiskFile) {
-    this.#file = file;
-  }
-
-  get path(): string {
-    return this.#file.path;
-  }
-
-  readSync(target: Uint8Array, position: number): number {
-    return this.#file.readSync(target, position);
-  }
-
-  read(target: Uint8Array, position: number): Promise<number> {
-    return this.#file.read(target, position);
-  }
-
-  writeSync(_source: Uint8Array, _position: number): void {}
-
-  write(_source: Uint8Array, _position: number): Promise<void> {
+  override write(_source: Uint8Array, _position: number): Promise<void> {
     return Promise.resolve();
   }
 
-  sync(): Promise<void> {
+  override sync(): Promise<void> {
     return Promise.resolve();
   }
 
-  sizeBytes(): number {
-    return this.#file.sizeBytes();
-  }
-
-  close(): void {
-    this.#file.close();
+  override closeRemoved(): Promise<void> {
+    return Promise.resolve(this.close());
   }
 }
 
