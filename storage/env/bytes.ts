@@ -81,7 +81,6 @@ export function setU64(view: DataView, position: number, value: number): void {
 }
 
 /** Reads four bytes, without a `DataView`: making one costs more than reading a whole command. */
-/** Reads four bytes. */
 export function getU32(source: Uint8Array, at: number): number {
   return (source[at] | source[at + 1] << 8 | source[at + 2] << 16 | source[at + 3] << 24) >>> 0;
 }
