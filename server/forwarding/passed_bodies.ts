@@ -17,6 +17,7 @@
 import { type NodeId, type PeerChannel, retry } from "../node/mod.ts";
 import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
+import { RequestError } from "../wire/errors.ts";
 
 /** Dependencies of {@linkcode PassedBodies}. */
 export interface PassedBodiesConfig {
@@ -138,7 +139,7 @@ export class PassedBodies {
         if (answer?.[0] === pieceState) return controller.enqueue(answer.subarray(1));
         end();
         if (answer?.[0] === endState) controller.close();
-        else controller.error(new Error("The body was interrupted"));
+        else controller.error(new RequestError("overloaded", "The body was interrupted"));
       },
       cancel: end,
     }, { highWaterMark: 0 });

@@ -164,8 +164,9 @@ export class BodyReader {
         this.#timeouts.remove(reading);
         // Once the request has failed, nothing would release a slot that `finish` takes, or handle its rejection.
         if (!isAbandoned) resolve(finish(result));
-      }, () => {
+      }, (error) => {
         this.#timeouts.remove(reading);
+        if (error instanceof RequestError) return reject(error);
         reject(
           this.#timeouts.isClosed || owner.startedAtMs <= this.listenerClosedAtMs
             ? new RequestError(

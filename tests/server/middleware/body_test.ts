@@ -6,6 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { BodyReader } from "../../../server/middleware/body.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
+import { RequestError } from "../../../server/wire/errors.ts";
 import { afterWaiting, settled } from "../../support/server/held_calls.ts";
 import { ManualClock } from "../../support/manual_clock.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
@@ -39,6 +40,15 @@ Deno.test("a declared length takes no memory from other requests", async () => {
   equal((await h.send("PUT", "/v1/kv/b", { body: large, headers })).status, 200);
   for (const { stop } of bodies) stop();
   for (const answer of waiting) await problem(await answer, 400, "invalid_request");
+});
+
+Deno.test("a body that is lost between two nodes is not the client's error", async () => {
+  for (const sizeBytes of [1_000, mebibyte]) {
+    const body = new ReadableStream<Uint8Array>({
+      pull: (controller) => controller.error(new RequestError("overloaded", "Interrupted")),
+    });
+    await problem(await sendBatch(harness(), body, sizeBytes), 429, "overloaded");
+  }
 });
 
 Deno.test("a body does not keep the large buffers of its small reads", async () => {
