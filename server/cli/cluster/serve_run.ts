@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { trimAllocator } from "../../../storage/env/mod.ts";
+import { type Clock, SystemClock, trimAllocator } from "../../../storage/env/mod.ts";
 import { memoryPlan } from "../../config/memory_plan.ts";
 import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
@@ -37,6 +37,8 @@ export interface RunOptions {
   readonly io: CliIo;
   /** Replaced parts of the host, for tests. */
   readonly parts?: HostParts;
+  /** Trims the allocator soon after the node is ready. Absent if the process runs more than the node. */
+  readonly trim?: { readonly clock: Pick<Clock, "setTimer">; readonly run: () => void };
 }
 
 /** Runs a node, or prints its configuration or its command. */
@@ -51,11 +53,13 @@ export async function runServe(io: CliIo, options: Record<string, unknown>): Pro
     for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
     return await io.write(`${narrowest.command}\n`);
   }
+  let trim: RunOptions["trim"];
   if (Deno.args[0] === "serve") {
+    trim = { clock: new SystemClock(), run: () => trimAllocator(config.word("dataDir")) };
     tuneAllocator();
     await lowerHelperPriority(memoryPlan(memoryLimitOf(config)).helperNiceness);
   }
-  const exitCode = await runServer({ config, io });
+  const exitCode = await runServer({ config, io, trim });
   if (exitCode !== exitCodes.done) {
     throw new CliError("stopped", "The node stopped after a failure", { exitCode });
   }
@@ -108,7 +112,7 @@ function readFile(path: string): string {
  * @throws {CliError} if it cannot start.
  */
 export async function runServer(options: RunOptions): Promise<number> {
-  const { config, io, parts } = options;
+  const { config, io, parts, trim } = options;
   const stopAsked = Promise.withResolvers<void>();
   const onFatal = (error: unknown) => {
     io.writeError(`ankylo: fatal: ${describeError(error)}\n`);
@@ -133,23 +137,19 @@ export async function runServer(options: RunOptions): Promise<number> {
   try {
     for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
     nodeSignals.areHandled = true;
-    const started = startServer(server);
-    // A founder may wait long for the others.
+    // A founder may wait long for the others. The race also absorbs a failure that follows the stop.
     const isStarted = await Promise.race([
-      started.then(() => true),
+      startServer(server).then(() => true),
       stopAsked.promise.then(() => false),
     ]);
     if (isStarted) {
       await io.write(`ready ${server.url}\n`);
       // Loading the program leaves free pages in the allocator, above all without a code cache.
-      const trim = setTimeout(() => trimAllocator(config.word("dataDir")), trimDelayMs);
+      const timer = trim?.clock.setTimer(trimDelayMs, trim.run);
       await stopAsked.promise;
-      clearTimeout(trim);
-      await server.stop();
-    } else {
-      started.catch(() => {});
-      await server.stop();
+      timer?.cancel();
     }
+    await server.stop();
     return exitCodes.done;
   } finally {
     for (const [signal, listener] of listeners) Deno.removeSignalListener(signal, listener);

@@ -57,8 +57,8 @@ for (const [name, leave] of Object.entries(names)) {
       const flags = ["--memtable-size", "64KiB"];
       const node = await spawnLimited(folder, descriptorCountMax, flags);
       equal(await put(node, "a", { body: new Uint8Array(10) }), 200);
-      const free = descriptorCountMax - descriptorCount(node);
-      const connections = await crowd(node, free - leave);
+      const free = () => descriptorCountMax - descriptorCount(node);
+      const connections = await crowd(node, free() - leave);
       let isDropped = false;
       const ends = connections.map((connection) =>
         connection.read(new Uint8Array(1)).catch(() => {}).then(() => isDropped = true)
@@ -66,6 +66,8 @@ for (const [name, leave] of Object.entries(names)) {
       // The node looks ten times a second. A fast machine makes more than thirty writes in between.
       for (let at = 0; at < 30 || (!isDropped && at < 3_000); at++) {
         equal(await put(node, `k${at}`, { body: new Uint8Array(50_000) }), 200);
+        // The first count may have included the short-lived thread that trims the allocator.
+        if (at % 100 === 99 && !isDropped) connections.push(...await crowd(node, free()));
       }
       for (const connection of connections) connection.close();
       await Promise.all(ends);

@@ -83,19 +83,26 @@ Deno.test("StopPatience.lasts() takes a second signal within a second for the fi
   deepEqual([5, 6, 1_005, 1_006].map((nowMs) => patience.lasts(nowMs)), [true, true, true, false]);
 });
 
-Deno.test("runServer() stops at SIGHUP if its terminal is gone", async () => {
+Deno.test("runServer() trims the allocator once ready, and stops at SIGHUP if its terminal is gone", async () => {
   await withFolder(async (folder) => {
     const flags = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode };
     const config = readConfig({ flags });
     const { io } = fakeIo();
     let isThere = true;
-    const ready = Promise.withResolvers<void>();
+    const steps: string[] = [];
+    const scheduled = Promise.withResolvers<() => void>();
+    const setTimer = (_delayMs: number, fire: () => void) => {
+      steps.push("scheduled");
+      scheduled.resolve(fire);
+      return { cancel: () => void steps.push("cancelled") };
+    };
+    const trim = { clock: { setTimer }, run: () => void steps.push("trimmed") };
     const terminal: CliIo = {
       ...io,
       get isInputTerminal() {
         return isThere;
       },
-      write: () => Promise.resolve(ready.resolve()),
+      write: () => Promise.resolve(void steps.push("ready")),
     };
     // A real signal would reach the tests that run beside this one, and end their `ankylo lock`.
     const listeners = new Map<Deno.Signal, () => void>();
@@ -106,13 +113,15 @@ Deno.test("runServer() stops at SIGHUP if its terminal is gone", async () => {
       addSignalListener: listeners.set.bind(listeners),
       removeSignalListener: listeners.delete.bind(listeners),
     });
-    const running = runServer({ config, io: terminal, parts: { logger: silentLogger } });
-    await ready.promise;
+    const running = runServer({ config, io: terminal, parts: { logger: silentLogger }, trim });
+    const fire = await scheduled.promise;
+    fire();
     isThere = false;
     const onHangUp = listeners.get("SIGHUP");
     ok(onHangUp);
     onHangUp();
     equal(await running, 0);
+    deepEqual(steps, ["ready", "scheduled", "trimmed", "cancelled"]);
   });
 });
 
