@@ -28,7 +28,7 @@ import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { SearchLeader } from "./search_leader.ts";
 import { defaultFetch } from "./default_fetch.ts";
-import { textFetch } from "./text_fetch.ts";
+import { textTransport } from "./text_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
 import { warningsOf } from "./warnings.ts";
 
@@ -237,7 +237,8 @@ export class Connection {
     /** Attempts whose connection was refused or reset. They are no reason to give the next one more time. */
     let refusedCount = 0;
     const isText = !request.headers && (!read || request.readsText);
-    const { fetch = isText ? textFetch : defaultFetch } = this.#options;
+    const given = this.#options.fetch;
+    const fetch = isText ? textTransport.of(given) : given ?? defaultFetch;
     const { endpoints } = this;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.

@@ -14,13 +14,17 @@ interface Attempt extends RequestInit {
 }
 
 /** On these statuses, `fetch` sends another request or fails. */
-const interpretedStatuses = [301, 302, 303, 307, 308, 407, 421];
+export const interpretedStatuses: readonly number[] = [301, 302, 303, 307, 308, 407, 421];
 let decoder: TextDecoder | undefined;
 
+/** Selects the transport for the option `fetch`. Tests replace `of` to put their own `fetch` behind a dispatcher. */
+export const textTransport = { of: (given?: typeof fetch): typeof textFetch => given ?? textFetch };
+
 /** As `defaultFetch`, but the response may have only the members that `responseOf` lists. */
-export function textFetch(url: string, init: Attempt): Promise<Response> {
-  const dispatcher = globalDispatcher();
-  if (!dispatcher || init.signal.aborted) return defaultFetch(url, init);
+export function textFetch(url: string, init: Attempt, given?: Dispatcher): Promise<Response> {
+  const dispatcher = given ?? globalDispatcher();
+  // Only `fetch` knows the origin of a relative URL.
+  if (!dispatcher || init.signal.aborted || url.startsWith("/")) return defaultFetch(url, init);
   return new Promise((resolve, reject) => {
     const chunks: Uint8Array[] = [];
     let fail = (cause: unknown): void => reject(errorOf("fetch failed", cause));

@@ -5,13 +5,15 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createConnection } from "node:net";
 import process from "node:process";
 import { text } from "node:stream/consumers";
+import { promisify } from "node:util";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import { failureOf } from "../../client/failures.ts";
 import { type AnkyloError, connect, Connection } from "../../client/mod.ts";
@@ -70,6 +72,38 @@ async function compare(name: string, url: string, succeeds: boolean): Promise<vo
     deepEqual({ name, ...await attempt(url, { isWrite }) }, { name, ...expected });
     equal("text" in Object(expected.result), succeeds, name);
   }
+}
+
+/** Checks the variables that Node reads when it starts, with a second process. */
+async function checkEnvironment(tlsUrl: string, ca: string): Promise<void> {
+  const tunnelPorts = new Set<number | undefined>();
+  const proxy = createServer().on("connect", (_request, socket) => {
+    const tunnel = createConnection(Number(new URL(tlsUrl).port), "127.0.0.1", () => {
+      tunnelPorts.add(tunnel.localPort);
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      socket.pipe(tunnel).pipe(socket);
+    }).unref();
+    for (const end of [socket, tunnel]) end.on("error", () => {});
+  });
+  reply = (response, { headers, socket }) => {
+    const isProxied = tunnelPorts.has(socket.remotePort);
+    const value = { isProxied, usesFetch: "sec-fetch-mode" in headers };
+    response.end(JSON.stringify({ results: [{ status: 200, value }] }));
+  };
+  writeFileSync("ca.pem", ca);
+  const env = {
+    NODE_EXTRA_CA_CERTS: "ca.pem",
+    NODE_USE_ENV_PROXY: "1",
+    HTTPS_PROXY: `http://${await listen(proxy)}`,
+  };
+  const program = `import("./client/mod.js").then(async ({ connect }) => {
+    const get = (fetch) => connect("${tlsUrl}", { routing: false, timeout: "2m", fetch }).get("key");
+    console.log(JSON.stringify([await get(fetch), await get()]));
+  })`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { env });
+  const [expected, actual] = JSON.parse(stdout);
+  deepEqual(actual, { ...expected, usesFetch: false });
+  if (process.allowedNodeEnvironmentFlags.has("--use-env-proxy")) ok(actual.isProxied);
 }
 
 const keepAlive = setInterval(() => {}, 1_000);
@@ -187,6 +221,13 @@ if (process.argv[3]) {
   await compare("unknown authority", tlsUrl, false);
   globals[key] = Reflect.construct(agent.constructor, [{ connect: { ca: certificates.ca } }]);
   await compare("trusted authority", tlsUrl, true);
+  await checkEnvironment(tlsUrl, certificates.ca);
 }
+
+// A simulated page, with undici's `setGlobalOrigin()`.
+reply = plain;
+const location = new URL(url);
+Object.assign(globalThis, { location, [Symbol.for("undici.globalOrigin.1")]: location });
+await compare("relative URL", "/db", true);
 clearInterval(keepAlive);
 process.stdout.write("ok\n");

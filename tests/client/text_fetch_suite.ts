@@ -1,0 +1,91 @@
+/**
+ * The client's tests, with each call that would bypass `fetch` on Node sent through `textFetch`. The `fetch` of each test
+ * serves as the dispatcher. This changes the client for the whole process, so `text_fetch_test.ts` starts one for it.
+ *
+ * @module
+ */
+import "../support/invariants.ts";
+import { ok } from "node:assert/strict";
+import { defaultFetch } from "../../client/default_fetch.ts";
+import { AnkyloError } from "../../client/errors.ts";
+import type { Dispatcher } from "../../client/node_dispatcher.ts";
+import { interpretedStatuses, textFetch, textTransport } from "../../client/text_fetch.ts";
+
+type Handler = Parameters<Dispatcher["dispatch"]>[1];
+type Dispatched = RequestInit & { readonly origin: string; readonly path: string };
+
+/** These run the client in other processes. */
+const excluded = /^(python|mod_runtimes|readme|worker_end|text_fetch)_/;
+let deliveredCount = 0;
+
+/** Returns a handler's callbacks in one form. Which it has depends on the version of undici that Deno reports. */
+function callbacksOf(handler: Handler, abort: (reason: unknown) => void): Handler {
+  const controller = { abort };
+  return handler.onConnect
+    ? {
+      start: () => handler.onConnect(abort),
+      head: ({ status, headers }: Response) => handler.onHeaders(status, [...headers].flat()),
+      data: handler.onData,
+      end: handler.onComplete,
+      error: handler.onError,
+    }
+    : {
+      start: () => handler.onRequestStart(controller),
+      head: ({ status, headers }: Response) =>
+        handler.onResponseStart(controller, status, Object.fromEntries(headers)),
+      data: (chunk: Uint8Array) => handler.onResponseData(controller, chunk),
+      end: handler.onResponseEnd,
+      error: (cause: unknown) => handler.onResponseError(controller, cause),
+    };
+}
+
+/** False for stubs, and for responses that need Node's own `fetch`, which `transport_cases.ts` covers. */
+function isDeliverable(response: Response): boolean {
+  return response instanceof Response && response.status >= 200 &&
+    !interpretedStatuses.includes(response.status) && !response.headers.has("content-encoding");
+}
+
+/** @param bypass Receives the outcomes that a dispatcher cannot deliver. */
+function dispatcherOf(
+  send: typeof defaultFetch,
+  bypass: (outcome: Response | Promise<never>) => void,
+): Dispatcher {
+  return {
+    async dispatch({ origin, path, method, headers, body }: Dispatched, handler: Handler) {
+      const controller = new AbortController();
+      const { signal } = controller;
+      const callbacks = callbacksOf(handler, (reason) => controller.abort(reason));
+      callbacks.start();
+      try {
+        const response = await send(origin + path, { method, headers, body, signal });
+        if (!isDeliverable(response)) return bypass(response);
+        deliveredCount++;
+        callbacks.head(response);
+        for await (const chunk of response.body ?? []) callbacks.data(chunk);
+        callbacks.end();
+      } catch (error) {
+        if (error instanceof AnkyloError && !signal.aborted) bypass(Promise.reject(error));
+        else callbacks.error((error as Error | undefined)?.cause ?? error);
+      }
+    },
+  };
+}
+
+textTransport.of = (given) => (url, init) => {
+  const send = given ?? defaultFetch;
+  if (url.startsWith("/") || init.signal.aborted) return send(url, init);
+  return new Promise((resolve, reject) => {
+    textFetch(url, init, dispatcherOf(send, resolve)).then(resolve, reject);
+  });
+};
+
+const names = [...Deno.readDirSync(new URL(".", import.meta.url))].map(({ name }) => name);
+for (const name of names.sort()) {
+  if (name.endsWith("_test.ts") && !excluded.test(name)) {
+    await import(new URL(name, import.meta.url).href);
+  }
+}
+
+Deno.test("the responses of these tests came through a dispatcher", () => {
+  ok(deliveredCount > 1_000, `only ${deliveredCount} did`);
+});
