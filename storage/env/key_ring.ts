@@ -58,6 +58,12 @@ export interface NamedKey {
 /** A file is encrypted with a key that is not given. Nothing is wrong with the file. */
 export class MissingKeyError extends Error {
   override readonly name = "MissingKeyError";
+  readonly keyId: string;
+
+  constructor(keyId: string, message: string) {
+    super(message);
+    this.keyId = keyId;
+  }
 }
 
 /** Tells whether a text may be the id of a key: 1 to 32 letters, digits, `.`, `_` and `-`, but not `none`. */
@@ -119,7 +125,7 @@ export class KeyRing {
     const salt = stamp.bytes(saltSizeBytes);
     if (!isKeyId(id)) throw new MalformedBytesError("The encryption header has no key ID");
     const missing = (state: string) =>
-      new MissingKeyError(`Cannot read ${path}: it is encrypted with the key ${id}, ${state}`);
+      new MissingKeyError(id, `Cannot read ${path}: it is encrypted with the key ${id}, ${state}`);
     if (ring === undefined) throw missing("and no key is given");
     const key = ring.#find(id);
     if (key === undefined) {

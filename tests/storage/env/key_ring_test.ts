@@ -44,7 +44,7 @@ Deno.test("a key that is missing, or has other bytes, is named by its id", () =>
     ] as const
   ) {
     const message = `Cannot read d/STATE: it is encrypted with the key old, ${state}`;
-    throws(() => decryptWhole(ring, bytes, file), new MissingKeyError(message));
+    throws(() => decryptWhole(ring, bytes, file), new MissingKeyError("old", message));
   }
 });
 
