@@ -328,7 +328,7 @@ type Reset = Extract<WatchBatch, { kind: "reset" }>;
 const resetDetails: Readonly<Record<Reset["reason"], string>> = {
   vacuumed: "Watch reset: the next changes have been vacuumed; start again from the current state",
   too_slow: "Watch reset: the client is reading too slowly; reconnect with the last event ID",
-  released: "Watch reset: an operator released its snapshot",
+  released: "Watch reset: an operator released its snapshot, or the replica was replaced",
 };
 
 /** Returns the event that ends a watch which cannot go on without a gap. */

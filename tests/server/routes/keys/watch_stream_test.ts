@@ -115,6 +115,8 @@ Deno.test("a watch whose version an operator releases ends with a reset", async 
   for (const { id } of h.database.holders()) h.database.releaseHolder(id);
   const reset = await listener.next();
   deepEqual([reset?.event, reset?.data?.reason], ["reset", "released"]);
+  // The stream cannot tell this from a Raft snapshot.
+  equal(/operator.*replica was replaced/.test(JSON.stringify(reset?.data)), true);
 });
 
 Deno.test("a stopping server ends all watches without a reset, new ones at once", async () => {
