@@ -61,6 +61,7 @@ export async function buildPackage(stage: string): Promise<void> {
   await buildClient(stage);
   Deno.mkdirSync(`${stage}/bin`, { recursive: true });
   Deno.copyFileSync(`${root}deploy/npm/ankylo`, `${stage}/bin/ankylo`);
+  Deno.copyFileSync(`${root}deploy/with_cgroup_limits.sh`, `${stage}/lib/with_cgroup_limits.sh`);
   Deno.writeTextFileSync(`${stage}/lib/LICENSES`, licences(program + library));
   Deno.writeTextFileSync(`${stage}/sbom.cdx.json`, billOfMaterials());
 }

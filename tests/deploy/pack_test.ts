@@ -3,6 +3,7 @@ import project from "../../deno.json" with { type: "json" };
 import { relocated, withNamedExports } from "../../deploy/npm/build.ts";
 import { buildInputs, prepare } from "../../deploy/npm/prepare.ts";
 import manifest from "../../package.json" with { type: "json" };
+import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test("relocated() points at packed files, and refuses others", () => {
   const url = (path: string) => `new URL("${path}", import.meta.url)`;
@@ -46,6 +47,25 @@ Deno.test("an installed ankylo has the permissions of the task", () => {
   // It runs without deno.json.
   equal(script.includes("--unstable-no-legacy-abort"), true);
 });
+
+Deno.test("an installed ankylo gives only a node the allocator's thresholds", () =>
+  withFolder(async (folder) => {
+    const write = (path: string, text: string): void =>
+      Deno.writeTextFileSync(`${folder}/${path}`, text, { mode: 0o755 });
+    for (const name of ["bin", "lib"]) Deno.mkdirSync(`${folder}/${name}`);
+    write("bin/ankylo", Deno.readTextFileSync("deploy/npm/ankylo"));
+    write("deno", "#!/bin/sh\necho $MALLOC_MMAP_THRESHOLD_ $MALLOC_TRIM_THRESHOLD_\n");
+    const launcher = Deno.readTextFileSync("deploy/with_cgroup_limits.sh");
+    write("lib/with_cgroup_limits.sh", launcher.replace(/^limits=$/m, `limits=${2 ** 28}`));
+    for (const [command, expected] of [["serve", "131072 262144\n"], ["get", "\n"]]) {
+      const { stdout } = await new Deno.Command("/bin/sh", {
+        args: [`${folder}/bin/ankylo`, command],
+        clearEnv: true,
+        env: { PATH: Deno.env.get("PATH") ?? "", package_deno: `${folder}/deno` },
+      }).output();
+      equal(new TextDecoder().decode(stdout), expected);
+    }
+  }));
 
 Deno.test("prepare() builds again only after a change or a failure", async () => {
   const root = Deno.makeTempDirSync({ prefix: "ankylo_prepare_" });
