@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ByteWriter, type Steps } from "../../storage/env/mod.ts";
+import { ByteWriter, type Steps, sumBy } from "../../storage/env/mod.ts";
 import { frameHeadSizeBytes } from "./call.ts";
 import { encodeMessage, messageJson } from "./messages.ts";
 import type { KeyValue } from "./requests.ts";
@@ -48,7 +48,7 @@ export function* encodeInSteps(
   if (isJson) return jsonPieces(name, fields as Fields);
   const pieces = yield* protobufPieces(name, fields as Fields);
   const head = new Uint8Array(frameHeadSizeBytes);
-  new DataView(head.buffer).setUint32(1, sizeOf(pieces));
+  new DataView(head.buffer).setUint32(1, sumBy(pieces, ({ length }) => length));
   return [head, ...pieces].values();
 }
 
@@ -175,12 +175,8 @@ function viewsOf(value: Piece): Piece[] {
 function nested(number: number, pieces: readonly Piece[]): Piece[] {
   const head = new ByteWriter(16);
   head.u8(number << 3 | 2);
-  head.varint(sizeOf(pieces));
+  head.varint(sumBy(pieces, ({ length }) => length));
   return [head.view().slice(), ...pieces];
-}
-
-function sizeOf(pieces: readonly Piece[]): number {
-  return pieces.reduce((sum, { length }) => sum + length, 0);
 }
 
 function snakeCase(name: string): string {
