@@ -222,7 +222,8 @@ export class PromotionWatch {
     await requireArchive(store, target, knownPast);
     // A read that an outage has delayed does not count as a check, or the history would hide that outage.
     const isCurrent = clock.monotonicMs() - startMs < checkMsMax || this.#isSlow;
-    if (isCurrent) this.#history.noteCheck(clock.monotonicMs());
+    if (this.#node.wasSuspended()) this.noteOutage();
+    if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
   }
 
   /** Sets {@linkcode finding} at once, which holds back writes, and completes it with the evidence. */
@@ -238,10 +239,12 @@ export class PromotionWatch {
     const time = this.#history.timeOf(promotion, now);
     // The earliest time of the promotion, as a version of this cluster.
     const above = Math.round(now.versionNow - (now.nowMs - time.from) * 1_000);
-    let keptArchiving = this.#history.covers(time);
+    // Counting back across a suspension dates the promotion too early, by up to this much.
+    const errorMs = this.#history.uncountedMs(time.from, now.nowMs, clock.wallMicros() / 1_000);
+    let keptArchiving = this.#history.covers({ from: time.from, to: time.to + errorMs });
     try {
       const isUnreadable = promotedAt === 0;
-      const wasWatching = !isFirstCheck && above >= this.#startedAt;
+      const wasWatching = !isFirstCheck && above + errorMs * 1_000 >= this.#startedAt;
       if (keptArchiving || isUnreadable || wasWatching) return;
       // An earlier process may have gone on archiving. Uploads of the current process prove nothing.
       const listing = listSegments(abortableStore(this.#store, signal), `${timeline}/`, { above });

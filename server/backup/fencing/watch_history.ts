@@ -15,7 +15,7 @@ const uploadMsMax = 3_000;
 /** Relates a promotion to the checks of one process. */
 export class WatchHistory {
   /** The periods without an outage, each from its first check to its last. Oldest first. */
-  readonly #periods: { readonly from: number; to: number }[] = [];
+  readonly #periods: { readonly from: number; to: number; toWallMs: number }[] = [];
   /** True if the next check begins a new period. */
   #isInterrupted = true;
 
@@ -24,10 +24,10 @@ export class WatchHistory {
   }
 
   /** Records a check that has found no promotion. */
-  noteCheck(nowMs: number): void {
+  noteCheck(nowMs: number, wallMs: number): void {
     const periods = this.#periods;
-    if (this.#isInterrupted) periods.push({ from: nowMs, to: nowMs });
-    else periods[periods.length - 1].to = nowMs;
+    if (this.#isInterrupted) periods.push({ from: nowMs, to: nowMs, toWallMs: wallMs });
+    else Object.assign(periods[periods.length - 1], { to: nowMs, toWallMs: wallMs });
     if (periods.length > periodCountMax) periods.shift();
     this.#isInterrupted = false;
   }
@@ -54,6 +54,12 @@ export class WatchHistory {
     const [from, to] = [last.to - recordDelayMs, nowMs - recordDelayMs];
     const isPlausible = statedMs >= from - uploadMsMax && statedMs <= to;
     return { from: isPlausible ? statedMs : from, to };
+  }
+
+  /** Returns how long the monotonic clock may have stood still since `from`, as it does on a suspended machine. */
+  uncountedMs(from: number, nowMs: number, wallMs: number): number {
+    const period = this.#periods.findLast((period) => period.from <= from) ?? this.#periods.at(0);
+    return period ? Math.max(0, wallMs - period.toWallMs - (nowMs - period.to)) : 0;
   }
 
   /** Tells whether a span had no outage. */

@@ -1,5 +1,6 @@
 import { deepEqual, equal, fail } from "node:assert/strict";
 import { ArchiveError, listTimelineRecords } from "../../../../storage/mod.ts";
+import { WatchHistory } from "../../../../server/backup/fencing/watch_history.ts";
 import type { Site, Sites } from "../../../sim/switchover/sites.ts";
 import { type Pair, scenario, write } from "../switchover/pair.ts";
 import { promote, whileDown } from "./failover.ts";
@@ -18,6 +19,59 @@ async function cutOff({ clock }: Sites, site: Site, work?: () => Promise<unknown
   await work?.();
   site.archiveFault = undefined;
 }
+
+const pausable = { east: { drawn: { retentionMs: 3_600_000 } } };
+
+/** Suspends the primary's machines for 20 s, which stops their monotonic clocks. */
+async function suspend({ sites, east }: Pair, work?: () => Promise<unknown>): Promise<void> {
+  for (const name of east.names) (east.clockOf(name) ?? fail()).suspend();
+  await sites.clock.sleep(4_000);
+  await work?.();
+  await sites.clock.sleep(16_000);
+  for (const name of east.names) (east.clockOf(name) ?? fail()).resume();
+}
+
+for (const [when, uptimeMs] of [["long", 60_000], ["shortly", 3_000]] as const) {
+  scenario(
+    `a late record fences a primary suspended ${when} after a restart`,
+    pausable,
+    async (pair) => {
+      const { sites, east, west } = pair;
+      await write(east);
+      await sites.clock.sleep(2_000);
+      await east.restart(1_000);
+      await sites.clock.sleep(uptimeMs);
+      await cutOff(sites, west, async () => {
+        await suspend(pair, () => promote(west, { force: true }));
+        await sites.clock.sleep(5_000);
+      });
+      equal(await decision(pair), "fenced");
+    },
+  );
+}
+
+scenario("a primary suspended well after a promotion is not fenced", pausable, async (pair) => {
+  const { sites, east, west } = pair;
+  await sites.clock.sleep(60_000);
+  await cutOff(sites, west, async () => {
+    await promote(west, { force: true });
+    await write(east);
+    await sites.clock.sleep(10_000);
+    await suspend(pair);
+    await sites.clock.sleep(5_000);
+  });
+  equal(await decision(pair), "concurrent");
+});
+
+Deno.test("earlier corrections of the wall clock do not change the length of a suspension", () => {
+  for (const correctionMs of [-30_000, 30_000]) {
+    const history = new WatchHistory();
+    history.noteCheck(0, 0);
+    history.noteCheck(100_000, 100_000 + correctionMs);
+    history.noteOutage();
+    equal(history.uncountedMs(90_000, 101_000, 121_000 + correctionMs), 20_000);
+  }
+});
 
 const interruptions: Record<string, (pair: Pair) => Promise<void>> = {
   "an outage": ({ sites, east }) => cutOff(sites, east),
