@@ -227,7 +227,6 @@ function grown(
 }
 
 // A `DataView` for each frame would cost more than its checksum.
-
 function setU32(target: Uint8Array, at: number, value: number): void {
   for (let byte = 0; byte < 4; byte++) target[at + byte] = value >>> 8 * byte;
 }

@@ -238,6 +238,6 @@ export function plainOf(
 
 /** Returns the address of the client; empty without one. */
 function addressOf({ address, connection }: Exchange): string {
-  // The runtime has let go of a request that its client has left.
+  // Reading the address throws once the client has disconnected.
   return ignoring(Error, () => address ?? connection?.remoteAddr.hostname ?? "") ?? "";
 }

@@ -188,7 +188,7 @@ function stopAll(nodes: readonly LocalNode[]): void {
   for (const { child, ready } of nodes) {
     // The error of a node that was never ready is reported already.
     ready.catch(() => {});
-    // The process has ended already.
+    // This throws if the process has already ended.
     ignoring(TypeError, () => child.kill("SIGTERM"));
   }
 }
