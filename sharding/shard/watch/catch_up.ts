@@ -175,6 +175,7 @@ export class CatchUp {
     for (let count = 0; count < this.#waiting.size && clock.monotonicMs() + burstGapMs <= endMs;) {
       count = this.#waiting.size;
       await clock.sleep(burstGapMs);
+      coverageMark("resuming watches wait for a shared scan");
     }
   }
 
