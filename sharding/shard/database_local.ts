@@ -88,7 +88,7 @@ import {
   usesArrayPaths,
   withArrayPaths,
 } from "./writes/array_path_commands.ts";
-import { sortedDocument } from "./query/step.ts";
+import { sortedDocument } from "./query/examiner.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
 import { roleRefusal } from "./api/role_table.ts";
 import { primaryRole, type ServingRole } from "./api/serving_role.ts";

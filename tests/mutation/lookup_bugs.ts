@@ -7,7 +7,7 @@ import type { PlantedBug } from "./mutant_runner.ts";
 
 const gets = ["tests/storage/reads/multi_get_test.ts"];
 const queries = ["tests/server/routes/keys/query_coverage_test.ts"];
-const step = { file: "sharding/shard/query/step.ts", tests: queries };
+const step = { file: "sharding/shard/query/examiner.ts", tests: queries };
 const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
 
 /** The table. */

@@ -70,7 +70,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a key with an array is found once for each element",
-    file: "sharding/shard/query/step.ts",
+    file: "sharding/shard/query/examiner.ts",
     find: "if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;",
     replace: "",
     ...odd,
@@ -105,7 +105,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "an index shows keys outside the range",
-    file: "sharding/shard/query/step.ts",
+    file: "sharding/shard/query/examiner.ts",
     find: "if (this.#keys !== undefined && !this.#isInRange(treeKeyOf(key))) return false;",
     replace: "",
     ...odd,
@@ -126,7 +126,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a second page through an index is read at another version",
-    file: "sharding/shard/query/step.ts",
+    file: "sharding/shard/query/examiner.ts",
     find: "version: this.#step.at,",
     replace: "version: Number.MAX_SAFE_INTEGER,",
     ...odd,

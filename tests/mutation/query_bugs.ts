@@ -26,7 +26,7 @@ export const queryBugs: readonly PlantedBug[] = [
   },
   {
     name: "the next page of a query with an order repeats the last entry",
-    file: "sharding/shard/query/step.ts",
+    file: "sharding/shard/query/examiner.ts",
     find: "rank, after) <= 0",
     replace: "rank, after) < 0",
     tests: random,

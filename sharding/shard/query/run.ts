@@ -20,7 +20,7 @@ import { checkDeadline } from "../model/failures.ts";
 import { commonRange, type KeyRange } from "../model/key_codec.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
-import type { QueryStep, StepResult } from "./step.ts";
+import type { QueryStep, StepResult } from "./step_messages.ts";
 import { groupCountMax, TotalsTable } from "./totals.ts";
 import type { Plan } from "../api/query_plan.ts";
 

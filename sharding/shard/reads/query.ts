@@ -9,7 +9,8 @@ import { withoutPositions, withPositions } from "../documents/positions.ts";
 import { resharding } from "../model/failures.ts";
 import { mapQueryFields, queryHasPositions } from "../query/query_fields.ts";
 import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
-import { type QueryStep, type StepResult, walkStep } from "../query/step.ts";
+import { walkStep } from "../query/step.ts";
+import type { QueryStep, StepResult } from "../query/step_messages.ts";
 import { olderHolderError, refuseOlderHolder } from "./calls.ts";
 import { waitForDisk } from "./cold_reads.ts";
 import {

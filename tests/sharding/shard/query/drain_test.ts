@@ -14,11 +14,8 @@ import {
   expiryFlag,
 } from "../../../../sharding/shard/model/value.ts";
 import { FieldScanner } from "../../../../sharding/shard/query/field_scanner.ts";
-import {
-  type QueryStep,
-  type StepResult,
-  walkStep,
-} from "../../../../sharding/shard/query/step.ts";
+import { walkStep } from "../../../../sharding/shard/query/step.ts";
+import type { QueryStep, StepResult } from "../../../../sharding/shard/query/step_messages.ts";
 import {
   ByteWriter,
   latin1Bytes,

@@ -15,7 +15,7 @@ import {
   parseLongNumber,
 } from "../../../../sharding/shard/query/exact_sum.ts";
 import { FieldScanner } from "../../../../sharding/shard/query/field_scanner.ts";
-import type { StepResult } from "../../../../sharding/shard/query/step.ts";
+import type { StepResult } from "../../../../sharding/shard/query/step_messages.ts";
 import { isSumState } from "../../../../sharding/shard/query/totals.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";

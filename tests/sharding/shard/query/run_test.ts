@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 import { type Lane, restOf, runQuery, StepQueue } from "../../../../sharding/shard/query/run.ts";
-import type { StepResult } from "../../../../sharding/shard/query/step.ts";
+import type { StepResult } from "../../../../sharding/shard/query/step_messages.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { jsonEntry, laneOver, stillClock as clock } from "./lanes.ts";
 

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
-import { type QueryStep, walkStep } from "../../../../sharding/shard/query/step.ts";
+import { walkStep } from "../../../../sharding/shard/query/step.ts";
+import type { QueryStep } from "../../../../sharding/shard/query/step_messages.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 import { jsonEntry, laneOver, stillClock } from "./lanes.ts";
