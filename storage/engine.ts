@@ -17,7 +17,7 @@ import { type AdmissionOptions, admitWriter } from "./lsm/admission.ts";
 import type { AppliedState } from "./mvcc/applied_state.ts";
 import { WorkLane } from "./reads/background.ts";
 import type { Drop } from "./model/catalog.ts";
-import { type CheckProgress, type CheckReport, checkTables } from "./lsm/check.ts";
+import { type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 import { Compactor } from "./compaction/compactor.ts";
 import type { VacuumOutcome, VacuumRequest } from "./compaction/vacuum.ts";
 import {
@@ -690,7 +690,7 @@ export class Engine {
     this.#lifecycle.check();
     const { disk, clock, directory } = this.#tree;
     using _set = this.#files.current.hold();
-    return await checkTables(this.#files.tables, { disk, clock, directory, onProgress });
+    return await checkTree({ disk, clock, directory, onProgress }, this.#files.tables);
   }
 
   /**

@@ -47,19 +47,14 @@ export interface CheckRequest {
   onProgress?(progress: CheckProgress): void;
 }
 
-/** Checks the folder of a tree that is not open. Writes nothing. */
-export function checkTree(request: CheckRequest): Promise<CheckReport> {
-  return checkTables(undefined, request);
-}
-
 /**
- * Checks the manifest and some tables.
+ * Checks the manifest and the tables in the folder of a tree. Writes nothing.
  *
- * @param held All live tables, held by the caller; if not given, those of the manifest.
+ * @param held All live tables of an open tree, held by the caller; if not given, those of the manifest.
  */
-export async function checkTables(
-  held: readonly LeveledTable[] | undefined,
+export async function checkTree(
   { disk, directory, clock, onProgress }: CheckRequest,
+  held?: readonly LeveledTable[],
 ): Promise<CheckReport> {
   const problems: CheckProblem[] = [];
   const note = (file: string, error: unknown) => {

@@ -12,11 +12,11 @@
  *
  * @module
  */
-import { invariant, latin1Decode, latin1Encode } from "../env/mod.ts";
+import { getU32, invariant, latin1Decode, latin1Encode } from "../env/mod.ts";
 import { type Cursor, EntryKind, type ValueSink } from "../model/cursor.ts";
 import type { StorageError } from "../model/errors.ts";
 import { treeKeySizeBytesMax } from "./block_builder.ts";
-import { corruptionAt, readU32 } from "./physical_block.ts";
+import { corruptionAt } from "./physical_block.ts";
 
 // Three sizes of one byte, then version and kind.
 const entrySizeBytesMin = 3 + 8;
@@ -51,14 +51,14 @@ export class Block {
     this.bytes = payload;
     this.#place = place;
     const sizeBytes = payload.length;
-    const count = sizeBytes < 4 ? 0 : readU32(this.bytes, sizeBytes - 4);
+    const count = sizeBytes < 4 ? 0 : getU32(this.bytes, sizeBytes - 4);
     this.entriesEnd = sizeBytes - 4 - 4 * count;
     if (count < 1 || this.entriesEnd < entrySizeBytesMin) {
       throw this.corruption(0, `${count} restarts in ${sizeBytes} bytes`);
     }
     const restarts: number[] = [];
     for (let index = 0; index < count; index++) {
-      const restart = readU32(this.bytes, this.entriesEnd + 4 * index);
+      const restart = getU32(this.bytes, this.entriesEnd + 4 * index);
       const isInPlace = index === 0 ? restart === 0 : restart > restarts[index - 1];
       if (!isInPlace || restart > this.entriesEnd - entrySizeBytesMin) {
         throw this.corruption(0, `restart ${index} is at ${restart}`);

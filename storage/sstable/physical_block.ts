@@ -18,7 +18,7 @@
  */
 import * as zlib from "node:zlib";
 import type { ByteWriter, DiskFile, FileCipher } from "../env/mod.ts";
-import { invariant, unitOverheadBytes } from "../env/mod.ts";
+import { getU32, invariant, unitOverheadBytes } from "../env/mod.ts";
 import { attempt, StorageError } from "../model/errors.ts";
 import type { Compression } from "../model/options.ts";
 
@@ -110,7 +110,7 @@ export function payloadOf(
     bytes = content;
     storedSizeBytes -= unitOverheadBytes;
   }
-  const sizeBytes = readU32(bytes, storedSizeBytes + 1);
+  const sizeBytes = getU32(bytes, storedSizeBytes + 1);
   const code = bytes[storedSizeBytes];
   const stored = bytes.subarray(0, storedSizeBytes);
   if (code === compressionCodes.none && sizeBytes === storedSizeBytes) return stored;
@@ -146,7 +146,7 @@ export function checkStored(
 ): void {
   const coveredSizeBytes = bytes.length - 4;
   const found = zlib.crc32(bytes.subarray(0, coveredSizeBytes), checksumSeed(seed, offset));
-  const wanted = readU32(bytes, coveredSizeBytes);
+  const wanted = getU32(bytes, coveredSizeBytes);
   if (found === wanted) return;
   const state = `the checksum is ${found.toString(16)}, want ${wanted.toString(16)}`;
   throw corruptionAt(path, offset, state);
@@ -185,11 +185,6 @@ export function readBytes(
   const count = attempt(() => file.readSync(bytes, offset));
   if (count === sizeBytes) return bytes;
   throw corruptionAt(file.path, offset, `only ${count} of ${sizeBytes} bytes are there`);
-}
-
-/** Returns the little-endian number of four bytes. */
-export function readU32(bytes: Uint8Array, at: number): number {
-  return (bytes[at] | (bytes[at + 1] << 8) | (bytes[at + 2] << 16) | (bytes[at + 3] << 24)) >>> 0;
 }
 
 /** Returns the error for damaged bytes of a table. */
