@@ -10,7 +10,7 @@ import {
   type ShardLayout,
   threadName,
 } from "../node/mod.ts";
-import { ConfigError, type ServerConfig } from "./config.ts";
+import { refuse, type ServerConfig } from "./config.ts";
 import { formatHostPort, parseHostPort } from "./values.ts";
 import type { SettingName } from "./settings.ts";
 
@@ -149,11 +149,4 @@ function besideApi(config: ServerConfig): string {
     );
   }
   return formatHostPort({ host: api.host, port: api.port === 0 ? 0 : api.port + 1 });
-}
-
-function refuse(config: ServerConfig, name: SettingName, why: string): ConfigError {
-  return new ConfigError(
-    "invalid_config",
-    `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ${why}`,
-  );
 }

@@ -442,11 +442,7 @@ function refuseExposure(config: ServerConfig): void {
     if (hasToken === undefined) missing.push("--access-token-file (or --access-token)");
     if (hasSecret === undefined) missing.push("--cluster-secret-file");
     if (missing.length === 0) continue;
-    throw new ConfigError(
-      "invalid_config",
-      `Cannot use ${name}=${config.word(name)} (${config.source(name)}): a ` +
-        `non-loopback address requires ${missing.join(" and ")}`,
-    );
+    throw refuse(config, name, `a non-loopback address requires ${missing.join(" and ")}`);
   }
 }
 
@@ -469,19 +465,20 @@ function refuseHalfPairs(config: ServerConfig): void {
   for (const [given, missing] of pairs) {
     const isGiven = config.text(given) !== (given === "peerTlsMode" ? "auto" : undefined);
     if (!isGiven || config.text(missing) !== undefined) continue;
-    throw new ConfigError(
-      "invalid_config",
-      `Cannot use ${given}=${config.text(given)} (${config.source(given)}): ${missing} is missing`,
-    );
+    throw refuse(config, given, `${missing} is missing`);
   }
   const segmentSizeBytes = config.number("logSegmentSize");
   if (segmentSizeBytes % frameAlignmentBytes !== 0) {
-    throw new ConfigError(
-      "invalid_config",
-      `Cannot use logSegmentSize=${segmentSizeBytes} ` +
-        `(${config.source("logSegmentSize")}): expected a multiple of ${frameAlignmentBytes}`,
-    );
+    throw refuse(config, "logSegmentSize", `expected a multiple of ${frameAlignmentBytes}`);
   }
+}
+
+/** Returns the error for a setting that cannot be used. It shows the value and its source. */
+export function refuse(config: ServerConfig, name: SettingName, why: string): ConfigError {
+  return new ConfigError(
+    "invalid_config",
+    `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ${why}`,
+  );
 }
 
 function oneLine(text: string): string {

@@ -13,7 +13,7 @@ import {
   whyInvalidAt,
   whyUnfitForPeers,
 } from "./certificate_chain.ts";
-import { ConfigError, type ServerConfig } from "./config.ts";
+import { ConfigError, refuse as refuseSetting, type ServerConfig } from "./config.ts";
 import { decodeTextFile, trimmedLines } from "./text_file.ts";
 import type { SettingName } from "./settings.ts";
 
@@ -316,9 +316,5 @@ function readBytes(
 }
 
 function refuse(config: ServerConfig, name: SettingName, found: string): ConfigError {
-  return new ConfigError(
-    "invalid_config",
-    `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ` +
-      found.replaceAll(/\s+/g, " "),
-  );
+  return refuseSetting(config, name, found.replaceAll(/\s+/g, " "));
 }
