@@ -42,14 +42,6 @@ export function prefixDetails(prefix: string): { prefix: string } | { prefixBase
   return text === undefined ? { prefixBase64: latin1Bytes(prefix).toBase64() } : { prefix: text };
 }
 
-/** Returns bytes as they stand in a query. */
-export function escapedBytes(bytes: string): string {
-  return bytes.replace(
-    /[^A-Za-z0-9._~-]/g,
-    (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`,
-  );
-}
-
 /** Returns the key. @throws {RequestError} if it is empty or too long. */
 export function checkKey(key: string): string {
   if (key.length === 0) throw new RequestError("invalid_request", "Cannot use an empty key");

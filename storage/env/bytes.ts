@@ -341,3 +341,11 @@ export function writePooled(write: (out: ByteWriter) => void): Uint8Array {
     if (out.length > poolSizeBytes - poolRoomBytesMin) pool = new ByteWriter(poolSizeBytes);
   }
 }
+
+/** Returns bytes as they stand in the query of a URL. */
+export function escapedBytes(bytes: string): string {
+  return bytes.replace(
+    /[^A-Za-z0-9._~-]/g,
+    (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`,
+  );
+}

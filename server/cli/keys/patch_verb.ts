@@ -4,13 +4,13 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { decodeTextFile } from "../../config/text_file.ts";
 import { mergeType, patchType } from "../../wire/forms.ts";
-import { type CliIo, readInput } from "../cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { keyBytes, keyPath, withQuery } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
+import { readTextInput } from "../support/value_argument.ts";
 import { clientOf, type KeyVerbOptions, ttlReader, withServer } from "../support/verb_options.ts";
 import { type ConditionOptions, quoted, withWhere, writeWhere } from "./conditional_write.ts";
 import { printValue } from "./key_verbs.ts";
@@ -88,13 +88,7 @@ async function readPatch(
   if (file === undefined && io.isInputTerminal) {
     io.writeError("enter the patch, then press Ctrl-D\n");
   }
-  const bytes = await readInput(io, file ?? "-");
-  try {
-    return decodeTextFile(bytes, { fatal: true });
-  } catch (cause) {
-    const message = "The patch is neither UTF-8 nor UTF-16; save the file as UTF-8";
-    throw new CliError("invalid_request", message, { cause });
-  }
+  return await readTextInput(io, file ?? "-", "patch");
 }
 
 function patchKey(

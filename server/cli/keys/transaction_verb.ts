@@ -4,11 +4,11 @@
  * @module
  */
 import type { Command } from "commander";
-import { decodeTextFile } from "../../config/text_file.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, readInput } from "../cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { printJson, printTable } from "../support/output.ts";
+import { readTextInput } from "../support/value_argument.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { type FenceOptions, withChecks, withFence } from "./fence_option.ts";
 
@@ -38,7 +38,7 @@ async function runTransaction(
   file: string,
   options: TransactionOptions,
 ): Promise<void> {
-  const given = decodeTransaction(await readInput(io, file));
+  const given = await readTextInput(io, file, "transaction");
   const body = options.fenced === undefined ? given : withChecks(given, options.fenced);
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
@@ -73,13 +73,4 @@ async function runTransaction(
     ]
   );
   await printTable(io, ["read", "value", "versionstamp"], rows);
-}
-
-function decodeTransaction(bytes: Uint8Array): string {
-  try {
-    return decodeTextFile(bytes, { fatal: true });
-  } catch (cause) {
-    const message = "The transaction is neither UTF-8 nor UTF-16; save the file as UTF-8";
-    throw new CliError("invalid_request", message, { cause });
-  }
 }

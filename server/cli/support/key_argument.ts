@@ -7,13 +7,12 @@
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { escapedBytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { usageError } from "./cli_error.ts";
 import { shownKey } from "./entry_text.ts";
 import type { Segment, WithQuery } from "./api_paths.ts";
 
 const encoder = new TextEncoder();
-const plain = /[A-Za-z0-9._~/-]/;
 
 /** The help of `--key-base64` for a verb that takes a prefix. */
 export const prefixBase64Help = "the prefix is base64-encoded";
@@ -83,14 +82,7 @@ export function withQuery<Path extends string>(
 
 /** Returns bytes in percent-encoding. */
 export function percentEncode(bytes: Uint8Array): string {
-  let encoded = "";
-  for (const byte of bytes) {
-    const character = String.fromCharCode(byte);
-    encoded += plain.test(character)
-      ? character
-      : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
-  }
-  return encoded;
+  return escapedBytes(latin1Decode(bytes, 0, bytes.length)).replaceAll("%2F", "/");
 }
 
 /** How the key arguments of a command are written. */

@@ -1,11 +1,13 @@
 /**
  * Reads the value of `put` and `queue add` from an argument, a file or stdin, without changing a byte.
+ * Also reads the text of `patch` and `txn`.
  *
  * @module
  */
 import type { Command } from "commander";
 import { isInvalidJson } from "../../node/values.ts";
-import { usageError } from "./cli_error.ts";
+import { CliError, usageError } from "./cli_error.ts";
+import { decodeTextFile } from "../../config/text_file.ts";
 import { type CliIo, readInput } from "../cli_io.ts";
 
 /** The options that `withValue` adds. */
@@ -66,4 +68,15 @@ async function readStdin(io: CliIo, value: string | undefined): Promise<Uint8Arr
   const bytes = await readInput(io, "-");
   if (bytes.length > 0 || value === "-") return bytes;
   throw usageError("No value was given and stdin is empty; use - or '' to store an empty value");
+}
+
+/** As `readInput`, for text. @throws {CliError} which names the input as `what`, for a wrong encoding. */
+export async function readTextInput(io: CliIo, path: string, what: string): Promise<string> {
+  const bytes = await readInput(io, path);
+  try {
+    return decodeTextFile(bytes, { fatal: true });
+  } catch (cause) {
+    const message = `The ${what} is neither UTF-8 nor UTF-16; save the file as UTF-8`;
+    throw new CliError("invalid_request", message, { cause });
+  }
 }

@@ -10,9 +10,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { rangesAnswer, ValueEncoding, watchFrame } from "../../../server/wire/kv_messages.ts";
 import { decodeCursor } from "../../../server/wire/cursor_token.ts";
-import { escapedBytes } from "../../../server/wire/keys.ts";
 import { rightLevels } from "../../../server/node/mod.ts";
-import { latin1Bytes, latin1Decode, SeededRandom } from "../../../storage/env/mod.ts";
+import { escapedBytes, latin1Bytes, latin1Decode, SeededRandom } from "../../../storage/env/mod.ts";
 import { join, placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { createIndexes } from "../../support/sharding/indexed_cluster.ts";
 import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
