@@ -4,7 +4,7 @@
  * @module
  */
 import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
-import { BatchResults } from "./batch_results.ts";
+import { type BatchCall, BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { isConflict, timedOut } from "./errors.ts";
 import { failureOf } from "./failures.ts";
@@ -31,9 +31,7 @@ const slackMsMax = 100;
 const frontCountMax = 1_024;
 
 /** A call about one key, on its way into a batch. */
-interface KeyCall {
-  readonly key: string;
-  readonly isWrite: boolean;
+interface KeyCall extends BatchCall {
   /** Set for a write that may succeed where a quota or a full disk refuses others. */
   readonly needsNoSpace: boolean;
   /** Path of the batch: it says how fresh the reads are. */
@@ -52,8 +50,6 @@ interface KeyCall {
   leader: string | undefined;
   /** Set once the call is sent or has expired. */
   isDequeued: boolean;
-  resolve(result: Shown): void;
-  reject(error: unknown): void;
 }
 
 /** The next batch for one node. */

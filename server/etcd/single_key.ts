@@ -7,7 +7,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { ByteWriter, finishSteps } from "../../storage/env/mod.ts";
+import { ByteWriter, finishSteps, ignoring } from "../../storage/env/mod.ts";
 import { type GetResult, type StoredValue, writeCountersOf } from "../node/mod.ts";
 import { ShortageError } from "../middleware/request_memory.ts";
 import { runCommand } from "../routes/keys/commands.ts";
@@ -104,12 +104,7 @@ function plainKeyOf({ isJson }: Call, bytes: Uint8Array): string | undefined {
 /** Returns undefined if there is no memory for the value now. */
 function answerLarge(call: Call, fields: { readonly kvs: KeyValue[] }): Response | undefined {
   const pieces = finishSteps(encodeInSteps("RangeResponse", fields, false));
-  try {
-    return answerInPieces(call, pieces, fields.kvs[0].value.length);
-  } catch (error) {
-    if (error instanceof ShortageError) return undefined;
-    throw error;
-  }
+  return ignoring(ShortageError, () => answerInPieces(call, pieces, fields.kvs[0].value.length));
 }
 
 function answerValue(

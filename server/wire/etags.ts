@@ -6,7 +6,7 @@
 import type { Condition } from "../node/mod.ts";
 import { RequestError } from "./errors.ts";
 import { unreadable } from "./fields.ts";
-import { parseVersionstamp, quotedVersionstamp, versionNever } from "./times.ts";
+import { parseVersionstamp, versionNever } from "./times.ts";
 
 /** Headers with entity tags. Weak tags match in `If-None-Match` only. */
 export type ConditionalHeader = "If-Match" | "If-None-Match";
@@ -15,11 +15,6 @@ const tagCountMax = 100;
 const tagPattern = /^(W\/)?"([\x21\x23-\x7e\x80-\xff]*)"$/;
 /** A versionstamp copied from a JSON response, or one whose quotes a shell has removed. */
 const unquotedPattern = /^(W\/)?([0-9a-f]{20})$/;
-
-/** Returns a version as an entity tag. */
-export function entityTag(version: number): string {
-  return quotedVersionstamp(version);
-}
 
 /**
  * Returns the versions that a header names; `*` for any version. A tag that is no versionstamp is a

@@ -40,7 +40,7 @@ let cachedText = "";
 export function versionstampText(version: number): string {
   if (version === unquotedVersion) return unquotedText;
   unquotedVersion = version;
-  return unquotedText = quotedVersionstamp(version).slice(1, 21);
+  return unquotedText = entityTag(version).slice(1, 21);
 }
 
 /** Writes the versionstamp of a version and returns its end. It creates no string: the entries of a page mostly differ in it. */
@@ -65,7 +65,7 @@ function hexWord(bits: number): number {
  * Returns a versionstamp in double quotes. It is built in one step, because the runtime has to flatten a
  * concatenated string to validate a header. It is cached, because the response to a write needs it three times.
  */
-export function quotedVersionstamp(version: number): string {
+export function entityTag(version: number): string {
   if (version === cachedVersion) return cachedText;
   let high = Math.floor(version / 2 ** 32);
   let low = version | 0;

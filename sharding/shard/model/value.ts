@@ -216,14 +216,11 @@ export function leaseOf(source: Uint8Array, start = 0, end = source.length): str
   return extendedHead(source, contentTypeStart(source, start, end), end).lease;
 }
 
-/** Returns the counters of the envelope [start, end) of `source`; undefined if it has none. */
-export function countersOf(
-  source: Uint8Array,
-  start = 0,
-  end = source.length,
-): WriteCounters | undefined {
-  if (!isExtended(source[start])) return undefined;
-  return extendedHead(source, contentTypeStart(source, start, end), end).counters;
+/** Returns the counters of an envelope; undefined if it has none. */
+export function countersOf(envelope: Uint8Array): WriteCounters | undefined {
+  if (!isExtended(envelope[0])) return undefined;
+  const end = envelope.length;
+  return extendedHead(envelope, contentTypeStart(envelope, 0, end), end).counters;
 }
 
 /** Returns the counters of a value. Without any, its own commit counts as the creation of the key. */

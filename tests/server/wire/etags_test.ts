@@ -2,12 +2,8 @@
  * @module
  */
 import { deepEqual, equal, throws } from "node:assert/strict";
-import {
-  entityTag,
-  matchesVersion,
-  parseEntityTags,
-  writeCondition,
-} from "../../../server/wire/etags.ts";
+import { matchesVersion, parseEntityTags, writeCondition } from "../../../server/wire/etags.ts";
+import { entityTag } from "../../../server/wire/times.ts";
 
 Deno.test("parseEntityTags() reads lists, and leaves weak tags of If-Match unmatched", () => {
   const text = `W/${entityTag(7)} , ${entityTag(8)}`;
