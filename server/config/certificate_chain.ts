@@ -4,17 +4,12 @@
  * @module
  */
 import { X509Certificate } from "node:crypto";
+import { ignoring } from "../../storage/env/mod.ts";
 
 /** Returns the certificates of a PEM text that can be parsed. */
 export function certificatesIn(text: string): X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.flatMap((block) => {
-    try {
-      return [new X509Certificate(block)];
-    } catch {
-      return [];
-    }
-  });
+  return blocks.flatMap((block) => ignoring(Error, () => new X509Certificate(block)) ?? []);
 }
 
 /** Tells whether a PEM text has a truncated or corrupt certificate. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { jsonStringEnd, parseUserJson } from "../../../storage/env/mod.ts";
+import { ignoring, jsonStringEnd, parseUserJson } from "../../../storage/env/mod.ts";
 import { batchTables, isDynamoChange, unwrapDynamo } from "./dynamo_items.ts";
 import { isObject, unwrapMongo } from "./json_wrappers.ts";
 import { isKeyPart, suggestKey } from "./key_advice.ts";
@@ -42,14 +42,10 @@ export function parseStart(text: string): { value: unknown; isComplete: boolean 
     }
   }
   if (cut.end === 0) cut = lastComma;
-  try {
-    return {
-      value: parseUserJson(text.slice(0, cut.end) + cut.closers),
-      isComplete: closers === "",
-    };
-  } catch {
-    return undefined;
-  }
+  return ignoring(Error, () => ({
+    value: parseUserJson(text.slice(0, cut.end) + cut.closers),
+    isComplete: closers === "",
+  }));
 }
 
 /** Returns the value of `--records` if a file starts as a DynamoDB batch with one table. */
