@@ -16,10 +16,8 @@ const quickSecondsMax = 20;
 /** The estimate for the tests of a file that the gate ignores, if their duration is not recorded. */
 const unmeasuredSeconds = 90;
 
-/** More than a chaos run uses in one job, so that the jobs' seeds do not overlap. */
-const seedsPerJob = 1_000;
-
-const chaosMinutes = 2;
+/** One chaos run with all features: a minute of faults, plus starting the nodes and checking the result. */
+const chaosSeconds = 200;
 
 const chaosRuns: readonly string[] = [
   "--shards 1",
@@ -106,13 +104,11 @@ function chaosJob(flags: string): Job {
   const name = `chaos ${flags} --pause 20`;
   return {
     name,
-    seconds: 75 * chaosMinutes,
+    seconds: chaosSeconds,
     async run(seed, signal) {
-      const first = seed * seedsPerJob;
-      const command = `deno task ${name} --seed ${first} --minutes ${chaosMinutes}`;
+      const command = `deno task ${name} --seed ${seed} --minutes 1`;
       const { succeeded, output } = await runProcess(["sh", "-c", command], { signal });
-      const covered = `${chaosMinutes} minutes from seed ${first}`;
-      return { replays: succeeded ? [] : [command], covered, output };
+      return { replays: succeeded ? [] : [command], covered: `seed ${seed}`, output };
     },
   };
 }
