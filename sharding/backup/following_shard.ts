@@ -15,7 +15,7 @@ export interface FollowingShard {
     Replica,
     "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
   >;
-  readonly leader: Pick<Leader, "run" | "runStep">;
+  readonly leader: Pick<Leader, "runStep">;
   /** Makes one attempt to bring `replica` up to date with the shard's leader. */
   catchUp(options: { readonly deadlineMs: number }): Promise<void>;
 }

@@ -162,6 +162,7 @@ export type CommandRunner = Pick<Leader, "run">;
 export type ShardLeader = Pick<Leader, "runStep">;
 
 export { offerOf } from "../router/transaction_steps.ts";
+export { runWhenAdmitted } from "./shard_command.ts";
 export { commitWriteFence } from "./write_fences.ts";
 export { readOnlyError, type WriteFence } from "../shard/model/write_fence.ts";
 export type { CommandResult } from "../shard/model/command_result.ts";

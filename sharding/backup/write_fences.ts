@@ -3,10 +3,12 @@
  *
  * @module
  */
+import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import { offerOf } from "../router/transaction_steps.ts";
 import { resharding } from "../shard/model/failures.ts";
 import type { WriteFence } from "../shard/model/write_fence.ts";
 import type { Leader } from "../shard/replica/leader.ts";
+import { runWhenAdmitted } from "./shard_command.ts";
 
 /**
  * Commits a fence in every shard. A shard that has a later fence keeps it, so the call can be repeated.
@@ -16,9 +18,9 @@ import type { Leader } from "../shard/replica/leader.ts";
 export async function commitWriteFence(
   leaders: readonly Pick<Leader, "runStep">[],
   fence: WriteFence,
-  options: { readonly deadlineMs: number },
+  options: Deadline & { readonly clock: Clock },
 ): Promise<void> {
   const offer = offerOf({ kind: "write_fence", ...fence }, {}, { isRemembered: true });
-  const results = await Promise.all(leaders.map((leader) => leader.runStep(offer, options)));
+  const results = await Promise.all(leaders.map((one) => runWhenAdmitted(one, offer, options)));
   if (results.some(({ outcome }) => outcome !== "committed")) throw resharding();
 }

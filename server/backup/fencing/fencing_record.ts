@@ -70,7 +70,7 @@ export class FencingRecord {
 
   /** Commits this node's changes, and sets or lifts the fences, as far as either is due. @throws {ShardError} */
   async settle(options: Deadline): Promise<void> {
-    const { machine, leaders } = this.#config;
+    const { machine, leaders, clock } = this.#config;
     if (this.isLocal && this.#isSupported) {
       const changes = this.#uncommitted;
       for (const change of changes) await this.#commit(change, options);
@@ -83,7 +83,7 @@ export class FencingRecord {
     const { fenceId, outcome } = failover;
     // A fence names its successor in ASCII, and an empty name lifts it.
     const successor = outcome === "fenced" ? failover.successor.replace(/[^ -~]/g, "?") : "";
-    await commitWriteFence(leaders(), { id: fenceId, successor }, options);
+    await commitWriteFence(leaders(), { id: fenceId, successor }, { ...options, clock });
     await this.#commit({ step: "settle", fenceId, outcome }, options);
   }
 

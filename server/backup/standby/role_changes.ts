@@ -12,6 +12,7 @@ import {
   type MetaCommand,
   type NextTimeline,
   offerOf,
+  runWhenAdmitted,
   shardCallMsMax,
   ShardError,
   whyUnconfirmed,
@@ -56,9 +57,9 @@ export async function rejoinShards(context: ReplayContext): Promise<void> {
   const isPromoting = node.replay?.isEnding;
   const { id, version } = demotion;
   const offer = offerOf({ kind: "rejoin", id, version, worker }, {}, { isRemembered: true });
-  const options = { deadlineMs: clock.monotonicMs() + shardCallMsMax };
+  const options = { clock, deadlineMs: clock.monotonicMs() + shardCallMsMax };
   const results = await calls.retry(
-    () => Promise.all(shards.map(({ leader }) => leader.runStep(offer, options))),
+    () => Promise.all(shards.map(({ leader }) => runWhenAdmitted(leader, offer, options))),
     { ...options, effect: "idempotent" },
   );
   if (results.some(({ outcome }) => outcome !== "committed")) {

@@ -38,6 +38,7 @@ import {
   ReplayedChanges,
   replayOffer,
   type RetentionTerm,
+  runWhenAdmitted,
   shardCallMsMax,
   ShardError,
   shortened,
@@ -195,7 +196,8 @@ export class StepImport {
       for (const prefix of [...obsolete, ...terms.keys()]) {
         const rule = terms.get(prefix);
         const offer = replayOffer({ kind: "retention", prefix: userKeyOf(prefix), rule });
-        await leader.run(offer, { deadlineMs: clock.monotonicMs() + shardCallMsMax });
+        const deadlineMs = clock.monotonicMs() + shardCallMsMax;
+        await runWhenAdmitted(leader, offer, { clock, deadlineMs });
       }
     }
     this.#appliedRules = text;

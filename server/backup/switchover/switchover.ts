@@ -254,7 +254,7 @@ export class Switchover implements SwitchoverPeer {
       const { id, phase } = this.#state.switchover ?? {};
       if (id !== fence.id || phase !== (fence.successor === "" ? "aborting" : "fencing")) return;
       const attempt = { deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + attemptMsMax) };
-      await commitWriteFence(leaders(), fence, attempt);
+      await commitWriteFence(leaders(), fence, { ...attempt, clock });
     }, { deadlineMs, effect: "idempotent" });
   }
 
