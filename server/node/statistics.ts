@@ -151,7 +151,7 @@ export interface StatisticsSources {
   readonly leases: { readonly counts: LeaseCounts };
   readonly identity: NodeIdentity;
   readonly clock: Clock;
-  readonly time: Pick<ClusterTime, "view" | "agreedMicros" | "wallMicros">;
+  readonly time: Pick<ClusterTime, "view" | "agreedMicros" | "wallMicros" | "isSet">;
   readonly startedMs: number;
   /** In order. At least one, unless shards are placed. */
   readonly shards: readonly ShardParts[];

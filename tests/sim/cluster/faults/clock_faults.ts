@@ -3,13 +3,10 @@
  *
  * @module
  */
-import type { SimMember } from "../sim_member.ts";
 import { anyOf, cut, type Faults, leaderOf, sleep, sleepExactly } from "./fault.ts";
 import { strandOracle } from "./stranded_oracle.ts";
 
 const dayMs = 86_400_000;
-/** Time in which nodes that start together find each other, and take their time from the clocks. */
-const startMs = 500;
 
 export const clockFaults: Faults = {
   "wrong clock": async (nemesis) => {
@@ -35,10 +32,8 @@ export const clockFaults: Faults = {
     const right = random.below(2) === 0 ? anyOf(nemesis) : undefined;
     const wrong = members.filter((member) => member !== right);
     nemesis.note("nemesis", `clocks jump by ${byMs} ms, but for ${right?.name ?? "none"}`);
-    // Nobody has a time yet: what a start finds is believed.
-    const isNew = ({ startedAtMs, world }: SimMember) =>
-      world.scheduler.nowMs - startedAtMs < startMs;
-    if (members.every(isNew)) nemesis.loseTime();
+    // A cluster whose nodes are all still starting has no time yet, and accepts their clocks.
+    if (!members.some(({ node }) => node?.parts.time.isSet)) nemesis.loseTime();
     for (const member of wrong) member.jump(byMs);
     // The time of the cluster runs on: nothing expires early.
     await sleep(nemesis, 6_000);
