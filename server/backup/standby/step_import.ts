@@ -185,11 +185,13 @@ export class StepImport {
 
   /** Gives all shards the retention rules of the archived cluster, and removes any others. */
   async #setRetentionRules(rules: readonly RetentionRule[]): Promise<void> {
-    const { shards, clock } = this.#context;
+    const { shards, clock, signal } = this.#context;
     const isActive = ({ isRetired }: RetentionRule): boolean => !isRetired;
     const terms = new Map(rules.filter(isActive).map((one) => [one.prefix, retentionTermOf(one)]));
     const text = JSON.stringify([...terms]);
     if (text === this.#appliedRules) return;
+    // A former worker's retry must not replace a newer rule.
+    const isAbandoned = (): boolean => signal.aborted;
     for (const { replica, leader } of shards) {
       const obsolete = replica.horizons.rules.filter(isActive).map(({ prefix }) => prefix)
         .filter((prefix) => !terms.has(prefix));
@@ -197,7 +199,8 @@ export class StepImport {
         const rule = terms.get(prefix);
         const offer = replayOffer({ kind: "retention", prefix: userKeyOf(prefix), rule });
         const deadlineMs = clock.monotonicMs() + shardCallMsMax;
-        await runWhenAdmitted(leader, offer, { clock, deadlineMs });
+        await runWhenAdmitted(leader, { ...offer, isAbandoned }, { clock, deadlineMs });
+        signal.throwIfAborted();
       }
     }
     this.#appliedRules = text;
