@@ -311,7 +311,6 @@ function bareContext(
       },
       catchUp: () => Promise.resolve(),
       leader: {
-        run: () => Promise.reject(new Error("It sets no rules")),
         runStep: ({ encode }) => {
           const out = new ByteWriter();
           encode(out);
