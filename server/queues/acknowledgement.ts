@@ -7,7 +7,7 @@ import { coverageMark } from "../../storage/env/mod.ts";
 import type { CommandResult, RequestIdentity } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { type Job, type Reading, readJob } from "./jobs.ts";
-import { removalOf } from "./moves.ts";
+import { ifItFits, removalOf } from "./moves.ts";
 import { completionOf, contention, hasRerun, replanCountMax } from "./reruns.ts";
 import { attemptOf, type Committed, probeOf, type QueueStore, type Transaction } from "./store.ts";
 
@@ -82,12 +82,13 @@ export async function acknowledgeTogether(
   const jobs = read.filter((job): job is Job => job?.terms.jobId !== undefined);
   if (jobs.length < keys.length || jobs.some(hasRerun)) return undefined;
   coverageMark("shared acknowledgement");
-  return await runTogether(store, request, {
+  const transaction: Transaction = {
     kind: "transaction",
     checks: jobs.map(({ entry: { key, version } }) => ({ key, version })),
     mutations: jobs.flatMap((job) => removalOf(job)),
     reads: [],
-  });
+  };
+  return await ifItFits(() => runTogether(store, request, transaction));
 }
 
 /** Returns what {@linkcode acknowledgeTogether} has returned to an earlier attempt of a request. */

@@ -7,7 +7,7 @@
  * @module
  */
 import { coverageMark } from "../../storage/env/mod.ts";
-import { type Check, ShardError } from "../node/mod.ts";
+import type { Check } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { isDeadQueue, itemName, parseItemName, pausesOf } from "../wire/queue_item.ts";
@@ -15,6 +15,7 @@ import { deadTarget } from "./dead_letters.ts";
 import { type Delivery, leaseDue, readingOf, slackOf } from "./deliveries.ts";
 import { isExhausted, type Job, jobIdOf, readJob, readRecord, withRecord } from "./jobs.ts";
 import {
+  ifItFits,
   inOwnShard,
   move,
   moveTogether,
@@ -139,14 +140,8 @@ async function leaseTogether(
   group: readonly Grant[],
 ): Promise<number | undefined> {
   coverageMark("shared take");
-  try {
-    const result = await moveTogether(store, group);
-    return result.outcome === "committed" ? result.version : undefined;
-  } catch (error) {
-    // There may still be space for some of them.
-    if (error instanceof ShardError && error.code === "disk_full") return undefined;
-    throw error;
-  }
+  const result = await ifItFits(() => moveTogether(store, group));
+  return result?.outcome === "committed" ? result.version : undefined;
 }
 
 async function leaseOne(

@@ -6,7 +6,14 @@
  *
  * @module
  */
-import type { Check, CommandResult, Mutation, NewValue, RequestIdentity } from "../node/mod.ts";
+import {
+  type Check,
+  type CommandResult,
+  type Mutation,
+  type NewValue,
+  type RequestIdentity,
+  ShardError,
+} from "../node/mod.ts";
 import {
   markerKey,
   markerValue,
@@ -221,4 +228,15 @@ function fitted(
     if (value.bytes.length <= valueSizeBytesMax) return { value, jobId: terms.jobId };
   }
   return { value: payload };
+}
+
+/** Runs a transaction that several jobs share. Returns undefined if it lacks space, because single jobs may still fit. */
+export async function ifItFits<Result>(run: () => Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await run();
+  } catch (error) {
+    const code = error instanceof ShardError && error.code;
+    if (code === "disk_full" || code === "request_too_large") return undefined;
+    throw error;
+  }
 }
