@@ -1,8 +1,8 @@
 /**
  * A model of fencing after a failover (`server/backup/fencing/`), explored exhaustively.
  *
- * The primary may crash, or lose the archive, at any step. The standby is promoted at any step, and its record may
- * reach the archive much later. An operator may override the fence.
+ * The primary may crash, be suspended or lose the archive at any step. The standby is promoted at any step, and its
+ * record may reach the archive much later. An operator may override the fence.
  *
  * The primary's nodes act as one. A node without the archive shares the check of a connected peer, and is cut off only
  * if it has none.
@@ -22,6 +22,8 @@ export const mistakes = {
   always_fences: "a primary that kept archiving is fenced",
   /** One check without a record counts as having kept archiving. */
   ignores_promotion_time: "an absent primary stays writable",
+  /** Outages are measured on the monotonic clock, which stands still during a suspension. */
+  misses_suspension: "an absent primary stays writable",
   /** The decision is kept in memory. */
   forgets_decision: "a decision is reversed without an operator",
   records_rehearsal: "a rehearsal affects the primary",
@@ -33,6 +35,7 @@ export type Mistake = keyof typeof mistakes;
 
 interface State {
   isUp: boolean;
+  isSuspended: boolean;
   isCutOff: boolean;
   isChecking: boolean;
   /** When the unbroken series of checks without a record began, relative to the promotion. */
@@ -58,7 +61,7 @@ export function fencing(mistake?: Mistake): Model<State> {
       ...{ isUp: true, isCutOff: false, isChecking: false, watchedSince: "before" },
       ...{ decision: "none", standby: "following", hasRecord: false, faultCount: 0 },
       ...{ wasAbsent: false, keptArchiving: false, startedWithRecord: false, wasAllowed: false },
-      write: "unsent",
+      ...{ write: "unsent", isSuspended: false },
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => stepsOf(state, mistake),
@@ -79,7 +82,8 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     if (JSON.stringify(next) === JSON.stringify(state)) return;
     steps.push({ label, state: next, isChance, violation: violationOf(next) });
   };
-  const { isUp, isCutOff, standby, hasRecord, watchedSince, decision, faultCount } = state;
+  const { isSuspended, isCutOff, standby, hasRecord, watchedSince, decision, faultCount } = state;
+  const isUp = state.isUp && !isSuspended;
   if (faultCount < faultCountMax) {
     const fault: Partial<State> = {
       ...{ watchedSince: "never", keptArchiving: false, startedWithRecord: false },
@@ -92,11 +96,14 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
         { ...fault, isUp: false, write: "unsent", decision: kept },
         true,
       );
+      const unnoticed = mistake === "misses_suspension" ? { watchedSince } : {};
+      add("the primary is suspended", { ...fault, ...unnoticed, isSuspended: true }, true);
     }
     if (!isCutOff) add("the primary loses the archive", { ...fault, isCutOff: true }, true);
   }
   if (isCutOff) add("the archive returns", { isCutOff: false }, true);
   if (isUp) add("the primary checks", checked(state, mistake));
+  else if (isSuspended) add("the primary resumes", { isSuspended: false });
   else {
     const isChecking = mistake !== "no_startup_check";
     add("the primary starts", {
