@@ -7,7 +7,7 @@
  * @module
  */
 import type { JobState } from "../../../storage/env/mod.ts";
-import { PromotionWatch, type WatchingNode } from "./promotion_watch.ts";
+import { PromotionWatch, stopwatch, type WatchingNode } from "./promotion_watch.ts";
 
 /** Dependencies of {@linkcode ArchiveWatches}. */
 type ArchiveWatchesConfig = Omit<WatchingNode, "wasSuspended">;
@@ -26,7 +26,7 @@ export class ArchiveWatches {
   #watches: readonly PromotionWatch[] = [];
   /** The archives that were not being written at the last tick. */
   readonly #failing = new Set<string>();
-  #tickedAt = { ms: Infinity, wallMicros: Infinity };
+  #sinceTickMs = (): number => 0;
 
   constructor(config: ArchiveWatchesConfig) {
     this.#config = config;
@@ -68,8 +68,7 @@ export class ArchiveWatches {
 
   /** Begins the interval within which the next tick is expected. */
   markAwake(): void {
-    const { clock } = this.#config;
-    this.#tickedAt = { ms: clock.monotonicMs(), wallMicros: clock.wallMicros() };
+    this.#sinceTickMs = stopwatch(this.#config.clock);
   }
 
   #tick(watch: PromotionWatch): void {
@@ -88,9 +87,6 @@ export class ArchiveWatches {
 
   /** True from the end of a suspension to the next tick. The monotonic clock may stop with a virtual machine. */
   get #wasSuspended(): boolean {
-    const { clock } = this.#config;
-    const { ms, wallMicros } = this.#tickedAt;
-    const wallMs = (clock.wallMicros() - wallMicros) / 1_000;
-    return Math.max(clock.monotonicMs() - ms, wallMs) > tickMsMax;
+    return this.#sinceTickMs() > tickMsMax;
   }
 }

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { errorText, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Clock, errorText, withTimeLimit } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   getPromotion,
@@ -57,7 +57,7 @@ export class PromotionWatch {
   readonly target: string;
   readonly #store: ObjectStore;
   readonly #node: WatchingNode;
-  readonly #history = new WatchHistory();
+  readonly #history: WatchHistory;
   /** The version at which this process began to watch. */
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
@@ -74,6 +74,7 @@ export class PromotionWatch {
     this.#store = store;
     this.#node = node;
     this.#startedAt = node.replica.versionNow;
+    this.#history = new WatchHistory(node.clock.monotonicMs(), node.clock.wallMicros() / 1_000);
   }
 
   /** The error of the last check, if it failed. */
@@ -187,8 +188,8 @@ export class PromotionWatch {
     const reads: Promise<number>[] = [];
     try {
       while (reads.length < readCountMax) {
-        const startMs = clock.monotonicMs();
-        reads.push(this.#read(store).then(() => clock.monotonicMs() - startMs));
+        const elapsedMs = stopwatch(clock);
+        reads.push(this.#read(store).then(elapsedMs));
         const durationMs = await withTimeLimit(Promise.race(reads), { clock, limitMs: checkMsMax });
         if (durationMs !== undefined) return durationMs;
       }
@@ -212,7 +213,7 @@ export class PromotionWatch {
     const archive = this.#archive;
     if (archive === undefined || !this.#ownsTimeline || this.finding !== undefined) return;
     const { target, knownPast } = archive;
-    const startMs = clock.monotonicMs();
+    const elapsedMs = stopwatch(clock);
     for (const timeline of timelinesOf(archive)) {
       const number = this.#decidedCount(timeline) + 1;
       const record = await getPromotion(store, { timeline, number });
@@ -221,7 +222,7 @@ export class PromotionWatch {
     // An unmounted directory has no records either.
     await requireArchive(store, target, knownPast);
     // A read that an outage has delayed does not count as a check, or the history would hide that outage.
-    const isCurrent = clock.monotonicMs() - startMs < checkMsMax || this.#isSlow;
+    const isCurrent = elapsedMs() < checkMsMax || this.#isSlow;
     if (this.#node.wasSuspended()) this.noteOutage();
     if (isCurrent) this.#history.noteCheck(clock.monotonicMs(), clock.wallMicros() / 1_000);
   }
@@ -262,4 +263,10 @@ export class PromotionWatch {
 /** Returns the timelines that standbys may follow. They stay on the old one if the cluster has lost commits. */
 export function timelinesOf({ past, began: { reason, origin } }: ArchiveState): readonly string[] {
   return reason === "commits_lost" && origin !== undefined ? [past, origin] : [past];
+}
+
+/** Returns a function that tells the milliseconds since this call. Only the wall clock counts a suspension. */
+export function stopwatch(clock: Clock): () => number {
+  const [startMs, startMicros] = [clock.monotonicMs(), clock.wallMicros()];
+  return () => Math.max(clock.monotonicMs() - startMs, (clock.wallMicros() - startMicros) / 1_000);
 }

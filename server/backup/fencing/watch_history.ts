@@ -18,6 +18,12 @@ export class WatchHistory {
   readonly #periods: { readonly from: number; to: number; toWallMs: number }[] = [];
   /** True if the next check begins a new period. */
   #isInterrupted = true;
+  /** Both clocks when the process began to watch, which may be long before its first successful check. */
+  readonly #start: { readonly to: number; readonly toWallMs: number };
+
+  constructor(nowMs: number, wallMs: number) {
+    this.#start = { to: nowMs, toWallMs: wallMs };
+  }
 
   get isEmpty(): boolean {
     return this.#periods.length === 0;
@@ -58,8 +64,8 @@ export class WatchHistory {
 
   /** Returns how long the monotonic clock may have stood still since `from`, as it does on a suspended machine. */
   uncountedMs(from: number, nowMs: number, wallMs: number): number {
-    const period = this.#periods.findLast((period) => period.from <= from) ?? this.#periods.at(0);
-    return period ? Math.max(0, wallMs - period.toWallMs - (nowMs - period.to)) : 0;
+    const { to, toWallMs } = this.#periods.findLast((period) => period.from <= from) ?? this.#start;
+    return Math.max(0, wallMs - toWallMs - (nowMs - to));
   }
 
   /** Tells whether a span had no outage. */

@@ -50,6 +50,43 @@ for (const [when, uptimeMs] of [["long", 60_000], ["shortly", 3_000]] as const) 
   );
 }
 
+scenario("a late record fences a primary suspended before any check", pausable, async (pair) => {
+  const { sites, east, west } = pair;
+  await write(east);
+  await sites.clock.sleep(2_000);
+  east.archiveFault = "failing";
+  await east.restart(1_000);
+  await sites.clock.sleep(1_000);
+  await cutOff(sites, west, async () => {
+    await suspend(pair, () => promote(west, { force: true }));
+    east.archiveFault = undefined;
+    await sites.clock.sleep(5_000);
+  });
+  equal(await decision(pair), "fenced");
+});
+
+scenario("a check that spans a suspension permits no upload", pausable, async (pair) => {
+  const { sites: { store, clock }, east, west } = pair;
+  const [{ name: timeline }] = await listTimelineRecords(store);
+  await clock.sleep(10_000);
+  const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  // The suspension begins after the check has found no record.
+  east.beforeArchiveCall = async (_, name) => {
+    if (!name.startsWith("past/")) return;
+    east.beforeArchiveCall = undefined;
+    reached.resolve();
+    await resumed.promise;
+  };
+  await reached.promise;
+  await suspend(pair, () => promote(west, { force: true }));
+  const before = await store.list(`${timeline}/`);
+  await write(east);
+  await clock.sleep(1_500);
+  resumed.resolve();
+  equal(await decision(pair), "fenced");
+  deepEqual(await store.list(`${timeline}/`), before);
+});
+
 scenario("a primary suspended well after a promotion is not fenced", pausable, async (pair) => {
   const { sites, east, west } = pair;
   await sites.clock.sleep(60_000);
@@ -65,7 +102,7 @@ scenario("a primary suspended well after a promotion is not fenced", pausable, a
 
 Deno.test("earlier corrections of the wall clock do not change the length of a suspension", () => {
   for (const correctionMs of [-30_000, 30_000]) {
-    const history = new WatchHistory();
+    const history = new WatchHistory(0, 0);
     history.noteCheck(0, 0);
     history.noteCheck(100_000, 100_000 + correctionMs);
     history.noteOutage();
