@@ -47,7 +47,7 @@ import {
 } from "../../../sharding/backup/mod.ts";
 import { importRecords } from "./record_import.ts";
 import type { ReplayContext } from "./replay_context.ts";
-import type { ShardImports } from "./shard_imports.ts";
+import { catchUp, type ShardImports } from "./shard_imports.ts";
 import { readWrites } from "./step_writes.ts";
 
 /** Where a step begins. */
@@ -65,8 +65,6 @@ const uncutMicrosMax = 150_000_000;
 export class StepImport {
   readonly #context: ReplayContext;
   readonly #imports: ShardImports;
-  /** The retention rules that the shards have, as JSON; undefined if they must be set. */
-  #appliedRules: string | undefined;
   /** By the folder of each timeline read so far: the version of the failover that began it, or 0. */
   readonly #failovers = new Map<string, number>();
 
@@ -100,8 +98,6 @@ export class StepImport {
       imports.beginStep({ from, to: cut });
       await imports.cutHistory();
       imports.beginStep(span);
-      // A cut removes the shards' retention rules.
-      this.#appliedRules = undefined;
     }
     if (route.metadata !== undefined) await this.#setRetentionRules(route.metadata.rules);
     // A watch from before a failover may have seen lost writes, so a later switchover must not let it resume.
@@ -183,28 +179,34 @@ export class StepImport {
     return { ...catalogOf(shortened([...before, ...archivedDeclarations(changes)], from)), drops };
   }
 
-  /** Gives all shards the retention rules of the archived cluster, and removes any others. */
+  /**
+   * Gives all shards the retention rules of the archived cluster, and removes any others. Every step compares them,
+   * because a cut removes the shards' rules, and a former worker's command may arrive late.
+   */
   async #setRetentionRules(rules: readonly RetentionRule[]): Promise<void> {
     const { shards, clock, signal } = this.#context;
-    const isActive = ({ isRetired }: RetentionRule): boolean => !isRetired;
-    const terms = new Map(rules.filter(isActive).map((one) => [one.prefix, retentionTermOf(one)]));
-    const text = JSON.stringify([...terms]);
-    if (text === this.#appliedRules) return;
-    // A former worker's retry must not replace a newer rule.
+    await catchUp(this.#context, { deadlineMs: clock.monotonicMs() + shardCallMsMax });
+    const wanted = activeTerms(rules);
     const isAbandoned = (): boolean => signal.aborted;
     for (const { replica, leader } of shards) {
-      const obsolete = replica.horizons.rules.filter(isActive).map(({ prefix }) => prefix)
-        .filter((prefix) => !terms.has(prefix));
-      for (const prefix of [...obsolete, ...terms.keys()]) {
-        const rule = terms.get(prefix);
+      const current = activeTerms(replica.horizons.rules);
+      // Removals precede additions, because the number of rules is limited.
+      for (const prefix of new Set([...current.keys(), ...wanted.keys()])) {
+        const rule = wanted.get(prefix);
+        if (JSON.stringify(rule) === JSON.stringify(current.get(prefix))) continue;
         const offer = replayOffer({ kind: "retention", prefix: userKeyOf(prefix), rule });
         const deadlineMs = clock.monotonicMs() + shardCallMsMax;
         await runWhenAdmitted(leader, { ...offer, isAbandoned }, { clock, deadlineMs });
         signal.throwIfAborted();
       }
     }
-    this.#appliedRules = text;
   }
+}
+
+/** Returns the terms of the rules that are in force, by prefix. */
+function activeTerms(rules: readonly RetentionRule[]): Map<string, RetentionTerm> {
+  const active = rules.filter(({ isRetired }) => !isRetired);
+  return new Map(active.map((rule) => [rule.prefix, retentionTermOf(rule)]));
 }
 
 /** Converts a stored retention rule to the form that the `retention` command takes. */

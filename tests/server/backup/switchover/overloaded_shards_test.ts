@@ -1,6 +1,7 @@
 import { deepEqual, equal, fail, ok } from "node:assert/strict";
 import { simulation } from "../../../../storage/env/buggify.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { replayOffer } from "../../../../sharding/backup/mod.ts";
 import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { follows, openThree, PairArchive, url } from "../pair_archive.ts";
@@ -58,4 +59,29 @@ Deno.test("a former replay worker does not retry a retention rule over a newer o
     successor.node.parts.shards.map(({ replica }) => replica.horizons.rules[0].versionCount),
     [9, 9, 9],
   );
+});
+
+Deno.test("the next replay step repairs a retention rule that arrived late", async () => {
+  const pairs = await PairArchive.begun();
+  const members = await openThree(pairs, { url, delayMs: 0 });
+  const [{ scheduler, clock }] = members;
+  const rules = [
+    { prefix: "ka", versionCount: 9, retentionMicros: undefined, isRetired: false, version: 1 },
+  ];
+  await scheduler.until(clock.sleep(10_000));
+  const worker = members.find(({ node }) => node.parts.shards[0].group.isLeader) ?? fail();
+  const { shards } = worker.node.parts;
+  const counts = () => shards.map(({ replica }) => replica.horizons.rules[0].versionCount);
+  await pairs.log(3, rules);
+  await follows(worker, pairs);
+
+  const rule = { kind: "versions", versionCount: 2 } as const;
+  const late = replayOffer({ kind: "retention", prefix: "a", rule });
+  await scheduler.until(shards[1].leader.runStep(late, worker.soon));
+  await scheduler.until(clock.sleep(200));
+  deepEqual(counts(), [9, 2, 9]);
+
+  await pairs.log(3, rules);
+  await follows(worker, pairs);
+  deepEqual(counts(), [9, 9, 9]);
 });
