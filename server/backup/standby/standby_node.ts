@@ -130,10 +130,14 @@ export class StandbyNode {
     return abortableStore(storeAt(url, this.config.open), signal);
   }
 
-  /** Proposes an idempotent command, and repeats it across elections. @throws {ShardError} */
-  propose(command: MetaCommand, { deadlineMs }: Deadline): Promise<AdminOutcome> {
+  /** Proposes an idempotent command, and repeats it across elections until `signal` aborts. @throws {ShardError} */
+  propose(
+    command: MetaCommand,
+    { deadlineMs, signal }: Deadline & { readonly signal?: AbortSignal },
+  ): Promise<AdminOutcome> {
     const { calls, control, clock } = this.config;
     const attempt = (): Promise<AdminOutcome> => {
+      signal?.throwIfAborted();
       const attemptEndMs = Math.min(deadlineMs, clock.monotonicMs() + proposalMsMax);
       return control.propose(command, { deadlineMs: attemptEndMs });
     };
@@ -144,7 +148,7 @@ export class StandbyNode {
   commit(command: MetaCommand, signal: AbortSignal): Promise<void> {
     const options = { deadlineMs: this.config.clock.monotonicMs() + commitMsMax };
     return unlessAborted(signal, async () => {
-      await this.propose(command, options);
+      await this.propose(command, { ...options, signal });
       await this.config.control.refreshAccess(options);
     });
   }
