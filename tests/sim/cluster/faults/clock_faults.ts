@@ -3,10 +3,13 @@
  *
  * @module
  */
+import type { SimMember } from "../sim_member.ts";
 import { anyOf, cut, type Faults, leaderOf, sleep, sleepExactly } from "./fault.ts";
 import { strandOracle } from "./stranded_oracle.ts";
 
 const dayMs = 86_400_000;
+/** A node that still has no time after this long is at fault, even if other faults have delayed it. */
+const startMsMax = 30_000;
 
 export const clockFaults: Faults = {
   "wrong clock": async (nemesis) => {
@@ -33,7 +36,10 @@ export const clockFaults: Faults = {
     const wrong = members.filter((member) => member !== right);
     nemesis.note("nemesis", `clocks jump by ${byMs} ms, but for ${right?.name ?? "none"}`);
     // A cluster whose nodes are all still starting has no time yet, and accepts their clocks.
-    if (!members.some(({ node }) => node?.parts.time.isSet)) nemesis.loseTime();
+    const isStarting = ({ node, startedAtMs, world }: SimMember): boolean =>
+      node === undefined ||
+      (!node.parts.time.isSet && world.scheduler.nowMs - startedAtMs < startMsMax);
+    if (members.every(isStarting)) nemesis.loseTime();
     for (const member of wrong) member.jump(byMs);
     // The time of the cluster runs on: nothing expires early.
     await sleep(nemesis, 6_000);
