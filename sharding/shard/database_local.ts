@@ -98,6 +98,8 @@ import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
+/** The wait of a get for the disk while other gets pin all that they may. */
+const pinRetryMs = 5;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig extends CommandWriterConfig {
@@ -186,9 +188,10 @@ export class LocalDatabase implements Database, ShardReader {
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
     this.#gets.sizeBytesMax = this.#config.resultSizeBytesMax ?? Infinity;
+    const limitWait = (wait: Promise<unknown>): Promise<unknown> =>
+      waitForDisk(wait, { clock: this.#clock, deadlineMs: options.deadlineMs });
     const task = new ReadTask({
-      limitWait: (wait) =>
-        waitForDisk(wait, { clock: this.#clock, deadlineMs: options.deadlineMs }),
+      limitWait,
       check: () => this.#config.checkServing?.(),
       getBudget: this.#gets,
     });
@@ -198,7 +201,11 @@ export class LocalDatabase implements Database, ShardReader {
       if (remote !== undefined) return remote;
       // VACUUM, a Raft snapshot or a split may occur during a wait, so it starts over with routing and the gate.
       if (this.#getPause !== undefined) return this.#getPause.then(start);
-      const found = task.get(localGet(this.#replica, key, version), start);
+      const get = localGet(this.#replica, key, version);
+      // A get that has begun must not wait for the blocks that it pins itself.
+      const mayPin = !isFirst || this.#gets.pinnedBytes < this.#gets.sizeBytesMax;
+      const found = mayPin ? task.get(get, start) : tryGet(get);
+      if (found === undefined) return limitWait(this.#clock.sleep(pinRetryMs)).then(start);
       if (isFirst) this.#missCount = found instanceof Promise ? this.#missCount + 1 : 0;
       isFirst = false;
       if (found instanceof Promise) return found;

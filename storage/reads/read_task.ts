@@ -35,8 +35,8 @@ export interface ReadTaskOptions {
   check?(): void;
   /** Decides whether more blocks of `enqueue`, `scan` and `rehearse` stay pinned until disposal. By default none do. */
   mayKeep?(sizeBytes: number): boolean;
-  /** Counts the blocks that `get` pins in several tasks. At its limit, further blocks are read synchronously. */
-  readonly getBudget?: { pinnedBytes: number; readonly sizeBytesMax: number };
+  /** Counts the blocks that `get` pins in several tasks. */
+  readonly getBudget?: { pinnedBytes: number };
 }
 
 /** A lookup and those that follow it. */
@@ -97,9 +97,7 @@ export class ReadTask implements Disposable {
     get: KeyGet<Value, Result>,
     restart: () => Result | Promise<Result>,
   ): Result | Promise<Result> {
-    const budget = this.#options.getBudget;
-    const mayPin = budget === undefined || budget.pinnedBytes < budget.sizeBytesMax;
-    const pins = mayPin && this.#restartCount++ < roundCountMax ? new BlockPins() : undefined;
+    const pins = this.#restartCount++ < roundCountMax ? new BlockPins() : undefined;
     const result = attemptGet(pins, get);
     return result === blockMiss ? this.#restart(pins as BlockPins, restart) : result;
   }

@@ -25,7 +25,7 @@ function isInRequest(): boolean {
 }
 
 /** Opens a node without a block cache whose disk counts as slow. Each key has its own block. */
-async function coldNode(shardCount = 1) {
+async function coldNode(shardCount = 1, resultSizeBytesMax = Infinity) {
   const disk = new MemoryDisk();
   const reads = { blockingCount: 0, onAsync: (): Promise<void> | void => {} };
   const open = disk.open.bind(disk);
@@ -43,7 +43,8 @@ async function coldNode(shardCount = 1) {
     };
     return file;
   };
-  const options = { blockCacheBytes: 0, retentionMs: 0, tree: { isAutovacuumOn: false } };
+  const tree = { isAutovacuumOn: false };
+  const options = { blockCacheBytes: 0, retentionMs: 0, resultSizeBytesMax, tree };
   const test = await TestNode.openOn(disk, { options, layout: { shardCount } });
   for (const key of keys) await test.commit(putText(key, key.padEnd(9_000)));
   await test.node.flush();
@@ -145,4 +146,20 @@ Deno.test("A point read keeps its deadline on a disk that hangs, and delays no o
   equal(textOf((await database.get(keys[7], soon)).value), keys[7]);
   cold.resume();
   equal(textOf((await patient).value), middle);
+});
+
+Deno.test("Point reads wait without blocking while others pin all that they may", async () => {
+  await using cold = await coldNode(1, 1);
+  const { database, clock, soon } = cold.test;
+  await cold.test.commit(putText("fresh", "in memory"));
+  const stalled = cold.stall();
+  const pinning = database.get(middle, soon);
+  await stalled;
+  const waiting = database.get(keys[7], soon);
+  const shortly = { deadlineMs: clock.monotonicMs() + 20 };
+  await rejects(database.get(keys[8], shortly), { code: "deadline_exceeded" });
+  equal(textOf((await database.get("fresh", soon)).value), "in memory");
+  cold.resume();
+  deepEqual([textOf((await pinning).value), textOf((await waiting).value)], [middle, keys[7]]);
+  equal(cold.reads.blockingCount, 0);
 });
