@@ -163,6 +163,8 @@ Deno.test("release: the Debian package's unit needs no checkout, and keeps the s
   match(unit, /--allow-read=\S+,\/usr\/lib\/ankylo\/lib .*\/lib\/main\.mjs serve\n/s);
   const original = Deno.readTextFileSync(`${root}deploy/systemd/ankylo.service`);
   equal(unit.split("ExecReload")[1], original.split("ExecReload")[1]);
+  // A reload that comes before the runtime handles signals must not leave the service stopped.
+  match(unit, /^RestartForceExitStatus=SIGHUP$/m);
 });
 
 Deno.test("release: a failed check prevents all publishing", async () => {
