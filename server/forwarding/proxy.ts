@@ -241,6 +241,8 @@ export class Proxy {
       throw new ShardError("no_leader", "Cannot serve the request: no node has data");
     }
     if (node.name === nodeName) return undefined;
+    // Data nodes forward to each other, so requests that kept their slots could wait in a circle.
+    if (this.#holdsData) exchange.resources.leaveAdmission();
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
     const options = { body, name, isInDoubt, signal, onEnd };

@@ -39,6 +39,8 @@ interface MemoryUser extends Applicant {
 
 type Piece = Uint8Array<ArrayBuffer>;
 
+/** A smaller body or value reserves no memory. */
+export const unreservedBytesMax = 65_536;
 /** A response that has not been read for this long is cut off if others wait for its memory. */
 const stalledMs = 5_000;
 
@@ -60,7 +62,7 @@ export class ShortageError extends RequestError {
 }
 
 /** The memory of one request. Its methods throw a {@linkcode RequestError} to refuse it. */
-export class RequestMemory {
+export class RequestMemory implements Disposable {
   readonly upload: Reservation;
   readonly work: Reservation;
   /** The part of `work` that is for the body. */
@@ -79,7 +81,7 @@ export class RequestMemory {
   }
 
   /** Returns everything that no response has taken over. */
-  release(): void {
+  [Symbol.dispose](): void {
     for (const one of [this.upload, this.work, ...this.#unsent ?? []]) one.resize(0);
   }
 
@@ -147,6 +149,17 @@ export class RequestMemory {
       for (const one of this.#responseReservations()) one.resize(0);
     }
     this.#isResponseAdmitted = true;
+  }
+
+  get uncountedBytes(): number {
+    return this.#host.admission.memory.plan.uncountedBytes;
+  }
+
+  /** Reserves memory for values that are read and written again, and returns any excess. */
+  needForMove(sizeBytes: number): void {
+    const neededBytes = sizeBytes > unreservedBytesMax ? expansions.stored * sizeBytes : 0;
+    if (neededBytes > 0) this.needForRead(neededBytes);
+    this.work.resize(this.bodyBytes + neededBytes);
   }
 
   /**

@@ -6,19 +6,24 @@
 import { coverageMark } from "../../storage/env/mod.ts";
 import type { CommandResult, RequestIdentity } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
-import { type Job, type Reading, readJob } from "./jobs.ts";
+import { headOf, type Job, type JobHead, type Reading, readJob } from "./jobs.ts";
 import { ifItFits, removalOf } from "./moves.ts";
 import { completionOf, contention, hasRerun, replanCountMax } from "./reruns.ts";
 import { attemptOf, type Committed, probeOf, type QueueStore, type Transaction } from "./store.ts";
 
-/** Reads the job whose item has a key. */
-export function readItem(
+/** Reads the job whose item has a key, for its acknowledgement. Only a job that runs again keeps its payload. */
+export async function readItem(
   store: QueueStore,
   key: string,
   reading: Reading,
-): Promise<Job | undefined> {
+): Promise<Job | JobHead | undefined> {
   const length = key.lastIndexOf("/") + 1;
-  return readJob(store, { prefix: key.slice(0, length), id: key.slice(length) }, reading);
+  const job = await readJob(
+    store,
+    { prefix: key.slice(0, length), id: key.slice(length) },
+    reading,
+  );
+  return job === undefined || hasRerun(job) ? job : headOf(job);
 }
 
 /**
@@ -79,7 +84,7 @@ export async function acknowledgeTogether(
   if (store.shardMap.shardsOf({ writes: keys }).size > 1) return undefined;
   const reading = { deadlineMs: store.deadlineMs };
   const read = await Promise.all(keys.map((key) => readItem(store, key, reading)));
-  const jobs = read.filter((job): job is Job => job?.terms.jobId !== undefined);
+  const jobs = read.filter((job): job is JobHead => job?.terms.jobId !== undefined);
   if (jobs.length < keys.length || jobs.some(hasRerun)) return undefined;
   coverageMark("shared acknowledgement");
   const transaction: Transaction = {

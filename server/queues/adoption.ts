@@ -10,7 +10,8 @@ import { Slices } from "../../storage/env/mod.ts";
 import type { StoredEntry } from "../node/mod.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
 import { deadFolder, isItem, parseItemName } from "../wire/queue_item.ts";
-import type { QueueStore } from "./store.ts";
+import { scanJobsToMove } from "./job_memory.ts";
+import type { MoveMemory, QueueStore } from "./store.ts";
 import { itemsOf } from "./time.ts";
 
 /** Which jobs to adopt. */
@@ -44,7 +45,8 @@ export async function adopt(
   prefix: string,
   options: AdoptOptions,
 ): Promise<Adoption> {
-  const { chosen, after, otherOwner } = await findPage(store, prefix, options);
+  using memory = store.moveMemory(store.deadlineMs);
+  const { chosen, after, otherOwner } = await findPage(store, prefix, { ...options, memory });
   const results = await Promise.allSettled(chosen.map((entry) => rewrite(store, entry)));
   const versions = results.flatMap((result) => {
     if (result.status === "rejected") throw result.reason;
@@ -54,13 +56,14 @@ export async function adopt(
 }
 
 async function findPage(
-  { clock, database, deadlineMs, movedSizeBytesMax: sizeBytesMax }: QueueStore,
+  store: QueueStore,
   prefix: string,
-  { from, limit, after: previous }: AdoptOptions,
+  { from, limit, after: previous, memory }: AdoptOptions & { readonly memory: MoveMemory },
 ): Promise<Pick<Adoption, "after" | "otherOwner"> & { readonly chosen: readonly StoredEntry[] }> {
+  const { clock, deadlineMs } = store;
   // The commits need the rest of the time.
   const endMs = (clock.monotonicMs() + deadlineMs) / 2;
-  const options = { deadlineMs, limit: queueItemCountMax, sizeBytesMax, withOwners: true };
+  const options = { memory, reading: () => ({ deadlineMs }), limit: queueItemCountMax };
   const slices = new Slices(clock);
   const chosen: StoredEntry[] = [];
   let after = previous;
@@ -69,7 +72,7 @@ async function findPage(
     const { start: first = "", end } = itemsOf(folder);
     let start = after === undefined || prefix + after < first ? first : `${prefix}${after}\0`;
     for (;; await slices.next()) {
-      const { entries, hasMore } = await database.scan({ start, end }, options);
+      const { entries, hasMore } = await scanJobsToMove(store, { start, end }, options);
       for (const entry of entries) {
         const id = entry.key.slice(prefix.length);
         if (!isItemId(id) || !isItem(entry)) continue;

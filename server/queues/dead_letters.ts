@@ -15,7 +15,8 @@ import {
   termsOf,
 } from "../wire/queue_item.ts";
 import { gracePollMs } from "./grace.ts";
-import { isExhausted, type Job, readHolder, readJob, withReason } from "./jobs.ts";
+import { readJobToMove } from "./job_memory.ts";
+import { isExhausted, type Job, readHolder, withReason } from "./jobs.ts";
 import { choiceCountOf, inOwnShard, move, type Target, trackedIdOf } from "./moves.ts";
 import { isLocal } from "./ownership.ts";
 import { changeJobs, type Progress } from "./pages.ts";
@@ -75,7 +76,8 @@ export async function buryExpired(
   const now = await database.fresh(present);
   await Promise.all(
     expired.filter(({ due }) => due <= now).map(async ({ key, id, isOwn }) => {
-      const job = await readJob(store, { prefix, id }, reading);
+      using memory = store.moveMemory(deadlineMs);
+      const job = await readJobToMove(store, { prefix, id }, { memory, reading: () => reading });
       if (!(job === undefined ? isOwn : isLocal(job.entry))) return;
       if (job !== undefined && isExhausted(job) && job.terms.undelivered.length === 0) {
         const target = deadTarget(store, await withReason(store, job, reading), now);

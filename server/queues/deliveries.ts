@@ -7,7 +7,8 @@ import type { NewValue, RequestIdentity } from "../node/mod.ts";
 import { queueReasonLengthMax, timeoutMsDefault } from "../wire/limits.ts";
 import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "../wire/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
-import { isExhausted, type Job, type Reading, readJob, withReason } from "./jobs.ts";
+import { readJobToMove } from "./job_memory.ts";
+import { isExhausted, type Job, type Reading, withReason } from "./jobs.ts";
 import {
   choiceCountOf,
   inOwnShard,
@@ -182,12 +183,13 @@ async function tryMove(
   const id = isFiled ? given.slice(deadFolder.length) : given;
   const name = parseItemName(id);
   if (name === undefined || (isFiled && name.tryCount > 0)) return undefined;
-  const reading = readingOf(store);
-  const found = await readJob(
+  using memory = store.moveMemory(Math.max(store.deadlineMs, readingOf(store).deadlineMs));
+  const found = await readJobToMove(
     store,
     { prefix: isFiled ? prefix + deadFolder : prefix, id },
-    reading,
+    { memory, reading: () => readingOf(store) },
   );
+  const reading = readingOf(store);
   // Such a last attempt has no job ID. This job is dead, and another one may have its ID by now.
   if (isFiled && found?.terms.jobId !== undefined) return undefined;
   let result: Moved | undefined;

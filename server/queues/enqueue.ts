@@ -157,7 +157,11 @@ export function insertionOf(job: NewJob, id: string, hasIds: boolean): Mutation[
 }
 
 /** Returns the checks that no job has an ID, given what else was read under its keys. */
-export function vacancyOf(prefix: string, jobId: string, found: Partial<Holder>): Check[] {
+export function vacancyOf(
+  prefix: string,
+  jobId: string,
+  found: Partial<Omit<Holder, "job">>,
+): Check[] {
   const record = { key: recordKey(prefix, jobId), version: found.record?.version ?? null };
   return parseItemName(jobId)
     ? [record, { key: prefix + jobId, version: found.plainVersion ?? null }]

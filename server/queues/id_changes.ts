@@ -15,9 +15,11 @@ import {
   vacancyOf,
 } from "./enqueue.ts";
 import {
+  headOf,
   type Holder,
   isExhausted,
   type Job,
+  type JobHead,
   jobIdOf,
   jobOf,
   type JobState,
@@ -37,6 +39,9 @@ interface JobName {
 
 const readCountAtOnce = 256;
 
+/** Only the job that an enqueue replaces keeps its payload, to be compared. */
+type KeptHolder = Omit<Holder, "job"> & { readonly job: Job | JobHead | undefined };
+
 /** Collects the checks and mutations of one plan. Call `read` first. */
 export class IdChanges {
   /** They fail if a read is outdated. */
@@ -44,18 +49,18 @@ export class IdChanges {
   readonly mutations: Mutation[] = [];
   readonly #store: QueueStore;
   /** Both are keyed by the key of the record. */
-  readonly #stored = new Map<string, Holder>();
-  readonly #current = new Map<string, Job | undefined>();
+  readonly #stored = new Map<string, KeptHolder>();
+  readonly #current = new Map<string, Job | JobHead | undefined>();
 
   constructor(store: QueueStore) {
     this.#store = store;
   }
 
-  async read(names: readonly Pick<NewJob, "prefix" | "jobId">[]): Promise<void> {
+  async read(names: readonly Pick<NewJob, "prefix" | "jobId" | "isReplacing">[]): Promise<void> {
     const store = this.#store;
     const reading = { deadlineMs: store.deadlineMs };
-    const named = names.flatMap(({ prefix, jobId }) =>
-      jobId === undefined ? [] : { prefix, jobId }
+    const named = names.flatMap(({ prefix, jobId, isReplacing }) =>
+      jobId === undefined ? [] : { prefix, jobId, isReplacing }
     );
     for (let at = 0; at < named.length; at += readCountAtOnce) {
       if (at > 0) await store.clock.yield();
@@ -64,14 +69,15 @@ export class IdChanges {
           const holder = isDeadQueue(name.prefix)
             ? { job: await lastDead(store, name, reading), record: undefined }
             : await readHolder(store, name, reading);
-          this.#stored.set(recordKey(name.prefix, name.jobId), holder);
+          const job = name.isReplacing ? holder.job : holder.job && headOf(holder.job);
+          this.#stored.set(recordKey(name.prefix, name.jobId), { ...holder, job });
         }),
       );
     }
   }
 
   /** Notes an acknowledgement, whose checks and mutations the caller submits. */
-  acknowledge(job: Job, completion: readonly Mutation[]): void {
+  acknowledge(job: JobHead, completion: readonly Mutation[]): void {
     const key = recordKey(job.prefix, jobIdOf(job));
     if (this.#stored.get(key)?.job?.id !== job.id) return;
     this.#current.set(key, writtenJob(job.prefix, completion));
@@ -125,8 +131,8 @@ export class IdChanges {
   }
 
   /** An equal item is left alone, so that the producers of one ID conflict neither with each other nor with its worker. */
-  #overwrite(holder: Job, job: NewJob): void {
-    if (isEqual(holder.entry, storedJob(job, true))) return;
+  #overwrite(holder: Job | JobHead, job: NewJob): void {
+    if ("value" in holder && isEqual(holder.entry, storedJob(job, true))) return;
     this.mutations.push(...removalOf(holder).slice(1));
     this.#write(job, insertionOf(job, holder.id, true));
   }
@@ -137,10 +143,10 @@ export class IdChanges {
     this.#current.set(recordKey(prefix, jobId), writtenJob(prefix, insertion));
   }
 
-  #holderOf({ prefix, jobId }: JobName): Job | undefined {
+  #holderOf({ prefix, jobId }: JobName): Job | JobHead | undefined {
     const key = recordKey(prefix, jobId);
     if (this.#current.has(key)) return this.#current.get(key);
-    const holder = this.#stored.get(key) as Holder;
+    const holder = this.#stored.get(key) as KeptHolder;
     const { job } = holder;
     if (job === undefined) this.checks.push(...vacancyOf(prefix, jobId, holder));
     else this.checks.push({ key: job.entry.key, version: job.entry.version });

@@ -32,6 +32,11 @@ export interface Job extends ItemName, OpenedItem {
   readonly entry: StoredEntry;
 }
 
+/** A job without its payload. Work on many jobs keeps only this, unless it has reserved memory (`job_memory.ts`). */
+export interface JobHead extends Omit<Job, "value" | "entry"> {
+  readonly entry: Pick<StoredEntry, "key" | "version" | "owner">;
+}
+
 /** `running` includes the backoff after an expired lease, during which the worker can still acknowledge the job. */
 export type JobState = "ready" | "delayed" | "running" | "dead";
 
@@ -62,8 +67,14 @@ export function jobOf(prefix: string, entry: StoredEntry): Job | undefined {
   return { due, serial, tryCount, value, terms, prefix, id, entry };
 }
 
+/** Drops the payload of a job. */
+export function headOf({ due, serial, tryCount, terms, prefix, id, entry }: Job): JobHead {
+  const { key, version, owner } = entry;
+  return { due, serial, tryCount, terms, prefix, id, entry: { key, version, owner } };
+}
+
 /** Returns the ID of a job. Until its first move, a job without a given ID is named by its item. */
-export function jobIdOf({ terms, id }: Job): string {
+export function jobIdOf({ terms, id }: JobHead): string {
   return terms.jobId ?? id;
 }
 
@@ -81,7 +92,7 @@ export function isLeased(prefix: string, { due, tryCount }: ItemName, now: numbe
 }
 
 /** Returns the state of a job within the queue that stores it. */
-export function stateOf(job: Job, now: number): Exclude<JobState, "dead"> {
+export function stateOf(job: JobHead, now: number): Exclude<JobState, "dead"> {
   return isLeased(job.prefix, job, now) ? "running" : job.due > now ? "delayed" : "ready";
 }
 
@@ -109,7 +120,7 @@ export async function readJob(
 /** Reads the record of a job's ID, which may name another item. */
 export async function readRecord(
   store: QueueStore,
-  job: Job,
+  job: JobHead,
   reading: Reading,
 ): Promise<JobRecord | undefined> {
   const entry = await readEntry(store, recordKey(job.prefix, jobIdOf(job), job.serial), reading);

@@ -10,7 +10,7 @@
 import { queueItemCountMax } from "../wire/limits.ts";
 import { parseItemName } from "../wire/queue_item.ts";
 import { release } from "./deliveries.ts";
-import { readJob, readRecord } from "./jobs.ts";
+import { headOf, readJob, readRecord } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter } from "./time.ts";
@@ -67,7 +67,7 @@ async function releaseIfLost(
   id: string,
 ): Promise<void> {
   const reading = { deadlineMs: store.deadlineMs };
-  const job = await readJob(store, { prefix, id }, reading);
+  const job = await readJob(store, { prefix, id }, reading).then((job) => job && headOf(job));
   if (job?.terms.jobId === undefined || !isLocal(job.entry)) return;
   const record = await readRecord(store, job, reading);
   if (record?.id !== id || record.take === undefined) return;

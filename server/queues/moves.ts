@@ -29,7 +29,7 @@ import {
   withParameter,
   withTerms,
 } from "../wire/queue_item.ts";
-import { isExhausted, type Job, jobIdOf } from "./jobs.ts";
+import { isExhausted, type Job, type JobHead, jobIdOf } from "./jobs.ts";
 import { attemptOf, type Committed, type QueueStore, remembering } from "./store.ts";
 
 /** The next state of a job. */
@@ -109,7 +109,7 @@ export function inOwnShard(store: QueueStore, job: Job, target: Target, directio
 }
 
 /** Returns the mutations that delete a job. The first is that of its item. */
-export function removalOf(job: Job, keptKey?: string): Mutation[] {
+export function removalOf(job: JobHead, keptKey?: string): Mutation[] {
   const { prefix, id, serial, terms: { jobId } } = job;
   const mutations: Mutation[] = [{ op: "delete", key: job.entry.key }];
   if (jobId === undefined) return mutations;

@@ -14,12 +14,15 @@ import type { QueueStore } from "./store.ts";
 type ReadOptions = Pick<Parameters<QueueStore["database"]["scan"]>[1], "deadlineMs" | "snapshot">;
 
 /** Returns whether this cluster runs the job in an entry that was read with its owner. */
-export function isLocal({ owner }: StoredEntry): boolean {
+export function isLocal({ owner }: Pick<StoredEntry, "owner">): boolean {
   return owner === undefined;
 }
 
 /** @throws the error of a write outside its home, if another cluster runs the job. */
-export function requireLocal(store: QueueStore, { key, owner }: StoredEntry): void {
+export function requireLocal(
+  store: QueueStore,
+  { key, owner }: Pick<StoredEntry, "key" | "owner">,
+): void {
   if (owner === undefined) return;
   throw store.errorOf({ outcome: "refused", reason: "not_home", key, home: owner }, key);
 }

@@ -6,6 +6,7 @@
 import { Slices } from "../../storage/env/mod.ts";
 import type { KeyRange } from "../node/mod.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
+import { scanJobsToMove } from "./job_memory.ts";
 import { type Job, jobOf } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
@@ -40,13 +41,14 @@ export async function changeJobs(
   store: QueueStore,
   { prefix, range, limit, isChosen, change }: JobChanges,
 ): Promise<Progress> {
-  const { database, clock, deadlineMs, movedSizeBytesMax: sizeBytesMax } = store;
+  const { clock, deadlineMs } = store;
+  using memory = store.moveMemory(deadlineMs);
   const slices = new Slices(clock);
   let [count, skippedCount, version] = [0, 0, 0];
   let remoteOwner: string | undefined;
   for (let { start } = range, pageLimit = limit;; pageLimit = queueItemCountMax) {
-    const options = { deadlineMs, limit: pageLimit, sizeBytesMax, withOwners: true };
-    const page = await database.scan({ ...range, start }, options);
+    const options = { memory, reading: () => ({ deadlineMs }), limit: pageLimit };
+    const page = await scanJobsToMove(store, { ...range, start }, options);
     const found = page.entries.flatMap((entry) => jobOf(prefix, entry) ?? []).filter(isChosen);
     const chosen = found.filter(({ entry }) => isLocal(entry));
     remoteOwner ??= found.find(({ entry }) => !isLocal(entry))?.entry.owner;

@@ -43,6 +43,15 @@ export interface CommitOptions {
   readonly mayBePlain?: boolean;
 }
 
+/** A reservation for jobs that are read and written again (`job_memory.ts`). */
+export interface MoveMemory extends Disposable {
+  /** The most bytes that may be read without it. */
+  readonly uncountedBytes: number;
+  /** Sets the bytes of jobs that it covers. If that needs a wait, it throws an error that `retrying` handles. */
+  needForMove(sizeBytes: number): void;
+  retrying<Result>(work: () => Promise<Result>): Promise<Result>;
+}
+
 /** The database as one caller may use it. The caller's permission on the queue has been checked. */
 export interface QueueStore {
   readonly database: QueueDatabase;
@@ -60,6 +69,8 @@ export interface QueueStore {
   readonly caller: object;
   /** Names the caller in the list of snapshots. */
   readonly owner: string;
+  /** Returns an empty reservation, which may outlive the caller's request. */
+  moveMemory(deadlineMs: number): MoveMemory;
   /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
   enableJobIds(): boolean | Promise<boolean>;
   /** Returns whether every member can answer the retry of a bulk enqueue into one shard (`colocation.ts`). */

@@ -35,7 +35,7 @@ import {
   serialStride,
 } from "./enqueue.ts";
 import { IdChanges } from "./id_changes.ts";
-import type { Job, JobState } from "./jobs.ts";
+import type { JobHead, JobState } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
 import { ambiguousKeysOf } from "./plain_keys.ts";
 import { type Cancellation, isCancellable, stateCodes } from "./removal.ts";
@@ -185,7 +185,7 @@ export async function runWithJobs(
 }
 
 /** If the item was gone before the plan, only the first check fails. If it has changed since, both do. */
-function checksOf(key: string, job: Job | undefined): Check[] {
+function checksOf(key: string, job: JobHead | undefined): Check[] {
   const version = job?.entry.version;
   return [{ key, version: version ?? versionNever }, { key, version: version ?? null }];
 }

@@ -9,7 +9,15 @@ import { MemoryCgroup } from "../support/memory_cgroup.ts";
 import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
 import { LimitedCluster, type LimitedOptions } from "./limited_cluster.ts";
-import { etcdLoads, floodsOf, largestBodiesOf, memoryLoads, missingPuts } from "./memory_loads.ts";
+import {
+  backlogsOf,
+  etcdLoads,
+  floodsOf,
+  largestBodiesOf,
+  type MemoryLoad,
+  memoryLoads,
+  missingPuts,
+} from "./memory_loads.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 const ignore = !isSweep || !hasOpenssl || !MemoryCgroup.isAvailable();
@@ -41,11 +49,10 @@ for (const hasAllFeatures of [true, false]) {
         if (fill.count > 0) await cluster.run("fill", fill);
         late.start();
         await late.whenReady();
-        const floods = hasAllFeatures ? floodsOf(limitMebibytes) : {};
-        const loads = Object.entries({
+        const loads = Object.entries<MemoryLoad>({
           ...memoryLoads,
-          ...hasAllFeatures && etcdLoads,
-          ...floods,
+          ...hasAllFeatures && { ...etcdLoads, ...floodsOf(limitMebibytes) },
+          ...backlogsOf(limitMebibytes),
           largestBodies: largestBodiesOf(limitMebibytes),
         }).filter(([name]) => selected.test(name));
         ok(loads.length > 0, `No load matches ${selected}`);
@@ -53,7 +60,7 @@ for (const hasAllFeatures of [true, false]) {
           await cluster.run(
             name,
             load,
-            name in floods ? [await cluster.processes.leader()] : undefined,
+            load.isForLeader ? [await cluster.processes.leader()] : undefined,
           );
         }
         await until(

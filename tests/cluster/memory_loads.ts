@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expansions, memoryPlan } from "../../server/config/memory_plan.ts";
 import { framed, frameSizeOf } from "../../server/etcd/call.ts";
 import { encodeMessage } from "../../server/etcd/messages.ts";
-import { batchSizeBytesMax } from "../../server/wire/limits.ts";
+import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/wire/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 /** Concurrent requests of one kind. */
@@ -21,6 +21,8 @@ export interface MemoryLoad {
   readonly timeoutSeconds?: number;
   /** The clients read no response body during this time from the start of the load. */
   readonly stallMs?: number;
+  /** Set if all requests go to the leader, instead of each node in turn. */
+  readonly isForLeader?: boolean;
   /** Set if some of the requests need more memory than a node may have. */
   readonly mayBeTooLarge?: boolean;
   request(index: number): readonly [path: string, init?: RequestInit];
@@ -123,7 +125,14 @@ export const mixedLoad: MemoryLoad = {
 export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
   const flood = (valuesPerRequest: number, request: MemoryLoad["request"]): MemoryLoad => {
     const count = Math.ceil(1.25 * limitMebibytes * 2 ** 20 / (valuesPerRequest * value.length));
-    return { count, clientCount: count, timeoutSeconds: 5, stallMs: 3_000, request };
+    return {
+      count,
+      clientCount: count,
+      timeoutSeconds: 5,
+      stallMs: 3_000,
+      isForLeader: true,
+      request,
+    };
   };
   return {
     readFlood: flood(
@@ -134,6 +143,31 @@ export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
     // Each response counts all keys, which alone takes seconds on a node that cannot cache them.
     etcdFlood: { ...flood(8, etcdLoads.etcdRanges.request), timeoutSeconds: 20 },
     writeFlood: flood(1, memoryLoads.puts.request),
+  };
+}
+
+/** Returns loads that fill many queues with one largest take each, and then take from all at once through one node. */
+export function backlogsOf(limitMebibytes: number): Record<string, MemoryLoad> {
+  const queueCount = 32;
+  const takeBytes = Math.min(
+    memoryPlan(limitMebibytes * 2 ** 20).windowBytes / 2,
+    pageSizeBytesMax,
+  );
+  const pathOf = (index: number): string => `/v1/queue/backlog${index % queueCount}`;
+  return {
+    backlogEnqueues: {
+      count: queueCount * Math.ceil(takeBytes / value.length),
+      clientCount: 4,
+      request: (index) => [pathOf(index), { method: "POST", body: value }],
+    },
+    backlogTakes: {
+      count: queueCount,
+      isForLeader: true,
+      stallMs: 3_000,
+      request: (
+        index,
+      ) => [`${pathOf(index)}/take?limit=100&wait=${index % 2 * 20}s`, { method: "POST" }],
+    },
   };
 }
 

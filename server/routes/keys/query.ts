@@ -268,6 +268,7 @@ export class QueryPieces implements Pieces {
         this.next(this.#exchange.deadlineMs)
       );
     }
+    this.#memory.startStream();
   }
 
   async next(endMs?: number): Promise<readonly StoredEntry[]> {

@@ -35,6 +35,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     deadlineMs: exchange.deadlineMs,
     caller,
     owner: exchange.owner,
+    moveMemory: (deadlineMs) => exchange.resources.separateMemory(deadlineMs),
     enableJobIds: () => tryJobIds(context),
     mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
     mayWrite: (key) => caller.rights.has("write", key),

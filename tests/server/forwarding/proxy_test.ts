@@ -188,6 +188,25 @@ Deno.test("a node with data spreads them where it is told to, and answers its ow
   equal(given.sent.length, 4);
 });
 
+Deno.test("reads that a data node has forwarded leave its admission window to other nodes", async () => {
+  const answered = Promise.withResolvers<void>();
+  await using given = await Forwarding.open(() => answered.promise.then(() => ok()), {
+    holdsData: true,
+    config: { readPolicy: "round-robin" },
+  });
+  const get = async (headers = {}) => {
+    const response = await given.app.request("/v1/kv/a?consistency=eventual", { headers });
+    await response.body?.cancel();
+    return response.status;
+  };
+  const own = Array.from({ length: 600 }, () => get());
+  await given.clock.sleep(200);
+  equal(given.sent.length, 400);
+  equal(await get({ "ankylo-forwarded": "node2" }), 404);
+  answered.resolve();
+  deepEqual(new Set(await Promise.all(own)), new Set([200, 404]));
+});
+
 Deno.test("a witness with least-latency leaves a node alone that has answered slowly", async () => {
   await using given: Forwarding = await Forwarding.open(async ({ to }) => {
     await given.clock.sleep(to === "node2" ? 100 : 1);

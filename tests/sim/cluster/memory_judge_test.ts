@@ -1,6 +1,8 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
-import { Reservation } from "../../../storage/env/mod.ts";
+import { deepEqual, equal, fail, ok } from "node:assert/strict";
+import { Reservation, SeededRandom } from "../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
+import { ClientProcess } from "./client_process.ts";
+import type { ClusterStage } from "./cluster_clients.ts";
 import { withMarks } from "./coverage_marks.ts";
 import { readingTransaction, statusOf } from "./faults/overload_faults.ts";
 import { poolsOfNodes } from "./http_door.ts";
@@ -41,6 +43,39 @@ Deno.test(
         marks.get(`${who} waits for memory`)
       );
       ok(local > 0 && all > local, `${local} of ${all} waits were on the first node`);
+      await judgeMemory(members, scheduler);
+    }
+  }),
+);
+
+Deno.test(
+  "workers of several queues and nodes move large jobs without a deadlock",
+  withShare({ few: 1, sweep: 4 }, async (share) => {
+    for (const seed of share.of(numbersTo(16))) {
+      const marks = new Map<string, number>();
+      using _marks = withMarks(marks);
+      using cluster = crampedCluster(seed);
+      const { members, scheduler } = cluster;
+      await cluster.settle();
+      const random = new SeededRandom(seed);
+      const stage = { scheduler, random, members: () => members } as unknown as ClusterStage;
+      const workers = numbersTo(8).map((number) => {
+        const process = new ClientProcess(stage);
+        const queue = process.enter(() => process.db.queue<string>(`q${number}`));
+        return { process, queue, value: String(number).repeat(1_000_000) };
+      });
+      for (const { process, queue, value } of workers) {
+        await scheduler.until(process.run(() => queue.add(value)));
+      }
+      marks.clear();
+      const handled = workers.map(({ process, queue, value }) =>
+        process.run(async () => {
+          const job = await queue.take() ?? fail();
+          return await queue.ack(await queue.extend(job)) && job.value === value;
+        })
+      );
+      deepEqual(new Set(await scheduler.until(Promise.all(handled), 30_000)), new Set([true]));
+      ok(marks.has("request waits for memory"));
       await judgeMemory(members, scheduler);
     }
   }),

@@ -7,6 +7,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { AppConfig } from "../../../../server/http/context.ts";
 import { unpackMessage } from "../../../../server/wire/message_pack.ts";
 import { PeerCallError } from "../../../../consensus/mod.ts";
+import { Reservation } from "../../../../storage/env/mod.ts";
 import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../../../support/server/cluster_client.ts";
@@ -113,6 +114,20 @@ Deno.test("a query ends without memory, without a client and with the server, an
   h.closing.abort();
   await problem(await h.send("GET", "/v1/kv?where=n=1"), 503, "stopping");
   equal(h.server.memory.queries.usedBytes, 0);
+});
+
+Deno.test("a stream that has begun goes on while others use the memory for queries", async () => {
+  const h = await filled(numbers(30));
+  const query = h.database.query.bind(h.database);
+  h.database.query = (range, options) => query(range, { ...options, examinedCountMax: 3 });
+  h.clock.yield = () => Promise.resolve();
+  const { queries } = h.server.memory;
+  const others = new Reservation(queries);
+  others.resize(2 ** 52);
+  const text = await (await h.send("GET", "/v1/kv?where=n:3,28", stream)).text();
+  deepEqual(text.trim().split("\n").map((line) => JSON.parse(line).value?.n), [3, 28]);
+  others.resize(0);
+  equal(queries.usedBytes, 0);
 });
 
 Deno.test("explain tells what was read, and that a field has text or is not there", async () => {

@@ -1,0 +1,93 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { readItem } from "../../../server/queues/acknowledgement.ts";
+import type { QueueStore } from "../../../server/queues/store.ts";
+import { Reservation } from "../../../storage/env/mod.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
+import { afterWaiting } from "../../support/server/held_calls.ts";
+import { add, json, settled, take } from "../../support/server/queue_client.ts";
+
+const large = "x".repeat(100_000);
+const queue = "/v1/queue/jobs";
+const post = (h: Harness, path: string, body?: object) =>
+  body === undefined ? h.send("POST", path) : h.post(path, body);
+
+async function bury(h: Harness): Promise<void> {
+  await post(h, "/v1/queues/jobs/release", { id: (await take(h))?.id, dead: true });
+}
+
+/** Each prepares a queue with one job, and returns a request that reads its payload. */
+const operations: Record<string, (h: Harness) => Promise<() => Promise<Response> | Response>> = {
+  take: (h) => Promise.resolve(() => post(h, `${queue}/take?limit=10`)),
+  "long poll": (h) => Promise.resolve(() => post(h, `${queue}/take?wait=30s`)),
+  async extension(h) {
+    const job = await take(h);
+    return () => h.send("PUT", `${queue}/${job?.id}?for=1m`);
+  },
+  async release(h) {
+    const job = await take(h);
+    return () => post(h, "/v1/queues/jobs/release", { id: job?.id });
+  },
+  async purge(h) {
+    await bury(h);
+    return () => post(h, "/v1/queues/jobs/purge");
+  },
+  async redrive(h) {
+    await bury(h);
+    return () => post(h, "/v1/queues/jobs/redrive");
+  },
+};
+
+function takeAllMemory(h: Harness): Reservation {
+  const reservation = new Reservation(h.server.memory.work);
+  reservation.resize(2 ** 52);
+  return reservation;
+}
+
+for (const [name, prepare] of Object.entries(operations)) {
+  Deno.test(`the ${name} of a large job waits for memory, and that of a small one does not`, async () => {
+    for (const value of [large, "small"]) {
+      const h = harness();
+      await add(h, value);
+      const send = await prepare(h);
+      const others = takeAllMemory(h);
+      const sent = Promise.resolve(send());
+      let hasEnded = false;
+      sent.finally(() => hasEnded = true);
+      while (!hasEnded && !h.server.memory.work.hasWaiters) await settled();
+      equal(hasEnded, value !== large);
+      others.resize(0);
+      while (!hasEnded) await settled().then(() => h.clock.advance(1));
+      const response = await sent;
+      equal(response.status, 200, await response.text());
+      await settled();
+      equal(h.server.memory.work.usedBytes, 0);
+    }
+  });
+}
+
+Deno.test("a take that waits too long for memory gets 429, and leaves its job available", async () => {
+  const h = harness();
+  await add(h, large);
+  const others = takeAllMemory(h);
+  const sent = post(h, `${queue}/take`);
+  while (!h.server.memory.work.hasWaiters) await settled();
+  await problem(await afterWaiting(h, sent), 429, "overloaded");
+  others.resize(0);
+  equal((await take(h))?.tries, 1);
+});
+
+Deno.test("a take returns more jobs than it may read without a reservation", async () => {
+  const h = harness();
+  for (let count = 0; count < 12; count++) await add(h, large);
+  equal((await json(h, `POST ${queue}/take?limit=20`)).items.length, 12);
+});
+
+Deno.test("an acknowledgement keeps no payload in memory", async () => {
+  const h = harness();
+  await add(h, large);
+  const key = `jobs/${(await take(h))?.id}`;
+  const store = { database: h.database } as unknown as QueueStore;
+  const job = await readItem(store, key, { deadlineMs: Infinity });
+  deepEqual([job?.entry.key, job?.tryCount], [key, 1]);
+  ok(JSON.stringify(job).length < 1_000);
+});
