@@ -28,6 +28,7 @@ import { StorageError } from "../model/errors.ts";
 import { expirySpace, type Horizons } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
 import { ReadAheadBuffer } from "../cache/read_ahead_buffer.ts";
+import type { Bounds } from "../reads/range_size.ts";
 import { type LeftOutBlocks, SstableCursor } from "../reads/sstable_cursor.ts";
 import { SstableReader } from "../reads/sstable_reader.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -74,13 +75,7 @@ export interface CompactionJob {
 export interface LeftOut {
   readonly blocks: LeftOutBlocks;
   /** In key order; they do not touch. */
-  readonly ranges: readonly LeftOutRange[];
-}
-
-/** A range of tree keys that excludes its end. */
-export interface LeftOutRange {
-  readonly start: string;
-  readonly end: string;
+  readonly ranges: readonly Bounds[];
 }
 
 export interface CompactionOutcome {

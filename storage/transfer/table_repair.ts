@@ -25,13 +25,14 @@
  * @module
  */
 import type { AppliedState } from "../mvcc/applied_state.ts";
-import type { CompactionJob, LeftOut, LeftOutRange } from "../merge/compaction.ts";
+import type { CompactionJob, LeftOut } from "../merge/compaction.ts";
 import type { Merger } from "../compaction/merger.ts";
 import { type CompactionState, planRewrite } from "../merge/picker.ts";
 import { SyncPacer } from "../env/mod.ts";
 import { versionMax } from "../model/cursor.ts";
 import { isUnreadable, type StorageError } from "../model/errors.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
+import type { Bounds } from "../reads/range_size.ts";
 import type { SstableReader } from "../reads/sstable_reader.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
 import { type ContentRequest, decodePiece } from "../mvcc/range_content.ts";
@@ -134,7 +135,7 @@ function damagedTables({ current }: TreeFiles): SstableReader[] {
   return current.tables().filter(({ damagedBlocks }) => damagedBlocks.size > 0);
 }
 
-function rangesOf(table: SstableReader): LeftOutRange[] {
+function rangesOf(table: SstableReader): Bounds[] {
   const { damagedBlocks, meta } = table;
   // Its index may be both evicted and unreadable.
   if (table.isLost) return [{ start: meta.smallestKey, end: `${meta.largestKey}\0` }];
@@ -238,7 +239,7 @@ class ContentTable {
   }
 
   /** Fetches a range, which lies after those before. */
-  async take({ start, end }: LeftOutRange): Promise<void> {
+  async take({ start, end }: Bounds): Promise<void> {
     const { disk, files, options, lifecycle } = this.#tree;
     let request: ContentRequest | undefined = {
       ...this.#wanted,
@@ -285,9 +286,9 @@ function wantedOf({ index, lastVersion, horizons: { userVersion, rules, catalog 
 }
 
 /** Sorts ranges, and joins those that touch. */
-function joined(ranges: readonly LeftOutRange[]): LeftOutRange[] {
+function joined(ranges: readonly Bounds[]): Bounds[] {
   const sorted = [...ranges].sort((left, right) => left.start < right.start ? -1 : 1);
-  const result: LeftOutRange[] = [];
+  const result: Bounds[] = [];
   for (const { start, end } of sorted) {
     const last = result.at(-1);
     if (last === undefined || last.end < start) result.push({ start, end });
