@@ -157,7 +157,7 @@ async function drive(
           startedCount++;
           const request = next();
           const sentMs = clock.monotonicMs();
-          const { status } = await connection.send(request);
+          const status = await connection.send(request);
           watch.heard();
           const nowMs = clock.monotonicMs();
           run.latency.record(Math.max(1, Math.round((nowMs - sentMs) * 1_000)));
@@ -284,12 +284,6 @@ async function report(
   );
 }
 
-/** The relevant part of an answer. */
-export interface BenchAnswer {
-  readonly status: number;
-  readonly bodySizeBytes: number;
-}
-
 const bufferSizeBytes = 65_536;
 const headSizeBytesMax = 65_536;
 const decoder = new TextDecoder("latin1");
@@ -319,11 +313,11 @@ export class BenchConnection {
   }
 
   /**
-   * Sends a request, head and body as they go over the wire, and reads the answer.
+   * Sends a request, head and body as they go over the wire, reads the answer, and returns its status.
    *
    * @throws {TypeError} if what comes back is not HTTP/1.1.
    */
-  async send(request: Uint8Array): Promise<BenchAnswer> {
+  async send(request: Uint8Array): Promise<number> {
     for (let written = 0; written < request.length;) {
       written += await this.#connection.write(request.subarray(written));
     }
@@ -331,12 +325,9 @@ export class BenchConnection {
     const status = Number(/^HTTP\/1\.1 (\d{3})/.exec(head)?.[1]);
     if (Number.isNaN(status)) throw new TypeError("Invalid response: not HTTP/1.1");
     const length = /\r\ncontent-length: *(\d+)/i.exec(head);
-    if (length !== null) {
-      await this.#skip(Number(length[1]));
-      return { status, bodySizeBytes: Number(length[1]) };
-    }
-    if (!/\r\ntransfer-encoding: *chunked/i.test(head)) return { status, bodySizeBytes: 0 };
-    return { status, bodySizeBytes: await this.#skipChunks() };
+    if (length !== null) await this.#skip(Number(length[1]));
+    else if (/\r\ntransfer-encoding: *chunked/i.test(head)) await this.#skipChunks();
+    return status;
   }
 
   /** Ends the connection. */
@@ -372,15 +363,13 @@ export class BenchConnection {
     }
   }
 
-  async #skipChunks(): Promise<number> {
-    let total = 0;
+  async #skipChunks(): Promise<void> {
     for (;;) {
       const sizeBytes = parseInt(await this.#readLine(), 16);
       if (Number.isNaN(sizeBytes)) throw new TypeError("Invalid response: malformed chunk");
       await this.#skip(sizeBytes);
       await this.#readLine();
-      if (sizeBytes === 0) return total;
-      total += sizeBytes;
+      if (sizeBytes === 0) return;
     }
   }
 

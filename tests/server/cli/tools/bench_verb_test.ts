@@ -63,8 +63,7 @@ for (const { text, want } of answers) {
   for (const pieceLength of [1, 7, 1_000]) {
     const name = `${want.status} of ${want.size} bytes in pieces of ${pieceLength}`;
     Deno.test(`BenchConnection.send() reads a ${name}, twice`, async () => {
-      const answer = { status: want.status, bodySizeBytes: want.size };
-      deepEqual(await answered(text, pieceLength, 2), [answer, answer]);
+      deepEqual(await answered(text, pieceLength, 2), [want.status, want.status]);
     });
   }
 }
