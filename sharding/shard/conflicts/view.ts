@@ -38,7 +38,7 @@ import { byRank, hadLost, nameText, type Note, type Write } from "./write.ts";
 
 export { byRank };
 
-/** The sight of a key's writes at a time. Each is in one of `shown`, `lost` and `spent`. */
+/** The sight of a key's writes at a time. Each is in `shown` or `lost`, except amounts that `ending` has noted in whole. */
 export interface View {
   /** The value; undefined if there is none. */
   readonly envelope: Uint8Array | undefined;
@@ -50,8 +50,6 @@ export interface View {
   readonly shown: readonly Write[];
   /** They stay until somebody decides, or they are too old. */
   readonly lost: readonly Write[];
-  /** Amounts that `ending` has noted in whole. */
-  readonly spent: readonly Write[];
   /** Set if the top is a document, and not alone. Then a lost write may have fields in the value, and be the top. */
   readonly merge?: Merge;
 }
@@ -78,7 +76,7 @@ export function hasValue(write: Write | undefined, now: number): write is Write 
 export function viewOf(writes: readonly Write[], now: number): View {
   if (writes.length === 1 && !writes[0].isAmount) {
     const envelope = hasValue(writes[0], now) ? writes[0].envelope : undefined;
-    return { envelope, top: writes[0], ending: writes, shown: writes, lost: none, spent: none };
+    return { envelope, top: writes[0], ending: writes, shown: writes, lost: none };
   }
   const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
   const top = standing.at(0);
@@ -105,14 +103,12 @@ export function viewOf(writes: readonly Write[], now: number): View {
   const ending = top === undefined ? none : [top, ...equals];
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
-  const spent: Write[] = [];
   const running: Write[] = [];
   for (const amount of amounts) {
     const isAlone = run.length <= 1 || !isSameType(amount.envelope, run[0].envelope);
     if (isOver(amount, now)) shown.push(amount);
     else if (isOutdone(amount, amounts)) lost.push(amount);
-    else if (isAlone && isSpent(amount, ending)) spent.push(amount);
-    else running.push(amount);
+    else if (!isAlone || !isSpent(amount, ending)) running.push(amount);
   }
   const lead = value ?? running.toSorted(byRank)[0];
   const counted: Write[] = [];
@@ -135,7 +131,7 @@ export function viewOf(writes: readonly Write[], now: number): View {
   }
   const isPlain = counted.length === 0 && run.length <= 1;
   const envelope = isPlain ? whole?.envelope : sumOf({ totals, value, counted });
-  return { envelope, top, ending, shown: [...shown, ...counted], lost, spent, merge };
+  return { envelope, top, ending, shown: [...shown, ...counted], lost, merge };
 }
 
 /** Returns the latest note of an amount among some writes and its floor. */
