@@ -18,10 +18,6 @@ export interface LevelStatistics {
   readonly sizeBytes: number;
   readonly entryCount: number;
   readonly tombstoneCount: number;
-  /** Entries after a newer version of their key in the same table. */
-  readonly shadowedCount: number;
-  /** Bytes of keys and values of those. */
-  readonly shadowedBytes: number;
 }
 
 /** Figures of one engine. Metrics are named after the fields. */
@@ -118,7 +114,5 @@ export function levelStatistics(tables: readonly TableMeta[]): LevelStatistics {
     sizeBytes: total("sizeBytes"),
     entryCount: total("entryCount"),
     tombstoneCount: total("tombstoneCount"),
-    shadowedCount: total("shadowedCount"),
-    shadowedBytes: total("shadowedBytes"),
   };
 }

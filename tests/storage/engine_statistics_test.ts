@@ -22,8 +22,6 @@ Deno.test("levelStatistics() adds up the tables of a level", () => {
     sizeBytes: 111,
     entryCount: 20,
     tombstoneCount: 3,
-    shadowedCount: 4,
-    shadowedBytes: 80,
   });
-  deepEqual(Object.values(levelStatistics([])), [0, 0, 0, 0, 0, 0]);
+  deepEqual(Object.values(levelStatistics([])), [0, 0, 0, 0]);
 });
