@@ -40,8 +40,7 @@ export interface ListedBackup {
   readonly name: string;
   readonly kind: Backup["kind"];
   readonly sizeBytes: number;
-  /** Milliseconds since the Unix epoch; undefined without a readable manifest. */
-  readonly startedAtMs: number | undefined;
+  /** Undefined without a readable manifest. */
   readonly tookMs: number | undefined;
   /** True once every byte has been read back. */
   readonly isVerified: boolean;
@@ -174,7 +173,6 @@ function describeBackups(
       name: folder.split("/").at(-2) ?? folder,
       kind: manifest?.kind ?? (isBaseBackup(segment) ? "full" : "incremental"),
       sizeBytes,
-      startedAtMs: manifest?.startedAtMs,
       tookMs: manifest?.tookMs,
       isVerified: names.has(`${folder}verified`),
       flaw: flawOf(manifest, (file) => names.has(folder + file)),
