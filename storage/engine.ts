@@ -761,7 +761,6 @@ export class Engine {
       wanted,
       compactor: this.#compactor,
       holders: this.#snapshots.holders(),
-      failure: this.failure,
     });
   }
 

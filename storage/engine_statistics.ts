@@ -6,7 +6,6 @@
 import type { Compactor } from "./compaction/compactor.ts";
 import { compactionDebtBytes } from "./merge/picker.ts";
 import type { DurationStatistics } from "./env/mod.ts";
-import type { StorageError, StorageErrorCode } from "./model/errors.ts";
 import type { Horizons } from "./model/key_space.ts";
 import type { TableMeta } from "./sstable/table_footer.ts";
 import type { SnapshotHolder } from "./mvcc/snapshot.ts";
@@ -56,18 +55,15 @@ export interface EngineStatistics extends Readonly<EngineCounters> {
   readonly durableIndex: number;
   /** Oldest held version first. */
   readonly holders: readonly SnapshotHolder[];
-  /** The failure that holds up flushes or compactions, if any. */
-  readonly failure: { readonly code: StorageErrorCode; readonly message: string } | undefined;
 }
 
 /** Returns the figures as of now. */
 export function engineStatistics(
   { files, memtables, blockCache, counters, options }: Tree,
-  { compactor, holders, failure, wanted }: {
+  { compactor, holders, wanted }: {
     wanted: Horizons;
     compactor: Compactor;
     holders: readonly SnapshotHolder[];
-    failure: StorageError | undefined;
   },
 ): EngineStatistics {
   const { active, frozen, frozenBytes, applied } = memtables;
@@ -102,7 +98,6 @@ export function engineStatistics(
     appliedIndex: applied.index,
     durableIndex: files.applied.index,
     holders,
-    failure: failure && { code: failure.code, message: failure.message },
   };
 }
 

@@ -149,7 +149,7 @@ Deno.test("Engine refuses writes while the disk is full, keeps reading, and reco
   disk.capacityBytes = disk.usedBytes();
   await rejects(scheduler.until(engine.flush()), { code: "disk_full" });
   throws(() => engine.admission(), { code: "disk_full" });
-  equal(engine.statistics().failure?.code, "disk_full");
+  equal(engine.failure?.code, "disk_full");
   equal(textAt(engine, "ka", 1), big);
   await scheduler.run(30_000);
   throws(() => engine.admission(), { code: "disk_full" });
@@ -158,7 +158,7 @@ Deno.test("Engine refuses writes while the disk is full, keeps reading, and reco
   await scheduler.run(50);
   equal(engine.admission(), undefined);
   equal(engine.durableIndex, 1);
-  equal(engine.statistics().failure, undefined);
+  equal(engine.failure, undefined);
   deepEqual(fatal, []);
   await scheduler.until(engine.close());
   equal(disk.openFileCount, 0);

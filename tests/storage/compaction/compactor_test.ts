@@ -103,7 +103,7 @@ Deno.test("Autovacuum without room is tried again after a flush, and no write is
   await engine.flush();
   await settled();
   equal(refusedCount, 1);
-  equal(engine.statistics().failure, undefined);
+  equal(engine.failure, undefined);
   equal(engine.admission(), undefined);
   equal(engine.statistics().droppedCount, 0);
   applyEntry(engine, [], 11);

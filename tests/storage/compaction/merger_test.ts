@@ -62,7 +62,7 @@ Deno.test("Merger removes the files of a failed merge, uses no number twice, and
   }
   equal(jobs.length, 1, "a halted lane does not try again");
   equal(disk.exists(`node/tree/${String(jobs[0].tableNumbers.first).padStart(6, "0")}.sst`), false);
-  equal(engine.statistics().failure?.code, "corruption");
+  equal(engine.failure?.code, "corruption");
   expectSame(engine, model, 3);
   await engine.close();
   control.failure = undefined;
@@ -71,7 +71,7 @@ Deno.test("Merger removes the files of a failed merge, uses no number twice, and
   ok(jobs.length > 1);
   ok(jobs[1].tableNumbers.first > jobs[0].tableNumbers.first);
   expectSame(again, model, 3);
-  equal(again.statistics().failure, undefined);
+  equal(again.failure, undefined);
   await again.close();
   equal(disk.openFileCount, 0);
 });

@@ -256,7 +256,7 @@ Deno.test("Engine.vacuum() on a full disk rejects, refuses no write for it, and 
   await rejects(engine.vacuum(), { name: "StorageError", code: "disk_full" });
   ok(control.refusedCount > 0);
   equal(engine.admission(), undefined);
-  equal(engine.statistics().failure, undefined);
+  equal(engine.failure, undefined);
   equal(engine.statistics().isVacuuming, false);
   control.isFull = false;
   await engine.vacuum();
