@@ -83,7 +83,6 @@ export interface ShippingStatistics {
   readonly shippedBytes: number;
   readonly shippedCount: number;
   readonly failedCount: number;
-  readonly lastError: string | undefined;
   readonly gapCount: number;
   /** The latest gaps, oldest first. */
   readonly gaps: readonly ArchiveGap[];

@@ -197,7 +197,6 @@ export class LogShipping {
       shippedBytes: this.#shippedBytes,
       shippedCount: this.#shippedCount,
       failedCount: failures.storeFailureCount,
-      lastError: failures.lastError?.message,
       gaps: this.#backlog.gaps,
       gapCount: this.#backlog.gapCount,
     };

@@ -34,7 +34,6 @@ export function archiveStatus(given: Partial<ArchiveStatus> = {}): ArchiveStatus
     isProtected: true,
     rpoMs: 800,
     waiting: undefined,
-    lastError: undefined,
     backlogBytes: 2_048,
     shippedBytes: 10,
     shippedCount: 1,
