@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { ignore, withTimeLimit } from "../../storage/env/mod.ts";
 import { ShardError } from "../node/mod.ts";
 import type { TxnRequest } from "./requests.ts";
 import {
@@ -63,17 +64,10 @@ export class SerializableReads {
   /** Resolves to undefined unless the leaders answer promptly. */
   async #currentRevision({ database, clock }: Store): Promise<number | undefined> {
     const deadlineMs = clock.monotonicMs() + leaderWaitMsMax;
-    const late = Promise.withResolvers<undefined>();
+    const ask = async () => await currentRevision({ database, deadlineMs });
     // A request for a revision is shared, and may last until the deadline of another read.
-    const timer = clock.setTimer(leaderWaitMsMax, () => late.resolve(undefined));
-    let revision: number | undefined;
-    try {
-      revision = await Promise.race([currentRevision({ database, deadlineMs }), late.promise]);
-    } catch (error) {
-      if (!(error instanceof ShardError)) throw error;
-    } finally {
-      timer.cancel();
-    }
+    const revision = await withTimeLimit(ask(), { clock, limitMs: leaderWaitMsMax })
+      .catch(ignore(ShardError));
     this.#retryAtMs = revision === undefined ? clock.monotonicMs() + cutOffMs : -Infinity;
     return revision;
   }
