@@ -1,5 +1,5 @@
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
-import type { Command, CommandResult } from "../../sharding/shard/api/database.ts";
+import type { Command, CommandResult, RequestIdentity } from "../../sharding/shard/api/database.ts";
 import { History } from "./history.ts";
 import { bytesOf } from "./model.ts";
 import { checkReads } from "./reads.ts";
@@ -151,8 +151,99 @@ Deno.test("explainRecovered() takes an unknown command without effect, and a rul
     [put("a", "3")],
   ];
   const state = foundState(["a 12 text/plain 3"], [setOf("a", 12)]);
-  equal(found(steps, { ...state, ruleLines: ["a versions 2"] }).appliedCount, 3);
+  equal(found(steps, { ...state, ruleLines: ["a versions 2"] }).appliedCount, 2);
   throws(() => found(steps, state), { name: "AssertionError" });
+});
+
+const setAll = (keys: string[]): Extract<Command, { kind: "transaction" }> => ({
+  kind: "transaction",
+  checks: [],
+  reads: [],
+  mutations: keys.map((key) => ({
+    op: "set",
+    key,
+    value: { bytes: bytesOf("1"), contentType: "text/plain" },
+  })),
+});
+const overtaken: {
+  name: string;
+  command: Command;
+  request?: RequestIdentity;
+  /** The keys that it sets to 1. Without them it deletes `a`. */
+  sets?: string[];
+  mayWait: boolean;
+}[] = [
+  {
+    name: "a revert",
+    command: { kind: "revert", key: "a", toVersion: 10 },
+    sets: ["a"],
+    mayWait: true,
+  },
+  { name: "a delete", command: { kind: "delete", key: "a" }, mayWait: true },
+  {
+    name: "a range deletion",
+    command: { kind: "delete_range", range: { start: "a", end: "b" }, keyCountMax: 4 },
+    mayWait: true,
+  },
+  {
+    name: "a conditional put",
+    command: { ...put("a", "1"), condition: { kind: "exists" } } as Command,
+    sets: ["a"],
+    mayWait: true,
+  },
+  {
+    name: "a remembered put",
+    command: put("a", "1"),
+    request: { id: bytesOf("id"), fingerprint: bytesOf("print") },
+    sets: ["a"],
+    mayWait: true,
+  },
+  {
+    name: "a transaction that reads",
+    command: { ...setAll(["a"]), reads: ["a"] },
+    sets: ["a"],
+    mayWait: true,
+  },
+  { name: "nine sets", command: setAll([..."abcdefghi"]), sets: [..."abcdefghi"], mayWait: true },
+  { name: "eight sets", command: setAll([..."abcdefgh"]), sets: [..."abcdefgh"], mayWait: false },
+  { name: "a plain put", command: put("a", "1"), sets: ["a"], mayWait: false },
+];
+for (const { name, command, request, sets, mayWait } of overtaken) {
+  const explain = (state: FoundState, { isAskedFirst = true } = {}) => {
+    const history = historyOf([[put("a", "1"), committed(10)]]);
+    if (!isAskedFirst) history.ask(put("z", "2"), { at: 10 });
+    history.ask(command, { at: 20, request });
+    if (isAskedFirst) history.ask(put("z", "2"), { at: 30 });
+    return explainRecovered(state, expectationOf(history));
+  };
+  const lines = (sets ?? []).map((key) => `${key} 12 text/plain 1`);
+  const commit: ToldCommit = {
+    version: 12,
+    changes: sets?.map((key) => ({ key, kind: "set" })) ?? [{ key: "a", kind: "delete" }],
+  };
+
+  Deno.test(`explainRecovered() ${mayWait ? "takes" : "refuses"} a put ahead of ${name}`, () => {
+    const late = foundState([...lines, "z 11 text/plain 2"], [setOf("z", 11), commit]);
+    const never = foundState(["a 10 text/plain 1", "z 11 text/plain 2"], [setOf("z", 11)]);
+    for (const state of [late, never]) {
+      if (mayWait) equal(explain(state).commits.length, state.tail.length);
+      else throws(() => explain(state), { name: "AssertionError" });
+    }
+  });
+
+  Deno.test(`explainRecovered() refuses ${name} without the put before it`, () => {
+    const state = foundState(lines, [commit]);
+    equal(explain(state).commits.length, 1);
+    throws(() => explain(state, { isAskedFirst: false }), { name: "AssertionError" });
+  });
+}
+
+Deno.test("explainRecovered() refuses a command that waited and was applied twice", () => {
+  const revert: Command = { kind: "revert", key: "a", toVersion: 10 };
+  const state = foundState(["a 12 text/plain 1"], [setOf("a", 11), setOf("a", 12)]);
+  throws(() => found([[put("a", "1"), committed(10)], [revert]], state), {
+    name: "AssertionError",
+  });
 });
 
 const wrongStates: { name: string; state: FoundState }[] = [

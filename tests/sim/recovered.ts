@@ -1,20 +1,26 @@
 /**
  * Checks that the state after a restart follows from the answers before.
  *
- * Every acknowledged command is there. Of those whose outcome nobody heard a prefix is, in the order
- * in which they were asked: they lay behind the acknowledged ones in one log. Nothing else is. Which
- * versions they got tells a watch that is opened at once; that it tells the truth is what the values
- * that were found must bear out.
+ * Every acknowledged command is there. Those whose outcome nobody heard lay behind them in one log, of
+ * which a prefix is there. Nothing else is. Which versions they got tells a watch that is opened at
+ * once; that it tells the truth is what the values that were found must bear out.
+ *
+ * The log has them in the order in which they were asked, except that a command which reads before it
+ * is proposed may enter it later, or never (`mayWait`). No command overtakes one that does not wait.
  *
  * @module
  */
 import { AssertionError, ok } from "node:assert/strict";
 import { InvariantError } from "../../storage/env/invariant.ts";
 import { ConsensusError } from "../../consensus/errors.ts";
+import { footprint } from "../../sharding/shard/commands/command.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Commit, History, HistoryEntry } from "./history.ts";
 import { Model } from "./model.ts";
 import type { ModelChange } from "./model.ts";
+
+/** The leader probes a command with more keys in slices, even if it only writes. */
+const unprobedKeyCountMax = 8;
 
 /** Facts before a restart. */
 export interface Expectation {
@@ -46,7 +52,7 @@ export interface FoundState {
 export interface Recovered {
   /** The state that was found. */
   readonly model: Model;
-  /** Number of unknown commands that were applied. */
+  /** Number of unknown commands that must have been applied. */
   readonly appliedCount: number;
   /** Those of them that changed something. */
   readonly commits: readonly Commit[];
@@ -99,7 +105,7 @@ export function worldsFailure(error: unknown): void {
 }
 
 /**
- * Finds the prefix of unknown commands that explains what was found.
+ * Finds the prefix of a log of the unknown commands that explains what was found.
  *
  * @throws {AssertionError} where none does.
  */
@@ -117,40 +123,58 @@ export function explainRecovered(found: FoundState, expectation: Expectation): R
   });
 }
 
-/** Goes on from some unknown commands and as many commits as changed something. */
+/** Goes on from some applied commands, with each of the other `unknown` ones that can be next. */
 function explainFrom(
   so: Recovered,
   wanted: { readonly found: FoundState; readonly unknown: readonly HistoryEntry[] },
 ): Recovered | undefined {
   const { found, unknown } = wanted;
-  const { model, commits, appliedCount } = so;
-  const told = found.tail.at(commits.length);
-  if (told === undefined && isFound(model, found)) return so;
-  if (appliedCount === unknown.length) return undefined;
-  const entry = unknown[appliedCount];
+  if (so.commits.length === found.tail.length && isFound(so.model, found)) return so;
+  for (const [index, entry] of unknown.entries()) {
+    for (const next of outcomesOf(entry, so, found)) {
+      const explained = explainFrom(next, { found, unknown: unknown.toSpliced(index, 1) });
+      if (explained !== undefined) return explained;
+    }
+    if (!mayWait(entry)) break;
+  }
+  return undefined;
+}
+
+/** Yields what applying a command next can lead to: the next commit that was told, or no changed key. */
+function* outcomesOf(entry: HistoryEntry, so: Recovered, found: FoundState): Generator<Recovered> {
   const { command, request } = entry;
+  const { model, commits } = so;
+  const appliedCount = so.appliedCount + 1;
+  const told = found.tail.at(commits.length);
   if (told !== undefined && told.version > model.version) {
     const next = model.clone();
     next.apply(command, told.version, request);
     if (changesLine(next.changes) === changesLine(told.changes)) {
       const commit = { entry, version: told.version, changes: next.changes, model: next };
-      const more = { model: next, commits: [...commits, commit], appliedCount: appliedCount + 1 };
-      const explained = explainFrom(more, wanted);
-      if (explained !== undefined) return explained;
+      yield { model: next, commits: [...commits, commit], appliedCount };
     }
   }
+  // Without an effect it looks like one that still waits. Trying both would take factorial time.
+  if (mayWait(entry) && command.kind !== "retention") return;
   // It changed no key, at the first or the last version that it can have had.
   for (const version of [model.version + 1, (told?.version ?? found.version) - 1]) {
     const next = model.clone();
     next.apply(command, version, request);
     if (next.changes.length > 0) continue;
     next.version = model.version;
-    const explained = explainFrom({ ...so, model: next, appliedCount: appliedCount + 1 }, wanted);
-    if (explained !== undefined) return explained;
+    yield { model: next, commits, appliedCount };
+    return;
   }
-  // What it was to go back to may have been vacuumed.
-  if (command.kind !== "revert") return undefined;
-  return explainFrom({ ...so, appliedCount: appliedCount + 1 }, wanted);
+}
+
+/**
+ * Tells whether later commands can enter the log first. The leader reads ahead what a command will
+ * read, which may pause or wait for the disk (`probeInSlices`). A revert also waits for its version.
+ */
+function mayWait({ command, request }: HistoryEntry): boolean {
+  const { reads, writes, range, past } = footprint(command);
+  return (request ?? range ?? past) !== undefined || reads.length > 0 ||
+    writes.length > unprobedKeyCountMax;
 }
 
 function isFound(model: Model, found: FoundState): boolean {
