@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
+import type { NodeOptions } from "../../../server/node/options.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
 import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
@@ -99,7 +100,7 @@ export interface ArchivedOptions {
   readonly memtableSizeBytesMax?: number;
   readonly segmentSizeBytes?: number;
   readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
-  readonly options?: { readonly watchLagMsMax?: number; readonly peerPoolSizeBytes?: number };
+  readonly options?: Partial<Pick<NodeOptions, "watchLagMsMax" | "peerPoolSizeBytes" | "raft">>;
   readonly store?: TestStore;
   /** Returns the store as the nodes see it. */
   seenBy?(store: TestStore, world: SimWorld): ObjectStore;
