@@ -155,11 +155,17 @@ export class RequestMemory implements Disposable {
     return this.#host.admission.memory.plan.uncountedBytes;
   }
 
-  /** Reserves memory for values that are read and written again, and returns any excess. */
-  needForMove(sizeBytes: number): void {
+  /** Reserves memory for values that are read and written again, and returns any excess. The body must have none. */
+  needForMove(sizeBytes: number, { isReturned } = { isReturned: false }): void {
     const neededBytes = sizeBytes > unreservedBytesMax ? expansions.stored * sizeBytes : 0;
-    if (neededBytes > 0) this.needForRead(neededBytes);
-    this.work.resize(this.bodyBytes + neededBytes);
+    if (neededBytes > 0 && isReturned) this.needForRead(neededBytes);
+    else this.need(this.work, neededBytes);
+    this.work.resize(neededBytes);
+  }
+
+  /** Reserves the same, if that needs no wait. */
+  tryForMove(sizeBytes: number): boolean {
+    return this.work.tryGrow(expansions.stored * sizeBytes);
   }
 
   /**

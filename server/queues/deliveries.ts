@@ -183,12 +183,16 @@ async function tryMove(
   const id = isFiled ? given.slice(deadFolder.length) : given;
   const name = parseItemName(id);
   if (name === undefined || (isFiled && name.tryCount > 0)) return undefined;
+  const noteRefusal = (error?: { readonly code: string }): never => {
+    if (refusalCodes.includes(error?.code ?? "")) store.grace.noteRefusal(prefix + given);
+    throw error;
+  };
   using memory = store.moveMemory(Math.max(store.deadlineMs, readingOf(store).deadlineMs));
   const found = await readJobToMove(
     store,
     { prefix: isFiled ? prefix + deadFolder : prefix, id },
     { memory, reading: () => readingOf(store) },
-  );
+  ).catch(noteRefusal);
   const reading = readingOf(store);
   // Such a last attempt has no job ID. This job is dead, and another one may have its ID by now.
   if (isFiled && found?.terms.jobId !== undefined) return undefined;
@@ -203,10 +207,7 @@ async function tryMove(
     const now = await presentVersion(store, { prefix, ...reading });
     const target = plan({ ...job, terms: { ...job.terms, jobId } }, now);
     numbers = [target.due, Number(target.prefix !== prefix), target.told, target.tryCount];
-    result = await move(store, job, target, { request, numbers }).catch((error) => {
-      if (refusalCodes.includes(error?.code)) store.grace.noteRefusal(job.entry.key);
-      throw error;
-    });
+    result = await move(store, job, target, { request, numbers }).catch(noteRefusal);
   } else if (request !== undefined) {
     result = await recall(store, prefix + given, request);
   }

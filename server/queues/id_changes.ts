@@ -39,7 +39,7 @@ interface JobName {
 
 const readCountAtOnce = 256;
 
-/** Only the job that an enqueue replaces keeps its payload, to be compared. */
+/** A job keeps its payload only if an enqueue may have an equal one, so the request's body bounds their size. */
 type KeptHolder = Omit<Holder, "job"> & { readonly job: Job | JobHead | undefined };
 
 /** Collects the checks and mutations of one plan. Call `read` first. */
@@ -56,11 +56,11 @@ export class IdChanges {
     this.#store = store;
   }
 
-  async read(names: readonly Pick<NewJob, "prefix" | "jobId" | "isReplacing">[]): Promise<void> {
+  async read(names: readonly (NewJob | Cancellation)[]): Promise<void> {
     const store = this.#store;
     const reading = { deadlineMs: store.deadlineMs };
-    const named = names.flatMap(({ prefix, jobId, isReplacing }) =>
-      jobId === undefined ? [] : { prefix, jobId, isReplacing }
+    const named = names.flatMap((name) =>
+      name.jobId === undefined ? [] : { ...name, jobId: name.jobId }
     );
     for (let at = 0; at < named.length; at += readCountAtOnce) {
       if (at > 0) await store.clock.yield();
@@ -69,7 +69,9 @@ export class IdChanges {
           const holder = isDeadQueue(name.prefix)
             ? { job: await lastDead(store, name, reading), record: undefined }
             : await readHolder(store, name, reading);
-          const job = name.isReplacing ? holder.job : holder.job && headOf(holder.job);
+          const mayBeEqual = "value" in name &&
+            name.value.bytes.length === holder.job?.value.bytes.length;
+          const job = mayBeEqual ? holder.job : holder.job && headOf(holder.job);
           this.#stored.set(recordKey(name.prefix, name.jobId), { ...holder, job });
         }),
       );

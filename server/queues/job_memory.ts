@@ -18,6 +18,12 @@ interface ReservedReading {
   reading(): Reading;
 }
 
+interface PageReading extends ReservedReading {
+  readonly limit: number;
+  /** Returns the key from which the entries of a page are not written again. */
+  movedEndAt?(version: number): string;
+}
+
 /** As `readJob`. */
 export function readJobToMove(
   store: QueueStore,
@@ -31,21 +37,29 @@ export function readJobToMove(
   });
 }
 
-/** Reads a page of entries with their owners. A small page needs no reservation, so that is tried first. */
+/**
+ * Reads a page of entries with their owners. A small page needs no reservation, so that is read first. It is extended
+ * only if memory is free, and small jobs therefore never wait.
+ */
 export function scanJobsToMove(
-  { database, movedSizeBytesMax }: QueueStore,
+  { database, movedSizeBytesMax, valueSizeBytesMax }: QueueStore,
   range: KeyRange,
-  { memory, reading, limit }: ReservedReading & { readonly limit: number },
+  { memory, reading, limit, movedEndAt }: PageReading,
 ): Promise<ScanResult> {
+  const fullBytes = Math.min(limit * valueSizeBytesMax, movedSizeBytesMax);
   const scan = (sizeBytesMax: number): Promise<ScanResult> =>
     database.scan(range, { ...reading(), limit, sizeBytesMax, withOwners: true });
+  const movedOf = ({ entries, version }: ScanResult): ScanResult["entries"] => {
+    const end = movedEndAt?.(version);
+    return end === undefined ? entries : entries.filter(({ key }) => key < end);
+  };
   return memory.retrying(async () => {
     let page = await scan(memory.uncountedBytes);
-    if (page.hasMore && page.entries.length < limit) {
-      memory.needForMove(movedSizeBytesMax);
-      page = await scan(movedSizeBytesMax);
-    }
-    memory.needForMove(sumBy(page.entries, ({ bytes }) => bytes.length));
+    const { hasMore, entries: { length } } = page;
+    const isCut = hasMore && length < limit && movedOf(page).length === length;
+    if (isCut && memory.tryForMove(fullBytes)) page = await scan(fullBytes);
+    const sizeBytes = sumBy(movedOf(page), ({ bytes }) => bytes.length);
+    memory.needForMove(sizeBytes > memory.uncountedBytes ? sizeBytes : 0, { isReturned: true });
     return page;
   });
 }

@@ -48,7 +48,8 @@ export interface MoveMemory extends Disposable {
   /** The most bytes that may be read without it. */
   readonly uncountedBytes: number;
   /** Sets the bytes of jobs that it covers. If that needs a wait, it throws an error that `retrying` handles. */
-  needForMove(sizeBytes: number): void;
+  needForMove(sizeBytes: number, options?: { readonly isReturned: boolean }): void;
+  tryForMove(sizeBytes: number): boolean;
   retrying<Result>(work: () => Promise<Result>): Promise<Result>;
 }
 

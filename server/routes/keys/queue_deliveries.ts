@@ -158,6 +158,8 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer) {
       }
       const write = { pathPrefix: "/v1/queues/", key: prefix, contentType: form, body: bytes };
       const held = { prefix, id, request: identityOfWrite(exchange, write) };
+      // The job may have to wait for memory from the same pool.
+      exchange.resources.memory.work.resize(0);
       const released = await reclaimer.observe(
         prefix,
         release(storeOf(exchange), held, { reason, delayMs, isDead, isInterrupted, isRefused }),

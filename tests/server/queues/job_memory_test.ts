@@ -6,7 +6,7 @@ import { type Harness, harness, problem } from "../../support/server/harness.ts"
 import { afterWaiting } from "../../support/server/held_calls.ts";
 import { add, json, settled, take } from "../../support/server/queue_client.ts";
 
-const large = "x".repeat(100_000);
+const large = "x".repeat(600_000);
 const queue = "/v1/queue/jobs";
 const post = (h: Harness, path: string, body?: object) =>
   body === undefined ? h.send("POST", path) : h.post(path, body);
@@ -78,8 +78,8 @@ Deno.test("a take that waits too long for memory gets 429, and leaves its job av
 
 Deno.test("a take returns more jobs than it may read without a reservation", async () => {
   const h = harness();
-  for (let count = 0; count < 12; count++) await add(h, large);
-  equal((await json(h, `POST ${queue}/take?limit=20`)).items.length, 12);
+  for (let count = 0; count < 4; count++) await add(h, large);
+  equal((await json(h, `POST ${queue}/take?limit=20`)).items.length, 4);
 });
 
 Deno.test("an acknowledgement keeps no payload in memory", async () => {
@@ -90,4 +90,38 @@ Deno.test("an acknowledgement keeps no payload in memory", async () => {
   const job = await readItem(store, key, { deadlineMs: Infinity });
   deepEqual([job?.entry.key, job?.tryCount], [key, 1]);
   ok(JSON.stringify(job).length < 1_000);
+});
+
+Deno.test("small jobs and empty queues need no memory beside large jobs that are not due", async () => {
+  const h = harness();
+  for (let count = 0; count < 100; count++) await add(h, "x".repeat(1_000));
+  await add(h, large, "?delay=1h");
+  takeAllMemory(h);
+  equal((await json(h, `POST ${queue}/take?limit=200`)).items.length, 100);
+  equal(await take(h, "?limit=200"), undefined);
+});
+
+Deno.test("a job whose extension was refused for memory stays with its worker", async () => {
+  const h = harness();
+  await add(h, large);
+  const path = `${queue}/${(await take(h, "?for=3s"))?.id}?for=1m`;
+  const others = takeAllMemory(h);
+  const extending = h.send("PUT", path);
+  while (!h.server.memory.work.hasWaiters) await settled();
+  await problem(await afterWaiting(h, extending), 429, "overloaded");
+  others.resize(0);
+  const rival = take(h);
+  for (let count = 0; count < 5; count++) await settled();
+  // Its response is small, so unread responses do not delay it.
+  new Reservation(h.server.memory.responses).resize(2 ** 52);
+  equal((await h.send("PUT", path)).status, 200);
+  h.clock.advance(1_000);
+  equal(await rival, undefined);
+});
+
+Deno.test("a release with a large body does not wait for its own memory", async () => {
+  const h = harness({ workSizeBytesInFlightMax: 5_000_000 });
+  await add(h, large);
+  const body = { id: (await take(h))?.id, reason: "x".repeat(100_000) };
+  equal((await post(h, "/v1/queues/jobs/release", body)).status, 200);
 });
