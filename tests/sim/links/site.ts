@@ -41,6 +41,8 @@ export class Failure {
 
 const requestMs = 2_000;
 const mendedMsMax = 30_000;
+/** After a restart of all nodes, the archiver writes only a pending log for this long. */
+const cloneCheckMs = 70_000;
 const hourMs = 3_600_000;
 
 /** See the module. */
@@ -169,6 +171,11 @@ export class Site {
   async archived(): Promise<{ readonly folder: string; readonly to: number } | undefined> {
     const target = this.#archive?.target;
     if (target === undefined) return undefined;
+    await eventually(this.#world, cloneCheckMs + mendedMsMax, () => {
+      const phases = this.members.flatMap(({ node }) => node?.archives.status(target)?.phase ?? []);
+      const isChecking = phases.length === 0 || phases.includes("watching");
+      return Promise.resolve(isChecking ? `${this.name} does not extend its timeline` : undefined);
+    });
     return await this.insist(async (node, options) => {
       const status = node.archives.status(target);
       if (status?.isProtected !== true) throw new ShardError("not_archiver", "No backup is here");
