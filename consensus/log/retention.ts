@@ -8,7 +8,7 @@
  * 2. A hard state in it is written anew, into the current segment. So is the base of a group with entries in
  *    it, unless a newer segment has a record of it. The same frame tells where the log will begin, so that a
  *    segment that was lost is not taken for a removed one.
- * 3. The segment is removed, durably, and the next oldest is looked at.
+ * 3. If a group got its first base meanwhile, the steps repeat. Otherwise the segment is removed, durably.
  *
  * While the log stays too large, the request is repeated at growing intervals: an idle log has no other cause for it.
  *
@@ -108,7 +108,7 @@ export class LogRetention {
         if (isPinned && isTooLarge) this.#retryLater();
         if (isPinned) return;
         this.#cancelRetry();
-        await this.#moveStates();
+        if (!await this.#moveStates()) continue;
         await segments.removeOldest();
         this.failure = undefined;
       }
@@ -150,14 +150,15 @@ export class LogRetention {
     });
   }
 
-  /** Writes hard states and bases anew that would go with the oldest segment. */
-  async #moveStates(): Promise<void> {
+  /** Writes hard states and bases anew that would go with the oldest segment. False if more is due by then. */
+  async #moveStates(): Promise<boolean> {
     const { segments, groups, append } = this.#config;
     // Written behind its removal, the state of a group would bring it back, and pin the log for ever.
     const removal = () => groups.values().find((group) => group.removal !== undefined)?.removal;
     while (removal() !== undefined) await removal();
     const { number, groupIds } = segments.oldest;
     const records: LogRecord[] = [{ kind: "beginning", segment: number + 1 }];
+    const known = groups.values().filter((group) => group.baseSegment < Infinity).toArray();
     for (const group of groups.values()) {
       const { groupId, hardState, base } = group;
       if (hardState !== undefined && group.hardStateSegment <= number) {
@@ -170,12 +171,11 @@ export class LogRetention {
       }
     }
     await append(records);
-    for (const { groupId, hardState, hardStateSegment, baseSegment } of groups.values()) {
-      invariant(
-        (hardState === undefined || hardStateSegment > number) &&
-          (baseSegment > number || !groupIds.has(groupId)),
-        () => `Hard state and base of group ${groupId} are in a newer segment than ${number}`,
-      );
-    }
+    const isLeft = (group: GroupLog) => groupIds.has(group.groupId) && group.baseSegment <= number;
+    const left = known.find(isLeft) ??
+      groups.values().find((group) => group.hardState && group.hardStateSegment <= number);
+    invariant(!left, () => `The state of group ${left?.groupId} is newer than segment ${number}`);
+    // A truncation, or the position of its machine, gives a group its first base without any record.
+    return !groups.values().some(isLeft);
   }
 }

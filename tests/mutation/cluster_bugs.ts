@@ -86,6 +86,13 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/log/node_log_test.ts"],
   },
   {
+    name: "a segment goes before a group's first base is recorded",
+    file: "consensus/log/retention.ts",
+    find: "return !groups.values().some(isLeft);",
+    replace: "return true;",
+    tests: ["tests/consensus/log/retention_test.ts"],
+  },
+  {
     name: "a segment goes though a group's log needs it",
     file: "consensus/log/group_log.ts",
     find: "needed = Math.min(needed, segment, branch?.index.firstSegment ?? Infinity);",

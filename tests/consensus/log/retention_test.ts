@@ -228,6 +228,76 @@ Deno.test("a group stays removed though its oldest segment goes while the remova
   await log.close();
 });
 
+/** Leaves group 2 with a dead entry in segment 1, two live ones in a newer segment, and no base. */
+async function openWithoutBase(disk: FaultDisk, fate: "removed" | "replaced") {
+  const opened = await openLog(disk);
+  const { log } = opened;
+  await log.append([entryOf(1, "dead")]);
+  await fill3(log, 1, 5);
+  if (fate === "removed") await log.removeGroup(2);
+  await log.append([
+    { kind: "hardState", groupId: 2, hardState: laterHardState },
+    { ...entryOf(1, "one"), term: 2 },
+    { ...entryOf(2, "two"), term: 2 },
+  ]);
+  await settle();
+  return opened;
+}
+
+const laterHardState = { term: 2, vote: 3, commit: 1 };
+
+for (const fate of ["removed", "replaced"] as const) {
+  Deno.test(`a first truncation is recorded before a segment with ${fate} entries goes`, async () => {
+    const disk = new FaultDisk();
+    const { log, fatal } = await openWithoutBase(disk, fate);
+    const crashed: FaultDisk[] = [];
+    disk.onWrite = disk.onSync = () => void crashed.push(copyOf(disk, "log"));
+    // The first call starts the append of retention, and the second one overtakes it.
+    log.truncate(3, 5);
+    log.truncate(2, 1);
+    await settle();
+    deepEqual([fatal, disk.exists("log/0000000000000001.log")], [[], false]);
+    await log.close();
+    for (const left of crashed) {
+      const isKept = left.exists("log/0000000000000001.log");
+      const { log: again } = await openLog(left);
+      const { index } = again.adoptBase(2, { index: 1, term: 2 });
+      if (!isKept) equal(index, 1);
+      deepEqual(textsOf(again), ["1:one", "2:two"].slice(index));
+      deepEqual(again.storedLog(2).hardState, laterHardState);
+      await again.close();
+    }
+  });
+}
+
+Deno.test("a base that is taken from the machine while a segment goes is recorded", async () => {
+  const disk = new FaultDisk();
+  const { log, fatal } = await openWithoutBase(disk, "replaced");
+  await log.removeGroup(2);
+  log.truncate(3, 5);
+  log.adoptBase(2, { index: 7, term: 2 });
+  await settle();
+  deepEqual([fatal, disk.exists("log/0000000000000001.log")], [[], false]);
+  await log.close();
+  const again = await openLog(disk);
+  equal(again.log.adoptBase(2, { index: Infinity, term: 0 }).index, 7);
+  await again.log.close();
+});
+
+Deno.test("a group stays removed though it got its first base while a segment goes", async () => {
+  const disk = new FaultDisk();
+  const { log, fatal } = await openWithoutBase(disk, "removed");
+  log.truncate(3, 5);
+  log.truncate(2, 1);
+  await log.removeGroup(2);
+  await settle();
+  deepEqual([fatal, disk.exists("log/0000000000000001.log")], [[], false]);
+  await log.close();
+  const again = await openLog(disk);
+  equal(again.log.statistics().groupCount, 1);
+  await again.log.close();
+});
+
 async function fill3(log: NodeLog, from: number, through: number): Promise<void> {
   for (let index = from; index <= through; index++) {
     await log.append([entryOf(index, "y".repeat(200), 3)]);
