@@ -211,7 +211,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "memory: a request keeps its reservations",
     file: "server/middleware/request_resources.ts",
-    find: "this.#memory?.release();",
+    find: "this.#memory?.[Symbol.dispose]();",
     replace: "",
     tests: ["tests/sim/cluster/memory_judge_test.ts"],
   },

@@ -118,8 +118,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a queue takes the version of an idle database for the time",
     file: "server/queues/line.ts",
-    find: "looking = this.#lookNow()",
-    replace: "looking = this.#look()",
+    find: "looking = this.#lookNow(memory)",
+    replace: "looking = this.#look(memory)",
     tests: line,
   },
   {

@@ -124,8 +124,8 @@ export const speedBugs: readonly PlantedBug[] = [
   {
     name: "a cold get keeps its version while it waits for the disk",
     file: "sharding/shard/database_local.ts",
-    find: "localGet(this.#replica, key, version), start)",
-    replace: "localGet(this.#replica, key, version), () => read(version))",
+    find: "task.get(get, start)",
+    replace: "task.get(get, () => read(version))",
     tests: ["tests/sharding/shard/reads/cold_reads_test.ts"],
   },
   {
