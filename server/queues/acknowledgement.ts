@@ -6,7 +6,7 @@
 import { coverageMark } from "../../storage/env/mod.ts";
 import type { CommandResult, RequestIdentity } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
-import { headOf, type Job, type JobHead, type Reading, readJob } from "./jobs.ts";
+import { headOf, type JobHead, type Reading, readJob } from "./jobs.ts";
 import { ifItFits, removalOf } from "./moves.ts";
 import { completionOf, contention, hasRerun, replanCountMax } from "./reruns.ts";
 import { attemptOf, type Committed, probeOf, type QueueStore, type Transaction } from "./store.ts";
@@ -16,7 +16,7 @@ export async function readItem(
   store: QueueStore,
   key: string,
   reading: Reading,
-): Promise<Job | JobHead | undefined> {
+): Promise<JobHead | undefined> {
   const length = key.lastIndexOf("/") + 1;
   const job = await readJob(
     store,

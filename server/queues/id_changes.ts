@@ -15,6 +15,7 @@ import {
   vacancyOf,
 } from "./enqueue.ts";
 import {
+  hasPayload,
   headOf,
   type Holder,
   isExhausted,
@@ -40,7 +41,7 @@ interface JobName {
 const readCountAtOnce = 256;
 
 /** A job keeps its payload only if an enqueue may have an equal one, so the request's body bounds their size. */
-type KeptHolder = Omit<Holder, "job"> & { readonly job: Job | JobHead | undefined };
+type KeptHolder = Omit<Holder, "job"> & { readonly job: JobHead | undefined };
 
 /** Collects the checks and mutations of one plan. Call `read` first. */
 export class IdChanges {
@@ -50,7 +51,7 @@ export class IdChanges {
   readonly #store: QueueStore;
   /** Both are keyed by the key of the record. */
   readonly #stored = new Map<string, KeptHolder>();
-  readonly #current = new Map<string, Job | JobHead | undefined>();
+  readonly #current = new Map<string, JobHead | undefined>();
 
   constructor(store: QueueStore) {
     this.#store = store;
@@ -69,7 +70,7 @@ export class IdChanges {
           const holder = isDeadQueue(name.prefix)
             ? { job: await lastDead(store, name, reading), record: undefined }
             : await readHolder(store, name, reading);
-          const mayBeEqual = "value" in name &&
+          const mayBeEqual = !("isIfWaiting" in name) &&
             name.value.bytes.length === holder.job?.value.bytes.length;
           const job = mayBeEqual ? holder.job : holder.job && headOf(holder.job);
           this.#stored.set(recordKey(name.prefix, name.jobId), { ...holder, job });
@@ -133,8 +134,8 @@ export class IdChanges {
   }
 
   /** An equal item is left alone, so that the producers of one ID conflict neither with each other nor with its worker. */
-  #overwrite(holder: Job | JobHead, job: NewJob): void {
-    if ("value" in holder && isEqual(holder.entry, storedJob(job, true))) return;
+  #overwrite(holder: JobHead, job: NewJob): void {
+    if (hasPayload(holder) && isEqual(holder.entry, storedJob(job, true))) return;
     this.mutations.push(...removalOf(holder).slice(1));
     this.#write(job, insertionOf(job, holder.id, true));
   }
@@ -145,7 +146,7 @@ export class IdChanges {
     this.#current.set(recordKey(prefix, jobId), writtenJob(prefix, insertion));
   }
 
-  #holderOf({ prefix, jobId }: JobName): Job | JobHead | undefined {
+  #holderOf({ prefix, jobId }: JobName): JobHead | undefined {
     const key = recordKey(prefix, jobId);
     if (this.#current.has(key)) return this.#current.get(key);
     const holder = this.#stored.get(key) as KeptHolder;

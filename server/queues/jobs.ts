@@ -73,6 +73,11 @@ export function headOf({ due, serial, tryCount, terms, prefix, id, entry }: Job)
   return { due, serial, tryCount, terms, prefix, id, entry: { key, version, owner } };
 }
 
+/** Tells a job from its head. */
+export function hasPayload(job: JobHead): job is Job {
+  return "value" in job;
+}
+
 /** Returns the ID of a job. Until its first move, a job without a given ID is named by its item. */
 export function jobIdOf({ terms, id }: JobHead): string {
   return terms.jobId ?? id;

@@ -9,7 +9,7 @@
 import { invariant } from "../../storage/env/mod.ts";
 import { type Mutation, ShardError } from "../node/mod.ts";
 import { termsOf } from "../wire/queue_item.ts";
-import type { Job, JobHead } from "./jobs.ts";
+import { hasPayload, type Job, type JobHead } from "./jobs.ts";
 import { inOwnShard, removalOf, renaming, type Target } from "./moves.ts";
 import { requireLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
@@ -32,9 +32,9 @@ export function rerunTarget(store: QueueStore, job: Job, now: number): Target {
 }
 
 /** Returns the mutations that acknowledge a job. The first deletes its item. */
-export async function completionOf(store: QueueStore, job: Job | JobHead): Promise<Mutation[]> {
+export async function completionOf(store: QueueStore, job: JobHead): Promise<Mutation[]> {
   if (!hasRerun(job)) return removalOf(job);
-  invariant("value" in job, "A job that runs again is read with its payload");
+  invariant(hasPayload(job), "A job that runs again is read with its payload");
   requireLocal(store, job.entry);
   const now = await presentVersion(store, { prefix: job.prefix, deadlineMs: store.deadlineMs });
   return renaming(store, job, rerunTarget(store, job, now), false);
