@@ -56,7 +56,7 @@ import { answersHttp } from "./http_clients.ts";
 import { liveEarlier } from "./earlier_life.ts";
 import { injectFaults } from "./fault_schedule.ts";
 import type { ClusterNemesis } from "./faults/fault.ts";
-import { rotUnread } from "./faults/rot_faults.ts";
+import { repairSoleVoter, rotUnread } from "./faults/rot_faults.ts";
 import { strandOracle } from "./faults/stranded_oracle.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
@@ -254,8 +254,9 @@ async function simulateBusy(
   const ends = await scheduler.until(Promise.all(started.map(({ done }) => done)), mendedMsMax);
   const watchers = ends.flatMap((notes) => notes ?? []);
   const { notes } = stage;
-  await scheduler.until(rotUnread(nemesis));
+  const rotten = await scheduler.until(rotUnread(nemesis));
   const counts = await judgeCluster(nemesis.members, { notes, watchers }, scheduler);
+  if (rotten !== undefined) await scheduler.until(repairSoleVoter(nemesis, rotten));
   const judge = nemesis.members.find(({ node }) => node?.cluster.holdsData === true);
   ok(judge !== undefined, "Nobody holds data");
   for (const workload of started) {

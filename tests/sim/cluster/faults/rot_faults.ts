@@ -88,16 +88,41 @@ export const rotFaults: Faults = {
 /**
  * Damages a table of one member, if all others are whole, while no client reads: what only a comparison meets has
  * to be mended too.
+ *
+ * @returns The member, if it was damaged.
  */
-export async function rotUnread(nemesis: ClusterNemesis): Promise<void> {
+export async function rotUnread(nemesis: ClusterNemesis): Promise<SimMember | undefined> {
   const { members, random } = nemesis;
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
   if (holders.length === 1 || nemesis.kind.replicaCount === 1 || !await isIntact(nemesis)) return;
-  const { disk, name } = holders[random.below(holders.length)];
+  const member = holders[random.below(holders.length)];
+  const { disk, name } = member;
   if (disk === undefined) return;
   const isReadable = random.below(2) === 0;
   const path = isReadable ? rotTable(disk.image, random)?.path : hideTable(disk, random);
   nemesis.note(name, `${isReadable ? "rotten" : "unreadable"}: ${path}, and nobody reads it`);
+  return member;
+}
+
+/**
+ * Has a member read all tables of the shards whose only data voter it is, and waits until it has repaired them.
+ *
+ * A comparison does not read every block from the disk, so it can miss damage. A sole voter commits without its
+ * learners, and may truncate entries that they lack. They then need its snapshot, while it needs their content,
+ * and the damage is permanent (`docs/reference/guarantees.md#corruption`). So this must precede further writes.
+ */
+export async function repairSoleVoter(nemesis: ClusterNemesis, member: SimMember): Promise<void> {
+  const endMs = nemesis.scheduler.nowMs + repairedMsMax;
+  for (const { group, repair } of member.node?.parts.shards ?? []) {
+    const { voters, witnesses } = group.membership;
+    if (!group.isLeader || voters.filter((id) => !witnesses.includes(id)).length > 1) continue;
+    while (!repair.isScrubbed("unread damage", { mayBegin: true })) {
+      if (nemesis.scheduler.nowMs > endMs) {
+        throw new Error(`${member.name} is not repaired from its learners: ${repair.damage}`);
+      }
+      await sleepExactly(nemesis, 200);
+    }
+  }
 }
 
 /** Has no read of a table succeed. @returns Its path. */
