@@ -11,7 +11,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { activeSwitchover, type SwitchoverState } from "../../sharding/backup/mod.ts";
+import type { SwitchoverState } from "../../sharding/backup/mod.ts";
 import {
   type PrimaryStep,
   type ProbeStep,
@@ -119,7 +119,7 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("rehearsal", `${message}, and cannot take part in a switchover`);
     }
     const rejoins = whyNoRejoin(from, to) === undefined;
-    const earlier = activeSwitchover(from.switchover);
+    const earlier = withoutAborted(from.switchover);
     if (earlier !== undefined) {
       checkResumable(earlier, { to, successor });
       const progress = earlier.phase === "done" ? "done" : "begun";
@@ -232,7 +232,7 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
     }
     const primary = { peer: this.#config.primary, clusterId };
-    const known = activeSwitchover(switchover);
+    const known = withoutAborted(switchover);
     const isKnown = known !== undefined;
     if (isKnown && known.phase !== "aborting") {
       const standby = { peer: standbyAt(known.successor), clusterId: known.standbyId };
@@ -384,7 +384,7 @@ function checkResumable(
     const what = earlier.phase === "done" ? "has switched over" : "is switching over";
     throw new SwitchoverError("other_switchover", `The primary ${what} to ${earlier.successor}`);
   }
-  const later = activeSwitchover(to.switchover);
+  const later = withoutAborted(to.switchover);
   if (later === undefined || later.id < earlier.id) return;
   const message = `${successor} has since begun a switchover to ${later.successor}`;
   throw new SwitchoverError("other_switchover", message);
@@ -393,7 +393,7 @@ function checkResumable(
 /** Returns the timeline that a cluster follows. @throws {SwitchoverError} `no_standby`. */
 function followedTimeline({ standby, switchover }: SwitchoverStatus, url: string): string {
   if (standby?.state === "following") return standby.timeline;
-  const what = activeSwitchover(switchover) !== undefined
+  const what = withoutAborted(switchover) !== undefined
     ? "is a former primary that does not follow its successor: see standby_waits in its log"
     : standby === null
     ? "is not a standby"
@@ -457,4 +457,9 @@ function withOutcome(cause: unknown, outcome: string): unknown {
   const code = codeOf(cause);
   if (code === undefined) return cause;
   return new SwitchoverError(code, `${(cause as Error).message}. ${outcome}`, { cause });
+}
+
+/** Returns the switchover that a cluster has reported, unless it was aborted. */
+function withoutAborted(reported: SwitchoverState | null): SwitchoverState | undefined {
+  return reported?.phase === "aborted" ? undefined : reported ?? undefined;
 }

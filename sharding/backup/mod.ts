@@ -75,11 +75,10 @@ export {
   type NextTimeline,
   switchoverObstacle,
 } from "../cluster/state/role_transitions.ts";
-export {
-  activeSwitchover,
-  type SwitchoverChange,
-  type SwitchoverState,
-  type SwitchoverTarget,
+export type {
+  SwitchoverChange,
+  SwitchoverState,
+  SwitchoverTarget,
 } from "../cluster/state/switchover_state.ts";
 export type { Failover, FencingChange, FoundPromotion } from "../cluster/state/fencing_state.ts";
 export { type RetryScope, retryScopeId, retryScopeOf } from "../cluster/state/retry_scope.ts";
