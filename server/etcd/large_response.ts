@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ByteWriter, type Steps, sumBy } from "../../storage/env/mod.ts";
+import { batchesOf, ByteWriter, type Steps, sumBy } from "../../storage/env/mod.ts";
 import { frameHeadSizeBytes } from "./call.ts";
 import { encodeMessage, messageJson } from "./messages.ts";
 import type { KeyValue } from "./requests.ts";
@@ -73,7 +73,7 @@ function* protobufPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
       pieces.push(nested(responsesNumber, nested(layouts[inner].number, own)));
     }
   } else {
-    for (const batch of batchesOf(fields[field] as KeyValue[])) {
+    for (const batch of batchesOf(fields[field] as KeyValue[], batchWeightMax, weightOf)) {
       const large = batch[batch.length - 1].value.length > sharedSizeBytesMin
         ? batch.pop()
         : undefined;
@@ -153,13 +153,8 @@ function* operationsOf({ responses }: Fields): Generator<[ResponseName, Fields]>
   }
 }
 
-function* batchesOf(kvs: readonly KeyValue[]): Generator<KeyValue[]> {
-  for (let start = 0, end = 0; start < kvs.length; start = end) {
-    for (let weight = 0; end < kvs.length && weight < batchWeightMax; end++) {
-      weight += entryWeight + kvs[end].key.length + kvs[end].value.length;
-    }
-    yield kvs.slice(start, end);
-  }
+function weightOf({ key, value }: KeyValue): number {
+  return entryWeight + key.length + value.length;
 }
 
 /** The connection counts a piece that it has taken, and would shed many large ones. */

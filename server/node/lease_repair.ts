@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Logger } from "../../storage/env/mod.ts";
+import { batchesOf, type Logger } from "../../storage/env/mod.ts";
 import type {
   Check,
   CommandResult,
@@ -60,8 +60,7 @@ export class LeaseRepair {
     const options = { ...deadline(), limit: pageCountMax, keysOnly: true };
     const { entries, hasMore } = await this.#config.database.scan({ start: this.#start }, options);
     const keys = entries.filter(({ lease }) => lease !== undefined).map(({ key }) => key);
-    for (let at = 0; at < keys.length; at += parallelCountMax) {
-      const some = keys.slice(at, at + parallelCountMax);
+    for (const some of batchesOf(keys, parallelCountMax)) {
       await Promise.all(some.map((key) => this.#repair(key, deadline)));
     }
     this.#start = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;

@@ -26,3 +26,17 @@ export function partitionPoint<Item>(
 export function sumBy<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
   return items.reduce((sum, item) => sum + numberOf(item), 0);
 }
+
+/** Splits a list into batches, each of which ends with the item that makes it reach `weightMax`. */
+export function* batchesOf<Item>(
+  items: readonly Item[],
+  weightMax: number,
+  weightOf: (item: Item) => number = () => 1,
+): Generator<Item[]> {
+  for (let start = 0, end = 0; start < items.length; start = end) {
+    for (let weight = 0; end < items.length && weight < weightMax; end++) {
+      weight += weightOf(items[end]);
+    }
+    yield items.slice(start, end);
+  }
+}

@@ -8,13 +8,13 @@
  *
  * @module
  */
+import { batchesOf } from "../../../storage/env/mod.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import {
   type Configuration,
   emptyAccess,
   inheritedFeatures,
   isConfirmed,
-  type MadeToken,
   type MetaCommand,
   nothingImported,
   withImport,
@@ -169,7 +169,9 @@ export class ConfigurationImport {
     const changed = archived.tokens.filter(({ id, digest }) => imported.digests[id] !== digest);
     const isSame = removedIds.length + changed.length === 0 &&
       JSON.stringify([settings, quotas]) === JSON.stringify([imported.settings, imported.quotas]);
-    for (const tokens of isSame ? [] : batchesOf(changed)) {
+    if (isSame) return;
+    const batches = batchesOf(changed, batchLengthMax + 1, (token) => JSON.stringify(token).length);
+    for (const tokens of changed.length === 0 ? [[]] : batches) {
       const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds };
       await this.#commit({ kind: "import", configuration });
     }
@@ -205,19 +207,4 @@ export class ConfigurationImport {
   #commit(command: MetaCommand): Promise<void> {
     return this.#node.commit(command, this.#context.signal);
   }
-}
-
-/** Splits tokens into at least one batch. */
-function batchesOf(tokens: readonly MadeToken[]): MadeToken[][] {
-  const batches: MadeToken[][] = [[]];
-  let length = 0;
-  for (const token of tokens) {
-    if (length > batchLengthMax) {
-      batches.push([]);
-      length = 0;
-    }
-    batches[batches.length - 1].push(token);
-    length += JSON.stringify(token).length;
-  }
-  return batches;
 }

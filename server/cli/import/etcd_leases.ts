@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { batchesOf } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { EtcdGateway, EtcdPage, EtcdPair } from "./etcd_gateway.ts";
 import type { ImportEntry, SourceContext } from "./source.ts";
@@ -77,7 +78,8 @@ export class EtcdLeases {
     if (leases === undefined || Date.now() < this.#reviewAtMs) return;
     const listed = new Set(prefix ? [] : await this.#list());
     await this.#copy([...listed].filter((id) => !this.#offered.has(id)));
-    for (const ids of groupsOf([...this.#offered.keys()].filter((id) => !listed.has(id)))) {
+    const unlisted = [...this.#offered.keys()].filter((id) => !listed.has(id));
+    for (const ids of batchesOf(unlisted, requestCountMax)) {
       await Promise.all(ids.map(async (id) => {
         if ((await this.#stateOf(id)).expiresAtMs > 0) return;
         this.#offered.delete(id);
@@ -100,7 +102,7 @@ export class EtcdLeases {
   async *renewals(revision: bigint): AsyncGenerator<ImportEntry[]> {
     const nowMs = Date.now();
     const due = this.#tracked.entries().filter(([, { checkAtMs }]) => checkAtMs <= nowMs).toArray();
-    for (const group of groupsOf(due)) {
+    for (const group of batchesOf(due, requestCountMax)) {
       const polled = await Promise.all(
         group.map(async ([id, lease]) => ({ id, lease, ...await this.#stateOf(id) })),
       );
@@ -110,7 +112,7 @@ export class EtcdLeases {
       const keys = extended.flatMap((poll) =>
         [...poll.lease.keys].map((key) => ({ ...poll, key }))
       );
-      for (const reads of groupsOf(keys)) {
+      for (const reads of batchesOf(keys, requestCountMax)) {
         const entries = await Promise.all(reads.map(async ({ id, lease, key, expiresAtMs }) => {
           const pair = (await this.#gateway.call<EtcdPage>("kv/range", { key })).kvs?.[0];
           if (pair?.lease !== id) lease.keys.delete(key);
@@ -151,7 +153,7 @@ export class EtcdLeases {
   ): Promise<Map<string, { id?: string; expiresAtMs: number }>> {
     const { leases, follow } = this.#context;
     const found = new Map<string, { id?: string; expiresAtMs: number }>();
-    for (const group of groupsOf([...new Set(etcdIds)])) {
+    for (const group of batchesOf([...new Set(etcdIds)], requestCountMax)) {
       await Promise.all(group.map(async (etcdId) => {
         const state = await this.#stateOf(etcdId);
         const { expiresAtMs } = state;
@@ -191,10 +193,4 @@ function nextCheckMs(expiresAtMs: number): number {
 
 function entryOf({ key, value = "" }: EtcdPair, expiresAtMs: number | undefined): ImportEntry {
   return { key: Uint8Array.fromBase64(key), value: Uint8Array.fromBase64(value), expiresAtMs };
-}
-
-function* groupsOf<Item>(items: readonly Item[]): Generator<Item[]> {
-  for (let start = 0; start < items.length; start += requestCountMax) {
-    yield items.slice(start, start + requestCountMax);
-  }
 }

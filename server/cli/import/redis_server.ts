@@ -6,6 +6,7 @@
  * @module
  */
 import type { Buffer } from "node:buffer";
+import { batchesOf } from "../../../storage/env/mod.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { readCollection } from "./redis_collections.ts";
 import { clusterModeError, connectRedis, type RedisConnection } from "./redis_connection.ts";
@@ -106,7 +107,8 @@ class RedisSource implements ImportSource {
           "COUNT",
           "1000",
         );
-        for (const keys of groupsOf(await Promise.all(names.map((key) => this.#inspect(key))))) {
+        const inspected = await Promise.all(names.map((key) => this.#inspect(key)));
+        for (const keys of batchesOf(inspected, chunkSizeBytes, ({ sizeBytes }) => sizeBytes)) {
           const records = await Promise.all(
             keys.map((key) => this.#recordsOf(key).catch((error) => retyped(key.key, error))),
           );
@@ -183,13 +185,4 @@ function isWrongType(error: unknown): boolean {
 function retyped(key: Buffer, error: unknown): ImportRecord[] {
   if (!isWrongType(error)) throw error;
   return [{ key, reason: "its type changed during the import" }];
-}
-
-function* groupsOf(keys: readonly RedisKey[]): Generator<RedisKey[]> {
-  for (let start = 0, end = 0; start < keys.length; start = end) {
-    for (let sizeBytes = 0; end < keys.length && sizeBytes < chunkSizeBytes; end++) {
-      sizeBytes += keys[end].sizeBytes;
-    }
-    yield keys.slice(start, end);
-  }
 }
