@@ -14,7 +14,14 @@
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { AuditSeal } from "../node/mod.ts";
-import { type Clock, type Disk, DiskError, readFile, tryParseJson } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  DiskError,
+  ignoring,
+  readFile,
+  tryParseJson,
+} from "../../storage/env/mod.ts";
 import type { TrailPlace } from "../http/context.ts";
 
 /** The fields of a line that seals. */
@@ -78,23 +85,13 @@ export function trailFiles({ disk, directory }: TrailPlace): number[] {
 
 /** Tells whether a symbolic link leads to an audit file: an operator may have moved that to another disk. */
 function isTrailFile(disk: Disk, path: string): boolean {
-  try {
-    const head = readFile(disk, path, 64);
-    return /^\{"time":"[^"]{24}","(?:event|token)":/.test(decoder.decode(head));
-  } catch (error) {
-    if (error instanceof DiskError) return false;
-    throw error;
-  }
+  const head = ignoring(DiskError, () => readFile(disk, path, 64));
+  return /^\{"time":"[^"]{24}","(?:event|token)":/.test(decoder.decode(head));
 }
 
 /** Reads a file. @returns `undefined` if it is gone. */
 export function readTrailFile(place: TrailPlace, firstLine: number): Uint8Array | undefined {
-  try {
-    return readFile(place.disk, trailPath(place, firstLine));
-  } catch (error) {
-    if (error instanceof DiskError && error.code === "not_found") return undefined;
-    throw error;
-  }
+  return ignoring(DiskError, () => readFile(place.disk, trailPath(place, firstLine)), "not_found");
 }
 
 /** Yields the whole lines of some bytes, each with its end. */

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoring } from "../../storage/env/mod.ts";
 import {
   carriedKeys,
   type CatalogChanges,
@@ -61,10 +62,6 @@ export function pinForBackup(
   version: number,
   { owner = "full backup", readsChanges = false } = {},
 ): SnapshotHold | undefined {
-  try {
-    return replica.hold({ kind: "backup", owner }, { version, readsChanges });
-  } catch (error) {
-    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
-    throw error;
-  }
+  const hold = () => replica.hold({ kind: "backup", owner }, { version, readsChanges });
+  return ignoring(ShardError, hold, "version_vacuumed");
 }

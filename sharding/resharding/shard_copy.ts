@@ -19,7 +19,7 @@
  *
  * @module
  */
-import { buggify, type Clock, invariant, Slices } from "../../storage/env/mod.ts";
+import { buggify, type Clock, ignoring, invariant, Slices } from "../../storage/env/mod.ts";
 import {
   changeSpace,
   type ContentEntry,
@@ -134,12 +134,8 @@ export function holdToResume(
   const places = placesOf(targets);
   if (places === undefined) return undefined;
   const { after, through } = spanOf(places);
-  try {
-    return holdIn(sources, after || through || Infinity);
-  } catch (error) {
-    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
-    throw error;
-  }
+  const version = after || through || Infinity;
+  return ignoring(ShardError, () => holdIn(sources, version), "version_vacuumed");
 }
 
 class ShardCopy implements Disposable {

@@ -19,16 +19,16 @@ export function errorText(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Returns the result of a synchronous call; undefined if it throws an error of the given class. */
-export function ignoring<Result>(
-  kind: new (...args: never[]) => Error,
+/** Returns the result of a synchronous call; undefined if it throws an error of the given class, and code if given. */
+export function ignoring<Result, Kind extends Error & { readonly code?: unknown }>(
+  kind: new (...args: never[]) => Kind,
   call: () => Result,
+  code?: Kind["code"],
 ): Result | undefined {
   try {
     return call();
   } catch (error) {
-    if (!(error instanceof kind)) throw error;
-    return undefined;
+    return ignore(kind, code)(error);
   }
 }
 

@@ -24,6 +24,7 @@ import {
   type Disk,
   DiskError,
   type DiskLock,
+  ignoring,
   type Logger,
 } from "../../../storage/env/mod.ts";
 import { folderLayouts, listIfReadable, StorageError } from "../../../storage/mod.ts";
@@ -157,12 +158,7 @@ export async function makeFolders(
 async function syncParent(disk: Disk, directory: string): Promise<boolean> {
   const slash = directory.lastIndexOf("/");
   const parent = slash > 0 ? directory.slice(0, slash) : slash === 0 ? "/" : ".";
-  try {
-    disk.list(parent);
-  } catch (error) {
-    if (!(error instanceof DiskError) || error.code !== "denied") throw error;
-    return false;
-  }
+  if (ignoring(DiskError, () => disk.list(parent), "denied") === undefined) return false;
   await disk.syncDirectory(parent);
   return true;
 }
