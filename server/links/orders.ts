@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Deadline, MalformedBytesError } from "../../storage/env/mod.ts";
+import { type Deadline, ignore, MalformedBytesError } from "../../storage/env/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
 import { refusalOfPrefixes } from "../../sharding/shard/commands/declare.ts";
 import { checkDeadline } from "../../sharding/shard/model/failures.ts";
@@ -387,12 +387,8 @@ export class Orders implements LinkAdmin {
   async #tell({ address }: Definition, message: Uint8Array): Promise<Message | undefined> {
     const { caller, clock, signal } = this.#work.config;
     const options = { deadlineMs: clock.monotonicMs() + probeMs, signal };
-    try {
-      return address && decodeMessage(await caller.call(address, message, options));
-    } catch (error) {
-      if (error instanceof LinkError) return undefined;
-      throw error;
-    }
+    return address &&
+      await caller.call(address, message, options).then(decodeMessage).catch(ignore(LinkError));
   }
 }
 

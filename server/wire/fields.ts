@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { ignoring } from "../../storage/env/mod.ts";
 import { parseBoolean } from "./booleans.ts";
 import {
   durationHint,
@@ -331,11 +332,7 @@ export const givenMoment: Field<{
 
 /** Bytes in standard base64, padded. */
 export const base64: Field<Uint8Array> = textField("base64", (given) => {
-  try {
-    return Uint8Array.fromBase64(given, { lastChunkHandling: "strict" });
-  } catch {
-    return undefined;
-  }
+  return ignoring(Error, () => Uint8Array.fromBase64(given, { lastChunkHandling: "strict" }));
 }, { contentEncoding: "base64" });
 
 /** Returns a field for a list, whose items its reader checks. */

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { ConsensusError, PeerCallError } from "../../../consensus/mod.ts";
+import { ignoreCallFailure } from "../../../consensus/mod.ts";
 import {
   archiveOf,
   type ArchiveState,
@@ -264,13 +264,9 @@ export async function isArchiving(
   { calls, metaGroup, clock }: ArchivingNode,
   { archiverId, target }: ArchiveState,
 ): Promise<boolean> {
-  try {
-    const call = { kind: archivingKind, group: metaGroup, question: target };
-    return await calls.atNode(archiverId, call, { deadlineMs: clock.monotonicMs() + pollMs });
-  } catch (error) {
-    if (error instanceof ConsensusError || error instanceof PeerCallError) return false;
-    throw error;
-  }
+  const call = { kind: archivingKind, group: metaGroup, question: target };
+  const options = { deadlineMs: clock.monotonicMs() + pollMs };
+  return await calls.atNode(archiverId, call, options).catch(ignoreCallFailure) ?? false;
 }
 
 /** Returns a closed version that includes every acknowledged write. It is above 0 even in an empty cluster. */

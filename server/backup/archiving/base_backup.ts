@@ -12,7 +12,7 @@
  *
  * @module
  */
-import type { Random } from "../../../storage/env/mod.ts";
+import { ignore, type Random } from "../../../storage/env/mod.ts";
 import {
   type ArchivedTable,
   ArchiveError,
@@ -249,11 +249,7 @@ class BackupUpload {
       const index = snapshot.tables.findIndex(({ meta }) => meta.number === number);
       for (let start = 0; index >= 0 && start < sizeBytes; start += probeSizeBytes) {
         const stepSizeBytes = Math.min(probeSizeBytes, sizeBytes - start);
-        try {
-          await snapshot.load(index, start, stepSizeBytes);
-        } catch (error) {
-          if (!(error instanceof StorageError)) throw error;
-        }
+        await snapshot.load(index, start, stepSizeBytes).catch(ignore(StorageError));
         await this.#pacer.pause(stepSizeBytes);
         signal.throwIfAborted();
       }

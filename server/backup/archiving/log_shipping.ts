@@ -20,7 +20,7 @@
  *
  * @module
  */
-import type { JobState, Random } from "../../../storage/env/mod.ts";
+import { ignore, type JobState, type Random } from "../../../storage/env/mod.ts";
 import {
   ArchiveError,
   hasTimelineRecord,
@@ -258,7 +258,7 @@ export class LogShipping {
       if (this.#failures.isStoreDown && this.#isCommitDue) await this.#commitPosition();
       const reason = this.#backlog.whyDiscard(this.#position, this.#failures);
       if (reason === undefined) return { pauseMs };
-      return await unlessUnavailable(this.#discardBacklog(reason)) ?? { pauseMs };
+      return await this.#discardBacklog(reason).catch(ignore(ShardError)) ?? { pauseMs };
     }
   }
 
@@ -425,8 +425,8 @@ export class LogShipping {
     const { claim } = this.#config;
     const isCompared = claim.state.isCompared || this.#shippedCount > 0;
     const commit = claim.commit({ position: this.#position, isCompared });
-    await unlessUnavailable(
-      commit.then(() => this.#committedAtMs = this.#context.clock.monotonicMs()),
+    await commit.then(() => this.#committedAtMs = this.#context.clock.monotonicMs()).catch(
+      ignore(ShardError),
     );
   }
 
@@ -472,7 +472,7 @@ export class LogShipping {
       await claim.commit({ ...set, ...isAhead && { isAhead: false } }, event);
       return true;
     };
-    while (!await unlessUnavailable(attempt())) {
+    while (!await attempt().catch(ignore(ShardError))) {
       await pause(retryMs, this.#context);
       signal.throwIfAborted();
     }
@@ -533,11 +533,6 @@ export class LogShipping {
 /** Returns a unique timeline name that sorts by the second in which it was created. */
 export function newTimelineName(now: number, random: Random): string {
   return `${versionName(now).slice(0, 15)}-${random.bytes(4).toHex()}`;
-}
-
-/** Resolves with undefined if a shard or the meta group could not serve the work. */
-function unlessUnavailable<Result>(work: Promise<Result>): Promise<Result | undefined> {
-  return work.catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
 }
 
 function gapError(version: number, { from, to, reason }: ArchiveGap): ArchiveError {

@@ -30,7 +30,7 @@ import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import type { ListedStandby } from "../../routes/monitoring/overview_standbys.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
-import { ignore } from "../../../storage/env/mod.ts";
+import { ignore, ignoring } from "../../../storage/env/mod.ts";
 
 interface StatusOptions extends ServerVerbOptions {
   readonly all?: boolean;
@@ -284,12 +284,6 @@ async function statusAt(
   url: string,
 ): Promise<NodeStatus | undefined> {
   const signal = AbortSignal.timeout(answerMsMax);
-  try {
-    return await clientOf(io, { ...options, url }).json<NodeStatus>("/v1/status", {
-      signal,
-    });
-  } catch (error) {
-    if (error instanceof CliError) return undefined;
-    throw error;
-  }
+  const client = ignoring(CliError, () => clientOf(io, { ...options, url }));
+  return await client?.json<NodeStatus>("/v1/status", { signal }).catch(ignore(CliError));
 }
