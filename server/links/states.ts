@@ -15,7 +15,7 @@
  *
  * @module
  */
-import type { Clock, Deadline } from "../../storage/env/mod.ts";
+import { type Clock, type Deadline, Semaphore } from "../../storage/env/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { CommandResult } from "../../sharding/shard/model/command_result.ts";
 import type { Link } from "../../sharding/shard/commands/link.ts";
@@ -173,7 +173,7 @@ export class States {
   #unnamed: Links | undefined;
   #joins: readonly Join[] = [];
   #isStale = true;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #changes = new Semaphore(1);
 
   constructor(config: StatesConfig) {
     this.#config = config;
@@ -297,7 +297,7 @@ export class States {
   /** Runs a change while no other does, and again if it has met newer states. @throws {ShardError} */
   change<Value>(run: () => Value | Promise<Value>, options?: Deadline): Promise<Value> {
     const { clock } = this.#config;
-    const done = this.#queue.then(async () => {
+    return this.#changes.run(async () => {
       for (let count = 1;; count++) {
         this.checkWorking();
         if (options !== undefined) checkDeadline(clock.monotonicMs(), options.deadlineMs);
@@ -309,8 +309,6 @@ export class States {
         }
       }
     });
-    this.#queue = done.catch(() => {});
-    return done;
   }
 
   /** In a change: reads all that was acknowledged until now. */

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Semaphore } from "../../../storage/env/mod.ts";
 import type { ObjectStore } from "../../../storage/mod.ts";
 import {
   type BackupPolicy,
@@ -51,7 +52,7 @@ export class ArchivePolicy {
   #policy: StoredPolicy = initialPolicy;
   #isLoaded = false;
   /** Serializes commits, so that none undoes another. */
-  #lastCommit: Promise<unknown> = Promise.resolve();
+  readonly #commits = new Semaphore(1);
 
   constructor(node: ArchivingNode, archive: ArchiveTarget, claim: ArchiveClaim) {
     this.#node = node;
@@ -130,9 +131,7 @@ export class ArchivePolicy {
 
   /** Commits a change. @throws {ShardError} */
   change(change: PolicyChange): Promise<void> {
-    const commit = this.#lastCommit.then(() => this.#commit(this.#resolve(change)));
-    this.#lastCommit = commit.catch(() => {});
-    return commit;
+    return this.#commits.run(() => this.#commit(this.#resolve(change)));
   }
 
   #resolve(change: PolicyChange): StoredPolicy {

@@ -192,7 +192,7 @@ export class ReplayWorker {
   async #removeScratch(): Promise<void> {
     const { disk, clock, directory, logger } = this.#node.config;
     try {
-      await this.#node.withScratchLock(() => removeFolder({ disk, clock, directory }));
+      await this.#node.scratchLock.run(() => removeFolder({ disk, clock, directory }));
     } catch (error) {
       logger.log("warn", "standby_folder_left", { directory, reason: errorText(error) });
     }

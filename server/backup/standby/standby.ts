@@ -90,7 +90,7 @@ export class Standby {
   async stop(): Promise<void> {
     this.#stopping.abort(new ShardError("stopped", "Cannot continue: the node is shutting down"));
     await this.#worker.stop();
-    await this.node.withScratchLock(() => Promise.resolve());
+    await this.node.scratchLock.run(() => Promise.resolve());
   }
 
   /** True from the decision to follow an archive until the replay has ended. */

@@ -175,7 +175,7 @@ async function checkPromotion(
   if (typeof target === "object") return target;
   const store = node.storeOf(standby.from);
   const directory = `${config.directory}/${scratchFolder}`;
-  const assessment = await node.withScratchLock(() => {
+  const assessment = await node.scratchLock.run(() => {
     const scratch = openScratch({ disk, directory });
     return assessPromotion({ store, scratch, clock, standby, replayed, target, node })
       .finally(() => removeFolder({ disk, clock, directory }));

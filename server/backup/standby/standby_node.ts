@@ -5,7 +5,7 @@
  * @module
  */
 import type { Feature } from "../../../consensus/mod.ts";
-import type { Deadline } from "../../../storage/env/mod.ts";
+import { type Deadline, Semaphore } from "../../../storage/env/mod.ts";
 import type { ObjectStore, TimelineParent } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
@@ -76,7 +76,8 @@ export class StandbyNode {
   delayMsMin: number;
   /** When this node first tried to release the shards at a position, as a version. */
   firstRelease: { readonly position: number; readonly startedAt: number } | undefined;
-  #scratchUse: Promise<unknown> = Promise.resolve();
+  /** Serializes the checks of promotions, which use the scratch directory, with the removal of that directory. */
+  readonly scratchLock: Semaphore = new Semaphore(1);
 
   constructor(config: StandbyConfig, stopping: AbortSignal) {
     this.config = config;
@@ -158,12 +159,5 @@ export class StandbyNode {
     if (!this.features.isAvailable(feature)) return false;
     if (!this.features.isInUse(feature)) await this.commit({ kind: "feature", feature }, signal);
     return true;
-  }
-
-  /** Serializes the checks of promotions, which use the scratch directory, with the removal of that directory. */
-  withScratchLock<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#scratchUse.then(work);
-    this.#scratchUse = result.catch(() => {});
-    return result;
   }
 }

@@ -33,7 +33,7 @@
 import { crc32 } from "node:zlib";
 import type { NewestSegment, NodeId } from "../../../consensus/mod.ts";
 import { type Disk, type Logger, type Random, withFile } from "../../../storage/env/mod.ts";
-import { DiskError } from "../../../storage/env/mod.ts";
+import { DiskError, Semaphore } from "../../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, StorageError } from "../../../storage/mod.ts";
 import type { Member, MemberRole } from "../state/member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "../state/shard_layout.ts";
@@ -169,7 +169,7 @@ export class IdentityFile {
   readonly #disk: Disk;
   readonly #directory: string;
   #identity: NodeIdentity;
-  #writing: Promise<unknown> = Promise.resolve();
+  readonly #writes = new Semaphore(1);
 
   constructor(disk: Disk, directory: string, identity: NodeIdentity) {
     this.#disk = disk;
@@ -185,12 +185,10 @@ export class IdentityFile {
 
   /** Stores other values, durably, after those of earlier calls. @throws {DiskError} */
   change(fields: Partial<NodeIdentity>): Promise<void> {
-    const written = this.#writing.then(() => {
+    return this.#writes.run(() => {
       this.#identity = { ...this.#identity, ...fields };
       return writeIdentity(this.#disk, this.#directory, this.#identity);
     });
-    this.#writing = written.catch(() => {});
-    return written;
   }
 }
 
