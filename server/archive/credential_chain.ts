@@ -7,6 +7,7 @@
  * @module
  */
 import type * as Sdk from "npm:@aws-sdk/credential-provider-node@3.973.2";
+import { SystemClock, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError } from "../node/mod.ts";
 import { addressOf, awsEndpoint } from "./bucket_location.ts";
 import type { ExpiringCredentials } from "./credential_cache.ts";
@@ -41,8 +42,6 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
       reasons.add("the instance metadata service has returned no role");
     }
   };
-  const late = Promise.withResolvers<never>();
-  let timer: ReturnType<typeof setTimeout> | undefined;
   try {
     const provider = defaultProvider({
       ignoreCache: true,
@@ -55,8 +54,8 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
       },
     });
     const message = `no response from the provider for ${loadMsMax / 1_000} s`;
-    timer = setTimeout(() => late.reject(new Error(message)), loadMsMax);
-    return await Promise.race([provider(), late.promise]);
+    const limit = { limitMs: loadMsMax, failure: () => new Error(message) };
+    return await withTimeLimit(provider(), { clock: new SystemClock(), ...limit });
   } catch (error) {
     reasons.add((error instanceof Error ? error.message : String(error)).split("\n")[0]);
     const found = [...reasons].filter((reason) => !unconfigured.test(reason))
@@ -64,8 +63,6 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
     const message = "Cannot get credentials for the bucket: AWS_ACCESS_KEY_ID is not set, and " +
       `the AWS credential chain has failed: ${found}`;
     throw new ArchiveError("store_refused", message, { cause: error });
-  } finally {
-    clearTimeout(timer);
   }
 }
 

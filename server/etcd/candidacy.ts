@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { runSteps } from "../../storage/env/mod.ts";
+import { runSteps, withTimeLimit } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { submit } from "../access/gate.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
@@ -105,13 +105,10 @@ export class Candidacy {
       release();
       return { createdAt: own.createdAt, revision };
     } catch (error) {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = clock.setTimer(withdrawalWaitMs, resolve);
-      joining.then((own) => this.#withdraw(own)).finally(release).finally(resolve)
+      const withdrawn = joining.then((own) => this.#withdraw(own)).finally(release)
         // Otherwise the key is gone, or nothing but its lease can remove it.
         .catch(() => {});
-      await promise;
-      timer.cancel();
+      await withTimeLimit(withdrawn, { clock, limitMs: withdrawalWaitMs });
       throw error;
     } finally {
       this.#ended.abort();

@@ -14,7 +14,7 @@ import {
   sumOf,
   type VacuumRequest,
 } from "../node/mod.ts";
-import { ignore, sumByKeyId } from "../../storage/env/mod.ts";
+import { ignore, sumByKeyId, withTimeLimit } from "../../storage/env/mod.ts";
 import type { AppContext } from "./context.ts";
 import {
   adviceOf,
@@ -103,16 +103,14 @@ async function askThreads<Name extends keyof Work>(
   const progresses = new Map<string, Progress>();
   const tellOf = (thread: string): Tell => (progress) =>
     onProgress?.(sumOf([...progresses.set(thread, progress).values()]));
-  const late = Promise.withResolvers<void>();
-  const timer = msMax && open.length > 0 ? context.clock.setTimer(msMax, late.resolve) : undefined;
   const { nodeName } = context.config;
   const own = async () => [nodeName, await threadWork[name](context, data as never, tellOf(""))];
   const asked = open.map(({ name: thread, port }) => {
     port.handle(`${name}_progress`, tellOf(thread));
     const answer = port.call(name, data, { isRead: true }).then((answer) => [thread, answer]);
-    return Promise.race([answer, late.promise]);
+    return msMax ? withTimeLimit(answer, { clock: context.clock, limitMs: msMax }) : answer;
   });
-  const answers = await Promise.all([own(), ...asked]).finally(() => timer?.cancel());
+  const answers = await Promise.all([own(), ...asked]);
   return new Map(answers.filter((entry) => entry !== undefined) as [string, Answer<Name>][]);
 }
 
