@@ -4,6 +4,9 @@
  * @module
  */
 
+/** The keys between two bounds. */
+export type KeyBounds = { readonly start: string; readonly end: string };
+
 /**
  * Returns the index of the first item that fails a test, or the length. All that pass must come first.
  * Point reads and writes have their own binary searches, which avoid the callback.
@@ -20,6 +23,18 @@ export function partitionPoint<Item>(
     else high = middle;
   }
   return low;
+}
+
+/** Sorts ranges, and joins those that overlap or touch. */
+export function joinRanges(ranges: readonly KeyBounds[]): KeyBounds[] {
+  const sorted = [...ranges].sort((left, right) => left.start < right.start ? -1 : 1);
+  const result: KeyBounds[] = [];
+  for (const { start, end } of sorted) {
+    const last = result.at(-1);
+    if (last === undefined || last.end < start) result.push({ start, end });
+    else if (last.end < end) result[result.length - 1] = { start: last.start, end };
+  }
+  return result;
 }
 
 /** Adds up a number of each item. */

@@ -28,7 +28,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { CompactionJob, LeftOut } from "../merge/compaction.ts";
 import type { Merger } from "../compaction/merger.ts";
 import { type CompactionState, planRewrite } from "../merge/picker.ts";
-import { SyncPacer } from "../env/mod.ts";
+import { joinRanges, SyncPacer } from "../env/mod.ts";
 import { versionMax } from "../model/cursor.ts";
 import { isUnreadable, type StorageError } from "../model/errors.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
@@ -140,7 +140,7 @@ function rangesOf(table: SstableReader): Bounds[] {
   // Its index may be both evicted and unreadable.
   if (table.isLost) return [{ start: meta.smallestKey, end: `${meta.largestKey}\0` }];
   const { index } = table;
-  return joined([...damagedBlocks].map((block) => index.rangeOf(block, meta.smallestKey)));
+  return joinRanges([...damagedBlocks].map((block) => index.rangeOf(block, meta.smallestKey)));
 }
 
 function countBlocks({ blocks }: LeftOut): number {
@@ -165,7 +165,7 @@ function damageOf({ files }: Tree, left: ReadonlySet<number>): LeftOut {
   const tables = damagedTables(files).filter(({ meta }) => !left.has(meta.number));
   return {
     blocks: new Map(tables.map((table) => [table.meta.number, new Set(table.damagedBlocks)])),
-    ranges: joined(tables.flatMap(rangesOf)),
+    ranges: joinRanges(tables.flatMap(rangesOf)),
   };
 }
 
@@ -283,16 +283,4 @@ class ContentTable {
 /** Returns the part of a request that names a state. */
 function wantedOf({ index, lastVersion, horizons: { userVersion, rules, catalog } }: AppliedState) {
   return { index, lastVersion, ...(catalog && { horizons: { userVersion, rules } }) };
-}
-
-/** Sorts ranges, and joins those that touch. */
-function joined(ranges: readonly Bounds[]): Bounds[] {
-  const sorted = [...ranges].sort((left, right) => left.start < right.start ? -1 : 1);
-  const result: Bounds[] = [];
-  for (const { start, end } of sorted) {
-    const last = result.at(-1);
-    if (last === undefined || last.end < start) result.push({ start, end });
-    else if (last.end < end) result[result.length - 1] = { start: last.start, end };
-  }
-  return result;
 }

@@ -16,9 +16,9 @@ export const cornerCaseBugs: readonly PlantedBug[] = [
   },
   {
     name: "corner case: a nested table shortens the range of the table around it",
-    file: "storage/mvcc/collect.ts",
-    find: "} else if (last.largestKey < range.largestKey) {",
-    replace: "} else {",
+    file: "storage/env/collections.ts",
+    find: "else if (last.end < end) result",
+    replace: "else result",
     tests: ["tests/storage/mvcc/collect_ranges_test.ts"],
   },
   {

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { partitionPoint } from "../../../storage/env/mod.ts";
+import { joinRanges, partitionPoint } from "../../../storage/env/mod.ts";
 import { endOfPrefix, userSpace } from "../../../storage/mod.ts";
 import { type KeyRange, type TreeRange, treeRange } from "../model/key_codec.ts";
 import type { FieldCondition } from "../documents/language.ts";
@@ -105,12 +105,5 @@ function sharedSegment(
 }
 
 function united(spans: TreeRange[]): TreeRange[] {
-  const all: { start: string; end: string }[] = [];
-  for (const { start, end } of spans.sort((left, right) => left.start < right.start ? -1 : 1)) {
-    const last = all.at(-1);
-    if (start >= end) continue;
-    if (last === undefined || last.end < start) all.push({ start, end });
-    else if (last.end < end) last.end = end;
-  }
-  return all;
+  return joinRanges(spans.filter(({ start, end }) => start < end));
 }
