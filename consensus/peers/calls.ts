@@ -21,6 +21,7 @@ import {
   ByteReader,
   ByteWriter,
   type Clock,
+  CodedError,
   MalformedBytesError,
   type Timer,
 } from "../../storage/env/mod.ts";
@@ -178,16 +179,13 @@ export class ReceivedCalls {
 /** Details of a failure, as JSON. */
 export type CallDetails = Readonly<Record<string, unknown>>;
 
-/** The called node has refused a call, with a code of its own. */
-export class PeerCallError extends Error {
+/** The called node has refused a call, with a stable code that the handler defines. */
+export class PeerCallError extends CodedError {
   override readonly name = "PeerCallError";
-  /** A stable code, defined by the handler. */
-  readonly code: string;
   readonly details: CallDetails;
 
   constructor(code: string, message: string, details: CallDetails = {}) {
-    super(message);
-    this.code = code;
+    super(code, message);
     this.details = details;
   }
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Deadline } from "../../storage/env/mod.ts";
+import { CodedError, type Deadline } from "../../storage/env/mod.ts";
 
 /** Links, as the server uses them. Any node answers. Every call may reject with a `ShardError`. */
 export interface LinkAdmin {
@@ -118,15 +118,14 @@ export interface LinkCheck {
  *  - `invalid`, `not_found`, `refused`: of an order or a message. Nothing was changed.
  *  - `unreachable`: the peer has not answered. `denied`: it does not take token or certificate, or has no links.
  */
-export class LinkError extends Error {
+export class LinkError
+  extends CodedError<"invalid" | "not_found" | "refused" | "unreachable" | "denied"> {
   override readonly name = "LinkError";
-  readonly code: "invalid" | "not_found" | "refused" | "unreachable" | "denied";
   /** A stable word; of `invalid` the field. */
   readonly reason: string | undefined;
 
   constructor(code: LinkError["code"], message: string, reason?: string) {
-    super(message);
-    this.code = code;
+    super(code, message);
     this.reason = reason;
   }
 }

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { CodedError } from "../../storage/env/mod.ts";
 import type { ShardErrorCode } from "../node/mod.ts";
 import { ArchiveError, LinkError, ShardError } from "../node/definitions.ts";
 import { oldestDetails, timeText } from "./times.ts";
@@ -310,14 +311,12 @@ export type ProblemCode = keyof typeof problemKinds;
 export type ProblemDetails = Readonly<Record<string, unknown>>;
 
 /** An error that is the answer to a request. */
-export class RequestError extends Error {
+export class RequestError extends CodedError<ProblemCode> {
   override readonly name = "RequestError";
-  readonly code: ProblemCode;
   readonly details: ProblemDetails | undefined;
 
   constructor(code: ProblemCode, message: string, details?: ProblemDetails) {
-    super(message);
-    this.code = code;
+    super(code, message);
     this.details = details;
   }
 }

@@ -10,6 +10,7 @@
  *
  * @module
  */
+import { CodedError } from "../env/mod.ts";
 
 /**
  * The stable codes:
@@ -30,9 +31,8 @@ export type ArchiveErrorCode =
   | "invalid_archive";
 
 /** A failure of the archive or its store, not a bug. */
-export class ArchiveError extends Error {
+export class ArchiveError extends CodedError<ArchiveErrorCode> {
   override readonly name = "ArchiveError";
-  readonly code: ArchiveErrorCode;
   /** True if the store responded that the bucket does not exist. */
   readonly isBucketMissing: boolean;
 
@@ -41,9 +41,8 @@ export class ArchiveError extends Error {
     message: string,
     options?: ErrorOptions & { readonly isBucketMissing?: boolean },
   ) {
-    super(message, options);
+    super(code, message, options);
     this.isBucketMissing = options?.isBucketMissing ?? false;
-    this.code = code;
   }
 }
 

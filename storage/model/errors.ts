@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Disk, DiskError, type DiskFile, MissingKeyError } from "../env/mod.ts";
+import { CodedError, type Disk, DiskError, type DiskFile, MissingKeyError } from "../env/mod.ts";
 
 /**
  * The stable codes:
@@ -28,9 +28,8 @@ export type StorageErrorCode =
   | "closed";
 
 /** A failure of the disk or of the caller's version, not a bug. */
-export class StorageError extends Error {
+export class StorageError extends CodedError<StorageErrorCode> {
   override readonly name = "StorageError";
-  readonly code: StorageErrorCode;
   /** Of `version_vacuumed`: the oldest version at which the same can be read. */
   readonly oldestVersion: number | undefined;
 
@@ -39,8 +38,7 @@ export class StorageError extends Error {
     message: string,
     options: ErrorOptions & { readonly oldestVersion?: number } = {},
   ) {
-    super(message, options);
-    this.code = code;
+    super(code, message, options);
     this.oldestVersion = options.oldestVersion;
   }
 }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { CodedError } from "../../../storage/env/mod.ts";
 
 /**
  * The stable codes. With all but `outcome_unknown` nothing was or will be applied.
@@ -55,10 +56,8 @@ export const shardErrorCodes = [
 export type ShardErrorCode = typeof shardErrorCodes[number];
 
 /** The world's failure, as sharding reports it. */
-export class ShardError extends Error {
+export class ShardError extends CodedError<ShardErrorCode> {
   override readonly name = "ShardError";
-  /** The stable code. */
-  readonly code: ShardErrorCode;
   /** The oldest version that could have been read, of `version_vacuumed`. */
   readonly oldestVersion: number | undefined;
 
@@ -67,8 +66,7 @@ export class ShardError extends Error {
     message: string,
     options?: ErrorOptions & { readonly oldestVersion?: number },
   ) {
-    super(message, options);
-    this.code = code;
+    super(code, message, options);
     this.oldestVersion = options?.oldestVersion;
   }
 }
