@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignoring } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "./config.ts";
 import { tableFileCountDefault } from "./fields.ts";
 
@@ -17,11 +18,7 @@ export function tableFileCountMax(config: ServerConfig, limits: string = process
 
 function processLimits(): string {
   const path = "/proc/self/limits";
-  try {
-    const { state } = Deno.permissions.querySync({ name: "read", path });
-    return state === "granted" ? Deno.readTextFileSync(path) : "";
-  } catch {
-    // The file exists only on Linux, and Deno requires --allow-all for it.
-    return "";
-  }
+  const isGranted = () => Deno.permissions.querySync({ name: "read", path }).state === "granted";
+  // The file exists only on Linux, and Deno requires --allow-all for it.
+  return ignoring(Error, () => isGranted() ? Deno.readTextFileSync(path) : "") ?? "";
 }

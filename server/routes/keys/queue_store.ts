@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import { ShardError } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { RequestView } from "../../access/request_view.ts";
@@ -69,10 +70,7 @@ export async function enableJobIds(
 function tryJobIds({ cluster: { features }, clock }: WorkerContext): boolean | Promise<boolean> {
   if (!features.isAvailable("jobs")) return false;
   const enabling = features.enable("jobs", clock.monotonicMs() + enablingMsMax);
-  return enabling === undefined || enabling.then(() => true, (error) => {
-    if (error instanceof ShardError) return false;
-    throw error;
-  });
+  return enabling === undefined || enabling.then(() => true, ignore(ShardError)).then(Boolean);
 }
 
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { runSteps } from "../../../storage/env/mod.ts";
+import { ignore, runSteps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   canTestNumber,
@@ -80,10 +80,7 @@ function tryEnabling({ context, deadlineMs }: Exchange): boolean | Promise<boole
   const { cluster: { features }, clock } = context;
   if (!features.isAvailable("upserts")) return false;
   const enabling = features.enable("upserts", briefDeadlineMs(clock.monotonicMs(), deadlineMs));
-  return enabling === undefined || enabling.then(() => true, (error) => {
-    if (error instanceof ShardError) return false;
-    throw error;
-  });
+  return enabling === undefined || enabling.then(() => true, ignore(ShardError)).then(Boolean);
 }
 
 /** Returns the deadline of a step that the request can do without. */

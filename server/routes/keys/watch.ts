@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { ignore } from "../../../storage/env/mod.ts";
 import { type KeyRange, prefixRange, ShardError } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import type { WorkerContext } from "../../http/context.ts";
@@ -124,12 +125,8 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
  */
 async function confirmCurrent(exchange: Exchange, { start }: KeyRange): Promise<void> {
   const { context: { database }, deadlineMs } = exchange;
-  try {
-    await database.get(start || "\0", { deadlineMs });
-  } catch (error) {
-    // The watch does not need that value.
-    if (!(error instanceof ShardError) || error.code !== "storage_failed") throw error;
-  }
+  // The watch does not need that value.
+  await database.get(start || "\0", { deadlineMs }).catch(ignore(ShardError, "storage_failed"));
 }
 
 /** Holds the state with which a watch begins. */
