@@ -12,12 +12,9 @@ export async function pause(
 ): Promise<void> {
   if (signal.aborted) return;
   const { promise, resolve } = Promise.withResolvers<void>();
-  const stop = () => resolve();
-  const timer = clock.setTimer(delayMs, stop);
-  signal.addEventListener("abort", stop, { once: true });
-  await promise;
+  const timer = clock.setTimer(delayMs, resolve);
+  await untilStopped(promise, signal);
   timer.cancel();
-  signal.removeEventListener("abort", stop);
 }
 
 /** Waits for work, but no longer than until the signal is aborted. Then it resolves with undefined. */
@@ -42,12 +39,7 @@ export async function unlessAborted<Result>(
   call: () => Promise<Result>,
 ): Promise<Result> {
   signal.throwIfAborted();
-  const aborted = Promise.withResolvers<never>();
-  const end = () => aborted.reject(signal.reason);
-  signal.addEventListener("abort", end);
-  try {
-    return await Promise.race([call(), aborted.promise]);
-  } finally {
-    signal.removeEventListener("abort", end);
-  }
+  const done = await untilStopped(call().then((result) => ({ result })), signal);
+  if (done === undefined) throw signal.reason;
+  return done.result;
 }
