@@ -8,7 +8,7 @@
  * @module
  */
 import { ignore } from "../../../storage/env/mod.ts";
-import { type KeyRange, prefixRange, ShardError } from "../../node/mod.ts";
+import { type KeyRange, ShardError, touchesPrefix } from "../../node/mod.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import type { WorkerContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -165,16 +165,11 @@ async function reachStart(
 }
 
 /** Returns the oldest version after which a watch of the range may begin. */
-function oldestVersionOf({ database }: WorkerContext, range: KeyRange): number {
+function oldestVersionOf({ database }: WorkerContext, { start = "", end }: KeyRange): number {
   const { oldestVersion, rules } = database.retention();
-  const versions = rules.filter(({ prefix }) => overlap(range, prefixRange(prefix)))
+  const versions = rules.filter(({ prefix }) => touchesPrefix({ start, end }, prefix))
     .map((rule) => rule.oldestVersion);
   return Math.max(oldestVersion, ...versions);
-}
-
-function overlap(left: KeyRange, right: KeyRange): boolean {
-  return (left.end === undefined || (right.start ?? "") < left.end) &&
-    (right.end === undefined || (left.start ?? "") < right.end);
 }
 
 function answer(exchange: Exchange, body: ReadableStream<Uint8Array<ArrayBuffer>> | null) {
