@@ -40,7 +40,7 @@ import {
 } from "./lsm/engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
-import { invariant, type JobState, JobTracker, Slices, type Steps } from "./env/mod.ts";
+import { invariant, type JobState, JobTracker, Semaphore, Slices, type Steps } from "./env/mod.ts";
 import { isSyncFailure, StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
@@ -115,8 +115,8 @@ export class Engine {
   readonly #requestedVacuum = new JobTracker();
   readonly #receiver: SnapshotReceiver;
   #isReplacing = false;
-  /** Resolves when no repair and no other tree is being put in place. */
-  #replacing: Promise<unknown> = Promise.resolve();
+  /** Serializes repairs and replacements of the tree: each pauses the lanes. */
+  readonly #replacing = new Semaphore(1);
   #closing: Promise<void> | undefined;
 
   private constructor(tree: Tree) {
@@ -133,7 +133,7 @@ export class Engine {
     this.#lanes = [this.#flushLane, this.#compactionLane];
     this.#receiver = new SnapshotReceiver(
       tree,
-      (change) => this.#inTurn(() => this.#replaceBy(change)),
+      (change) => this.#replacing.run(() => this.#replaceBy(change)),
     );
     memtables.onFreeze = () => this.#flushLane.wake();
     lifecycle.onFailure = (error) => {
@@ -682,7 +682,7 @@ export class Engine {
    * `ask` throws.
    */
   repair(ask: ContentSource): Promise<TableRepairOutcome> {
-    return this.#inTurn(() => this.#repair(ask));
+    return this.#replacing.run(() => this.#repair(ask));
   }
 
   /** Reads every byte of every live file and reports what is wrong. */
@@ -777,7 +777,7 @@ export class Engine {
     this.#lifecycle.close();
     this.#compactor.makeHaste();
     await this.#receiver.stop();
-    await this.#replacing;
+    await this.#replacing.run(() => Promise.resolve());
     for (const lane of this.#lanes) await lane.stop();
     await this.#compactor.survey.finishReading();
     await this.#files.finish();
@@ -789,13 +789,6 @@ export class Engine {
     this.#compactor.tablesChanged();
     this.#compactionLane.wake();
     return true;
-  }
-
-  /** Runs a step once those before it are over: each pauses the lanes. */
-  #inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
-    const done = this.#replacing.then(step);
-    this.#replacing = done.catch(() => {});
-    return done;
   }
 
   async #repair(ask: ContentSource): Promise<TableRepairOutcome> {
