@@ -4,7 +4,7 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
-import { alarm } from "./time.ts";
+import { waitAtMost } from "./time.ts";
 
 /** Bounds the wait for earlier calls, so that in an outage their timeouts do not add up. */
 const waitMsMax = 1_000;
@@ -32,12 +32,5 @@ export function beginArrival(connection: Connection, key: string, signal?: Abort
   ])
     .then(() => byKey.get(key) === all && byKey.delete(key));
   byKey.set(key, all);
-  return { turn: earlier && bounded(earlier, signal), complete };
-}
-
-async function bounded(earlier: Promise<unknown>, signal?: AbortSignal): Promise<void> {
-  const late = alarm(waitMsMax, signal);
-  const rung = new Promise((resolve) => late.signal.onabort = resolve);
-  if (!late.signal.aborted) await Promise.race([earlier, rung]);
-  late.clear();
+  return { turn: earlier && waitAtMost(waitMsMax, { work: earlier, signals: [signal] }), complete };
 }

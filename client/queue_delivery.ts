@@ -12,7 +12,7 @@ import { AnkyloError, refusal, timedOut } from "./errors.ts";
 import { classified, failureOf, isFinal } from "./failures.ts";
 import { host } from "./host.ts";
 import type { Extension, QueueCalls } from "./queue_calls.ts";
-import { alarm, now } from "./time.ts";
+import { now, waitAtMost } from "./time.ts";
 import type { Duration, Releasing } from "./types.ts";
 
 /** Is told what a commit has found out about a delivery. */
@@ -201,11 +201,7 @@ async function waitFor(
   earlier: Promise<unknown>,
   { signal, endsAt }: Timed & { readonly endsAt: number },
 ): Promise<void> {
-  const late = alarm(endsAt - now(), signal);
-  if (!late.signal.aborted) {
-    await Promise.race([earlier, new Promise((resolve) => late.signal.onabort = resolve)]);
-  }
-  late.clear();
+  const isDone = await waitAtMost(endsAt - now(), { work: earlier, signals: [signal] });
   signal?.throwIfAborted();
-  if (late.signal.aborted) throw timedOut(notSentMessage);
+  if (!isDone) throw timedOut(notSentMessage);
 }

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { alarm } from "./time.ts";
+import { waitAtMost } from "./time.ts";
 
 /** The leading request may be held up by a silent node. */
 const waitMsMax = 1_000;
@@ -28,9 +28,8 @@ export class SearchLeader {
 
   /** Waits for the end of the leading request, within limits. @throws the reason of the signal. */
   async follow(leftMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const wait = alarm(Math.min(waitMsMax, leftMs + 1), signal, this.#leader?.ended.signal);
-    if (!wait.signal.aborted) await new Promise((resolve) => wait.signal.onabort = resolve);
-    wait.clear();
+    const signals = [signal, this.#leader?.ended.signal];
+    await waitAtMost(Math.min(waitMsMax, leftMs + 1), { signals });
     signal?.throwIfAborted();
   }
 }

@@ -70,11 +70,20 @@ export function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<vo
 
 /** Waits for a time. @throws the reason of the signal. */
 export async function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
-  const late = alarm(delayMs, signal);
-  if (!late.signal.aborted) await new Promise((resolve) => late.signal.onabort = resolve);
-  late.clear();
+  await waitAtMost(delayMs, { signals: [signal] });
   signal?.throwIfAborted();
 }
+
+/** Waits for work, if there is any, until a time has passed or a signal aborts. Returns true if neither has happened. */
+export async function waitAtMost(delayMs: number, { work, signals }: Wait): Promise<boolean> {
+  const late = alarm(delayMs, ...signals);
+  const rung = new Promise((resolve) => late.signal.onabort = resolve);
+  if (!late.signal.aborted) await (work ? Promise.race([work, rung]) : rung);
+  late.clear();
+  return !late.signal.aborted;
+}
+
+type Wait = { readonly work?: Promise<unknown>; readonly signals: (AbortSignal | undefined)[] };
 
 /** A controller that aborts by itself after a time, or with other signals. `clear` lets go of them. */
 type Alarm = AbortController & { clear(): void };
