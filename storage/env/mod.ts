@@ -11,7 +11,6 @@ export { ServingClock, SystemClock } from "./clock_system.ts";
 export { filePool } from "./file_pool_deno.ts";
 export { DescriptorReserve, hasRoomForThread } from "./descriptors_deno.ts";
 export * from "./disk.ts";
-export { countedBlockBytes } from "./block_size.ts";
 export {
   collectGarbage,
   collectYoungGarbage,
@@ -21,7 +20,7 @@ export {
   trimAllocator,
 } from "./collector_deno.ts";
 export * from "./collections.ts";
-export { DenoDisk } from "./disk_deno.ts";
+export { DenoDisk, diskSpaceBytes } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";
 export { CodedError, errorText, ignore, ignoring } from "./errors.ts";
