@@ -47,20 +47,25 @@ export function parseLocalDate(text: string): LocalDate | undefined {
   if (written === "") return { ...date, time: "" };
   if (half !== undefined && Number(hour) > 12) return undefined;
   const hours = half === undefined ? Number(hour) : Number(hour) % 12 + (/p/i.test(half) ? 12 : 0);
-  return { ...date, time: `T${twoDigits(hours)}${rest}${zone.replace(/GMT/i, "Z")}` };
+  return { ...date, time: `T${padded(hours, 2)}${rest}${zone.replace(/GMT/i, "Z")}` };
 }
 
 /** Returns the date in ISO 8601. `order` matters only if the date needs one. */
 export function isoText({ year, numbers, needsOrder, time }: LocalDate, order?: DateOrder): string {
   const [month, day] = needsOrder && order === "dmy" ? numbers.toReversed() : numbers;
   const century = year.length > 2 ? "" : Number(year) < firstShortYear ? "20" : "19";
-  return `${century}${year}-${twoDigits(month)}-${twoDigits(day)}${time}`;
+  return `${century}${year}-${padded(month, 2)}-${padded(day, 2)}${time}`;
 }
 
 /** Returns the order that a day beyond 12 proves. */
 export function provenOrder({ numbers, needsOrder }: LocalDate): DateOrder | undefined {
   if (!needsOrder) return undefined;
   return numbers[0] > 12 ? "dmy" : numbers[1] > 12 ? "mdy" : undefined;
+}
+
+/** Returns a number with leading zeros. */
+export function padded(value: number, length: number): string {
+  return String(value).padStart(length, "0");
 }
 
 function parseDate(text: string): Omit<LocalDate, "time"> | undefined {
@@ -80,8 +85,4 @@ function parseDate(text: string): Omit<LocalDate, "time"> | undefined {
 /** Returns 0 for an unknown name. */
 function monthOf(name: string): number {
   return months.findIndex((month) => month.startsWith(name.toLowerCase())) + 1;
-}
-
-function twoDigits(value: number): string {
-  return String(value).padStart(2, "0");
 }

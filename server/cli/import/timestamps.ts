@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type DateOrder, isoText, parseLocalDate } from "./local_dates.ts";
+import { type DateOrder, isoText, padded, parseLocalDate } from "./local_dates.ts";
 
 export interface Timestamp {
   /** Whole seconds since the Unix epoch. Those of a 64-bit date can exceed 2^53. */
@@ -105,8 +105,4 @@ export function sortableText({ seconds, fraction }: Timestamp, digitCount: numbe
 
 export function hasSortPrefix(text: string): boolean {
   return text[0] === "Y" || text[0] === "/";
-}
-
-function padded(value: number, length: number): string {
-  return String(value).padStart(length, "0");
 }
