@@ -83,11 +83,7 @@ function isSignedBy(certificate: X509Certificate, issuer: X509Certificate): bool
   if (!certificate.checkIssued(issuer)) return false;
   // `verify` returns false for every RSASSA-PSS signature, whose identifier this is.
   if (certificate.raw.includes("06092a864886f70d01010a", 0, "hex")) return true;
-  try {
-    // Another CA may have the same name.
-    return certificate.verify(issuer.publicKey);
-  } catch {
-    // The runtime's TLS supports more signature algorithms than this call.
-    return true;
-  }
+  // Another CA may have the same name.
+  // This call may throw for a signature algorithm that the runtime's TLS supports.
+  return ignoring(Error, () => certificate.verify(issuer.publicKey)) ?? true;
 }

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { PeriodicTask } from "../../storage/env/mod.ts";
+import { ignore, PeriodicTask } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { roleRefusal, ShardError } from "../node/mod.ts";
@@ -115,12 +115,8 @@ export class LeaderMonitor {
 
   async #canRead(): Promise<boolean> {
     const { clock, database } = this.#context;
-    try {
-      await database.fresh({ deadlineMs: clock.monotonicMs() + probeMs, range: {} });
-      return true;
-    } catch (error) {
-      if (error instanceof ShardError) return false;
-      throw error;
-    }
+    const options = { deadlineMs: clock.monotonicMs() + probeMs, range: {} };
+    const version = await Promise.try(() => database.fresh(options)).catch(ignore(ShardError));
+    return version !== undefined;
   }
 }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ignore } from "../../storage/env/mod.ts";
 import type { ArchiveState } from "../node/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -67,14 +68,9 @@ export class Archivers {
     const others = states.filter((archive) => !isHere(context, archive))
       .flatMap((archive) => archiverOf(context, archive) ?? []);
     const answers = await Promise.all([...new Set(others)].map(async (name) => {
-      try {
-        const answer = await this.#proxy.forwardTo(name, exchange);
-        return answer?.ok ? part(await answer.json()) : [];
-      } catch (error) {
-        // The caller shows that nobody has answered for the archive.
-        if (error instanceof RequestError) return [];
-        throw error;
-      }
+      // The caller shows that nobody has answered for the archive.
+      const answer = await this.#proxy.forwardTo(name, exchange).catch(ignore(RequestError));
+      return answer?.ok ? part(await answer.json()) : [];
     }));
     return [...parts, ...answers.flat()];
   }

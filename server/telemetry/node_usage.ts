@@ -4,6 +4,7 @@
  * @module
  */
 import { cpus } from "node:os";
+import { ignoring, sumBy } from "../../storage/env/mod.ts";
 import type { NodeUsage } from "../node/mod.ts";
 import type { ThreadMeter } from "./thread_meter.ts";
 
@@ -22,12 +23,8 @@ export function readNodeUsage(meter: ThreadMeter): NodeUsage {
 
 function machineIdleSeconds(): number | undefined {
   if (Deno.permissions.querySync({ name: "sys", kind: "cpus" }).state !== "granted") return;
-  try {
-    const idleMs = cpus().reduce((sum, { times }) => sum + times.idle, 0);
-    // Some sandboxes report zeros.
-    return idleMs > 0 ? idleMs / 1_000 : undefined;
-  } catch {
-    // The runtime reads a file for it, which fails without a free descriptor.
-    return undefined;
-  }
+  // The runtime reads a file for it, which fails without a free descriptor.
+  const idleMs = sumBy(ignoring(Error, cpus) ?? [], ({ times }) => times.idle);
+  // Some sandboxes report zeros.
+  return idleMs > 0 ? idleMs / 1_000 : undefined;
 }

@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { ignoring } from "../env/mod.ts";
 import type { Drop } from "../model/catalog.ts";
 import { StorageError } from "../model/errors.ts";
 import { type Horizons, keyOfOwner } from "../model/key_space.ts";
@@ -96,13 +97,9 @@ export class DroppedEntries {
     let sample = this.#samples.get(table);
     if (sample !== undefined || lifecycle.refusal !== undefined) return sample ?? [];
     const reader = files.current.tables().find(({ meta }) => meta === table);
-    try {
-      sample = reader === undefined ? [] : sampleOf(reader);
-    } catch (error) {
-      // Figures are shown also of a damaged tree.
-      if (!(error instanceof StorageError)) throw error;
-      return [];
-    }
+    // Figures are shown also of a damaged tree.
+    sample = reader === undefined ? [] : ignoring(StorageError, () => sampleOf(reader));
+    if (sample === undefined) return [];
     this.#samples.set(table, sample);
     return sample;
   }

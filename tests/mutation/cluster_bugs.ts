@@ -214,8 +214,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a reload trusts a CA by its name alone",
     file: "server/config/certificate_chain.ts",
-    find: "return certificate.verify(issuer.publicKey);",
-    replace: "return true;",
+    find: "certificate.verify(issuer.publicKey)",
+    replace: "true",
     tests: ["tests/server/credential_reloader_test.ts"],
   },
   {

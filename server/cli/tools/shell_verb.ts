@@ -9,6 +9,7 @@
 import type { Command } from "commander";
 import process from "node:process";
 import { createInterface } from "node:readline";
+import { ignoring } from "../../../storage/env/mod.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
@@ -142,11 +143,8 @@ async function* typedLines(
 
 /** Returns earlier lines, the newest first; none if they cannot be read. */
 function readHistory(path: string | undefined): string[] {
-  try {
-    return path === undefined ? [] : Deno.readTextFileSync(path).split("\n").filter(Boolean);
-  } catch {
-    return [];
-  }
+  if (path === undefined) return [];
+  return ignoring(Error, () => Deno.readTextFileSync(path))?.split("\n").filter(Boolean) ?? [];
 }
 
 function writeHistory(path: string | undefined, lines: readonly string[]): void {

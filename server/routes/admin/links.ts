@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { ignore } from "../../../storage/env/mod.ts";
+import { ignore, ignoring } from "../../../storage/env/mod.ts";
 import {
   certificatesIn,
   hasDamagedCertificate,
@@ -391,10 +391,7 @@ function readCertificates(given: string): string | undefined {
   if (certificatesIn(given).every((one) => whyInvalidAt(one, Date.now()))) return undefined;
   const found = given.match(/-----BEGIN CERTIFICATE-----[\w\r\n+/=]+-----END CERTIFICATE-----/g);
   const ca = `${found?.join("\n")}\n`;
-  try {
-    trustingFetch(ca).close();
-    return ca;
-  } catch {
-    return undefined;
-  }
+  const client = ignoring(Error, () => trustingFetch(ca));
+  client?.close();
+  return client && ca;
 }

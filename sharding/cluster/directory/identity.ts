@@ -33,7 +33,7 @@
 import { crc32 } from "node:zlib";
 import type { NewestSegment, NodeId } from "../../../consensus/mod.ts";
 import { type Disk, type Logger, type Random, withFile } from "../../../storage/env/mod.ts";
-import { DiskError, Semaphore } from "../../../storage/env/mod.ts";
+import { DiskError, Semaphore, tryParseJson } from "../../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, StorageError } from "../../../storage/mod.ts";
 import type { Member, MemberRole } from "../state/member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "../state/shard_layout.ts";
@@ -385,12 +385,8 @@ export function readText(disk: Disk, path: string): string {
 }
 
 function parseFields(text: string, path: string): Partial<Record<string, unknown>> {
-  try {
-    const fields: unknown = JSON.parse(text);
-    if (typeof fields === "object" && fields !== null) return { ...fields };
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-  }
+  const fields = tryParseJson(text);
+  if (typeof fields === "object" && fields !== null) return { ...fields };
   throw new StorageError("corruption", `Cannot read ${path}: it is not a JSON object`);
 }
 
