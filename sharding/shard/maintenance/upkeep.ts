@@ -42,6 +42,7 @@ import {
 import { ShardError } from "../model/errors.ts";
 import { encodeCommand, type UpkeepCommand } from "../commands/command.ts";
 import type { AppliedResult } from "../model/command_result.ts";
+import { unlessAborted } from "../model/pause.ts";
 import { nextDue } from "../model/expiry_index.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { ReadStore } from "../model/replica_store.ts";
@@ -118,7 +119,7 @@ export class Upkeep {
   #advancedAtMs = -Infinity;
   #isStopped = false;
   /** Ends the waits for other nodes. */
-  readonly #stopWaits = new Set<(error: ShardError) => void>();
+  readonly #stopping = new AbortController();
 
   constructor(config: UpkeepConfig) {
     this.#config = config;
@@ -147,7 +148,7 @@ export class Upkeep {
   async stop(): Promise<void> {
     this.#isStopped = true;
     const stopped = new ShardError("stopped", "Cannot continue: the node is shutting down");
-    for (const stopWait of this.#stopWaits) stopWait(stopped);
+    this.#stopping.abort(stopped);
     this.#expiryTimer?.cancel();
     this.#horizonTask.stop();
     await this.#expiring;
@@ -258,7 +259,7 @@ export class Upkeep {
     const { reach, replica, clock } = this.#config;
     const version = replica.versionNow - Math.floor(this.#watchedLagMicros / 2);
     const deadlineMs = clock.monotonicMs() + proposalMsMax;
-    if (reach !== undefined) await this.#untilStopped(reach(version, { deadlineMs }));
+    if (reach) await unlessAborted(this.#stopping.signal, () => reach(version, { deadlineMs }));
   }
 
   async #advanceWhereOfUse(isIdle: boolean): Promise<void> {
@@ -315,21 +316,11 @@ export class Upkeep {
 
   #propose(command: UpkeepCommand): Promise<AppliedResult> {
     const { group, clock } = this.#config;
-    return this.#untilStopped(group.propose(
-      (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
-      // It writes no keys, and a full disk may need it to get room.
-      { deadlineMs: clock.monotonicMs() + proposalMsMax, isUpkeep: true },
-    ));
-  }
-
-  /** Waits for other nodes, but not beyond the stop. */
-  async #untilStopped<Result>(answer: Promise<Result>): Promise<Result> {
-    const { promise, reject } = Promise.withResolvers<never>();
-    this.#stopWaits.add(reject);
-    try {
-      return await Promise.race([answer, promise]);
-    } finally {
-      this.#stopWaits.delete(reject);
-    }
+    return unlessAborted(this.#stopping.signal, () =>
+      group.propose(
+        (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+        // It writes no keys, and a full disk may need it to get room.
+        { deadlineMs: clock.monotonicMs() + proposalMsMax, isUpkeep: true },
+      ));
   }
 }
