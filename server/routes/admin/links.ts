@@ -11,7 +11,7 @@ import {
   hasDamagedCertificate,
   whyInvalidAt,
 } from "../../config/certificate_chain.ts";
-import { type LinksView, type LinkView, ShardError } from "../../node/mod.ts";
+import { type LinksView, type LinkView, ShardError, unlessAborted } from "../../node/mod.ts";
 import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
@@ -277,21 +277,18 @@ async function answerPeer(
 ): Promise<Uint8Array> {
   const causes = [context.closing, request.signal];
   const ending = new AbortController();
-  const ended = Promise.withResolvers<never>();
   const stopping = () => new RequestError("stopping", "The server is stopping");
-  const end = () => {
-    ended.reject(
+  const end = () =>
+    ending.abort(
       context.closing.aborted
         ? stopping()
         : new RequestError("request_timeout", "The remote cluster disconnected"),
     );
-    ending.abort();
-  };
   if (context.closing.aborted) throw stopping();
   for (const cause of causes) cause.addEventListener("abort", end);
   try {
     const { signal } = ending;
-    return await Promise.race([ended.promise, context.node.links.answer(message, { signal })]);
+    return await unlessAborted(signal, () => context.node.links.answer(message, { signal }));
   } finally {
     for (const cause of causes) cause.removeEventListener("abort", end);
   }
