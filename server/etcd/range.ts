@@ -4,10 +4,9 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { writeCountersOf } from "../node/mod.ts";
+import { contains, writeCountersOf } from "../node/mod.ts";
 import { type KeyValue, type RangeRequest, sortFields, SortOrder } from "./requests.ts";
 import {
-  contains,
   type Entry,
   keyValueOf,
   pageCountMax,

@@ -210,10 +210,6 @@ export function isOneKey({ start, end }: Span): boolean {
   return end?.length === start.length + 1 && end === `${start}\0`;
 }
 
-export function contains({ start, end }: Span, key: string): boolean {
-  return start <= key && (end === undefined || key < end);
-}
-
 /** Returns a value as etcd's clients see it. */
 export function keyValueOf(key: string, value: StoredValue): KeyValue {
   const { createdAt, writeCount } = writeCountersOf(value);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { contains } from "../node/mod.ts";
 import type { Rights } from "../access/rights.ts";
 import { RequestError } from "../wire/errors.ts";
 import { checkKey } from "../wire/keys.ts";
@@ -18,7 +19,7 @@ import {
   SortOrder,
   type TxnRequest,
 } from "./requests.ts";
-import { compactionKey, contains, isEmpty, keyOf, type Span, spanOf } from "./snapshot.ts";
+import { compactionKey, isEmpty, keyOf, type Span, spanOf } from "./snapshot.ts";
 
 /** What a list of operations may write. */
 interface Writes {
