@@ -11,6 +11,7 @@
  * @module
  */
 import type { Drop } from "../model/catalog.ts";
+import { totalSizeBytes } from "../merge/picker.ts";
 import { RunMerge } from "../merge/run_merge.ts";
 import { type Cursor, versionMax } from "../model/cursor.ts";
 import { type Clock, Slices } from "../env/mod.ts";
@@ -118,7 +119,7 @@ export class SegmentMerge {
     try {
       while (runs.length > runCountMax) {
         // The smallest first, so that few bytes are written twice.
-        runs.sort((left, right) => sizeBytesOf(left) - sizeBytesOf(right));
+        runs.sort((left, right) => totalSizeBytes(left.tables) - totalSizeBytes(right.tables));
         const smallest = runs.splice(0, Math.min(runCountMax, runs.length - runCountMax + 1));
         const tables = await new SegmentMerge(smallest, options, () => {}).write(
           options,
@@ -204,10 +205,6 @@ export async function copyEntries(
     if (writer.isFullBefore(key)) await writer.endTable();
     writer.add(key, version, kind, source, valueStart, valueEnd);
   }
-}
-
-function sizeBytesOf({ tables }: Run): number {
-  return tables.reduce((total, { sizeBytes }) => total + sizeBytes, 0);
 }
 
 /** A forward cursor over the entries of one run that lie in its version range and in the merge's key range. */

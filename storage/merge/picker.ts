@@ -396,6 +396,7 @@ function sizeBytesOfLevels(levels: Levels): number {
   return levels.reduce((total, tables) => total + totalSizeBytes(tables), 0);
 }
 
-function totalSizeBytes(tables: readonly TableMeta[]): number {
+/** Adds up the sizes of the files. */
+export function totalSizeBytes(tables: readonly TableMeta[]): number {
   return tables.reduce((total, table) => total + table.sizeBytes, 0);
 }
