@@ -8,6 +8,7 @@
  */
 export * from "./definitions.ts";
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
+export { dueOf } from "./mvcc/expiry.ts";
 export * from "./archive/archive_route.ts";
 export * from "./archive/history.ts";
 export * from "./archive/restore_points.ts";

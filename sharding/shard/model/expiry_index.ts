@@ -28,6 +28,7 @@
 import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import {
   type Drop,
+  dueOf,
   EntryKind,
   expirySpace,
   hiddenThrough,
@@ -53,11 +54,7 @@ export function parseExpiryKey(indexKey: string): { due: number; key: string } {
   if (indexKey[0] !== expirySpace || indexKey.length <= keyStart) {
     throw new MalformedBytesError(`Invalid expiry index entry: ${indexKey.length} bytes`);
   }
-  let due = 0;
-  for (let index = expirySpace.length; index < keyStart; index++) {
-    due = due * 256 + indexKey.charCodeAt(index);
-  }
-  return { due, key: indexKey.slice(keyStart) };
+  return { due: dueOf(indexKey), key: indexKey.slice(keyStart) };
 }
 
 /** Tells whether a key had a value that expired at a version, and was neither replaced nor dropped before. */
