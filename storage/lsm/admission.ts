@@ -94,7 +94,7 @@ async function stall(
     while (stallMsOf(tree, lanes) === Infinity && !bypassesFullDisk(tree, lanes, options)) {
       const failure = flushLane.failure ?? compactionLane.failure;
       if (failure !== undefined) throw repeated(failure);
-      await lifecycle.progress;
+      await tree.memory.anyTree.progress;
       lifecycle.check();
     }
   } finally {

@@ -58,7 +58,7 @@ export async function openTree(config: EngineConfig): Promise<Tree> {
       budget: config.memory,
     }),
     counters: new EngineCounters(),
-    lifecycle: new Lifecycle(),
+    lifecycle: new Lifecycle(config.memory.anyTree),
   };
 }
 

@@ -8,6 +8,7 @@
  * @module
  */
 import { invariant, Semaphore } from "../env/mod.ts";
+import { Lifecycle, type Signal } from "../model/lifecycle.ts";
 import { DeadRangeBudget } from "../mvcc/dead_ranges.ts";
 
 /** A backup or a full log flushes every tree, and each flush takes buffers and file descriptors. */
@@ -31,6 +32,8 @@ export class MemoryBudget {
   capacityBytes: number;
   readonly flushes: Semaphore = new Semaphore(flushCountMax);
   readonly deadRanges: DeadRangeBudget = new DeadRangeBudget();
+  /** The progress of any tree. Stalled writers wait for it, because their own tree may be idle. */
+  readonly anyTree: Signal = new Lifecycle();
   readonly #members = new Set<Member>();
   #activeBytes = 0;
   #frozenBytes = 0;
@@ -67,6 +70,7 @@ export class MemoryBudget {
       leave: () => {
         this.#set(member, 0, 0);
         this.#members.delete(member);
+        this.anyTree.notify();
       },
     };
   }

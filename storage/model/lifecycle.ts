@@ -8,12 +8,20 @@
  */
 import { StorageError } from "./errors.ts";
 
+export type Signal = Pick<Lifecycle, "progress" | "notify">;
+
 /** State of one engine, and a signal for callers that wait for its background work. */
 export class Lifecycle {
   /** Called at each `fail`. The engine stops its parts and ends the process. */
   onFailure: (error: unknown) => void = () => {};
+  readonly #shared: Signal | undefined;
   #refusal: StorageError | undefined;
   #progress = Promise.withResolvers<void>();
+
+  /** @param shared Is notified whenever this one is. */
+  constructor(shared?: Signal) {
+    this.#shared = shared;
+  }
 
   /** The reason why the engine refuses work; undefined while it is open. */
   get refusal(): StorageError | undefined {
@@ -35,6 +43,7 @@ export class Lifecycle {
     const { resolve } = this.#progress;
     this.#progress = Promise.withResolvers<void>();
     resolve();
+    this.#shared?.notify();
   }
 
   close(): void {

@@ -150,6 +150,13 @@ export const nodeBugs: readonly PlantedBug[] = [
     tests: ["tests/storage/lsm/admission_test.ts"],
   },
   {
+    name: "a stalled writer waits for its own tree alone",
+    file: "storage/lsm/admission.ts",
+    find: "await tree.memory.anyTree.progress;",
+    replace: "await lifecycle.progress;",
+    tests: ["tests/storage/lsm/admission_test.ts"],
+  },
+  {
     name: "a full disk takes no deletes",
     file: "sharding/shard/replica/leader.ts",
     find: "if (freesRoom !== true && rewriteKind === undefined) return result;",

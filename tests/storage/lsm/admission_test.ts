@@ -5,9 +5,18 @@ import { EntryKind } from "../../../storage/model/cursor.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { openTree } from "../../../storage/lsm/tree.ts";
+import { DiskImage } from "../../sim/disk_image.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { configOf, memoryDisk, tinyOptions } from "../../support/storage/engine_fixture.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
+import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
+import {
+  applyEntry,
+  configOf,
+  memoryDisk,
+  openEngine,
+  tinyOptions,
+} from "../../support/storage/engine_fixture.ts";
 
 /** A tree whose backlog a test makes by hand, with a lane whose jobs fail while `failure` is set. */
 async function gate({ isMerging = false, freeBytes = undefined as number | undefined } = {}) {
@@ -71,6 +80,38 @@ Deno.test("admitWriter() holds a stopped writer until there is progress enough",
   await scheduler.until(through);
   ok(isThrough);
 });
+
+for (const event of ["flushes", "closes", "finds the disk full"]) {
+  Deno.test(`admitWriter() frees the writer of an idle tree when the tree that fills the budget ${event}`, async () => {
+    const scheduler = new Scheduler();
+    const clock = new SimClock(scheduler);
+    const memory = new MemoryBudget(4_096);
+    const headroom = {
+      shortage: undefined as StorageError | undefined,
+      isFlushDue: false,
+      admit() {},
+    };
+    const disk = new SimDisk(new DiskImage(), { clock });
+    const open = (directory: string) =>
+      scheduler.until(openEngine({ disk, clock, memory, headroom, directory }));
+    const [idle, busy] = [await open("idle"), await open("busy")];
+    // No job of the idle tree is left to wake its writer.
+    await scheduler.run(100);
+    applyEntry(busy, [{ key: "k", value: "v".repeat(2 * memory.capacityBytes) }]);
+    let isThrough = false;
+    const wait = idle.admission({ isCommitted: true })?.then(() => isThrough = true);
+    ok(wait !== undefined);
+    if (event === "closes") await scheduler.until(busy.close());
+    if (event === "finds the disk full") {
+      disk.capacityBytes = disk.usedBytes();
+      headroom.shortage = new StorageError("disk_full", "planned");
+    }
+    await scheduler.run(100);
+    equal(memory.frozenBytes > 0, event === "finds the disk full");
+    ok(isThrough);
+    await scheduler.until(Promise.all([idle.close(), busy.close()]));
+  });
+}
 
 Deno.test("admitWriter() refuses for a full disk and has the work tried again", async () => {
   const { enter, around, scheduler, lane } = await gate();
