@@ -7,7 +7,13 @@
  * @module
  */
 import { type AuditSeal, endedSealMicros } from "../node/mod.ts";
-import { DiskError, errorText, type JobState, type Timer } from "../../storage/env/mod.ts";
+import {
+  DiskError,
+  errorText,
+  ignoring,
+  type JobState,
+  type Timer,
+} from "../../storage/env/mod.ts";
 import type { AppContext, TrailPlace } from "../http/context.ts";
 import type { AuditTrail } from "./audit_trail.ts";
 
@@ -41,10 +47,8 @@ export class SealKeeper {
     if (trail.last !== undefined) this.#plan();
     // Now: if the size is smaller than before, the first new seal drops the file.
     const kept = this.#kept;
-    try {
-      if (kept !== undefined && trail.has(kept)) this.#tied = [kept.digest];
-    } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
+    if (kept !== undefined && ignoring(DiskError, () => trail.has(kept))) {
+      this.#tied = [kept.digest];
     }
   }
 

@@ -5,6 +5,7 @@
  */
 import process from "node:process";
 import { resolve } from "node:path";
+import { ignoring } from "../../storage/env/errors.ts";
 import { CliError } from "./support/cli_error.ts";
 
 /** A stream for progress bars. */
@@ -77,13 +78,8 @@ export async function readInput(io: CliIo, path: string): Promise<Uint8Array> {
 }
 
 function readVariable(name: string): string | undefined {
-  try {
-    return Deno.env.get(name);
-  } catch (error) {
-    // Without permission the variable counts as missing.
-    if (error instanceof Deno.errors.NotCapable) return undefined;
-    throw error;
-  }
+  // Without permission the variable counts as missing.
+  return ignoring(Deno.errors.NotCapable, () => Deno.env.get(name));
 }
 
 /** The longest accepted line: the largest value as base64, and some room. */

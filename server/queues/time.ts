@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { ignore } from "../../storage/env/mod.ts";
 import { type KeyRange, ShardError } from "../node/mod.ts";
 import type { QueueDatabase, QueueStore } from "./store.ts";
 
@@ -57,10 +58,6 @@ export async function moveOn(
   version: number,
   options: { readonly deadlineMs: number; readonly range: KeyRange },
 ): Promise<void> {
-  try {
-    await database.reach(version + 1, options);
-  } catch (error) {
-    // Then it is the leader's time already.
-    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
-  }
+  // A version that is still to come shows that it is the leader's time already.
+  await database.reach(version + 1, options).catch(ignore(ShardError, "version_to_come"));
 }
