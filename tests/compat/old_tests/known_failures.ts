@@ -17,6 +17,20 @@ export interface KnownFailure {
 export const knownFailures: readonly KnownFailure[] = [
   {
     kind: "internals",
+    reason:
+      "It reads the size of a body from an internal class, which now returns only the status.",
+    releases: ["0.3.0", "0.4.0"],
+    tests: {
+      "tests/server/cli/tools/bench_verb_test.ts": ["200 of 5", "404 of 0", "304 of 0", "200 of 13"]
+        .flatMap((response) =>
+          [1, 7, 1000].map((size) =>
+            `BenchConnection.send() reads a ${response} bytes in pieces of ${size}, twice`
+          )
+        ),
+    },
+  },
+  {
+    kind: "internals",
     reason: "It compares the table of commands with a fixed list, which lacks the later upgrade.",
     releases: ["0.4.0"],
     tests: {
