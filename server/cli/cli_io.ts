@@ -5,7 +5,6 @@
  */
 import process from "node:process";
 import { resolve } from "node:path";
-import { ignoring } from "../../storage/env/errors.ts";
 import { CliError } from "./support/cli_error.ts";
 
 /** A stream for progress bars. */
@@ -78,8 +77,13 @@ export async function readInput(io: CliIo, path: string): Promise<Uint8Array> {
 }
 
 function readVariable(name: string): string | undefined {
-  // Without permission the variable counts as missing.
-  return ignoring(Deno.errors.NotCapable, () => Deno.env.get(name));
+  try {
+    return Deno.env.get(name);
+  } catch (error) {
+    // Without permission the variable counts as missing.
+    if (error instanceof Deno.errors.NotCapable) return undefined;
+    throw error;
+  }
 }
 
 /** The longest accepted line: the largest value as base64, and some room. */

@@ -10,6 +10,7 @@
  * @module
  */
 import * as fs from "node:fs";
+import { ignoring } from "./errors.ts";
 import { baseReadCount, ReadDepth } from "./read_depth.ts";
 import type { FileName } from "./read_queue.ts";
 import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
@@ -224,12 +225,8 @@ export class FilePool {
       this.#idleCount--;
       return idle;
     }
-    if (file.path === undefined) return undefined;
-    try {
-      return Deno.openSync(file.path);
-    } catch {
-      return undefined;
-    }
+    const { path } = file;
+    return path === undefined ? undefined : ignoring(Error, () => Deno.openSync(path));
   }
 
   #keepIdle(file: PooledFile, handle: Deno.FsFile): void {

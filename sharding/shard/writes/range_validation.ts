@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import { type Clock, ignore } from "../../../storage/env/mod.ts";
 import type { Check, CommandResult, KeyRange } from "../api/database.ts";
 import { rangeChecksOf } from "../commands/check.ts";
 import { ShardError } from "../model/errors.ts";
@@ -99,11 +99,9 @@ async function advance(
   options: { readonly range: KeyRange; readonly deadlineMs: number },
   { gate }: DatabaseContext,
 ): Promise<void> {
-  try {
-    await gate.version({ ...options, freshness: { kind: "linearizable", sessionVersion } });
-  } catch (error) {
-    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
-  }
+  const freshness = { kind: "linearizable", sessionVersion } as const;
+  const closing = Promise.try(() => gate.version({ ...options, freshness }));
+  await closing.catch(ignore(ShardError, "version_to_come"));
 }
 
 function leftMicros(clock: Clock, deadlineMs: number): number {
