@@ -8,7 +8,7 @@
  * The gate runs the seeds from 1 to these counts. Together they must take at least a quarter of its time; its summary
  * prints their share.
  */
-export const gateSeedCounts = { cluster: 50, switchover: 55 } as const;
+export const gateSeedCounts = { cluster: 64, switchover: 70 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense run divide theirs equally. */
 export const sweepPercentages = {
