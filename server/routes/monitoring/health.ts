@@ -226,7 +226,7 @@ async function withWarnings(exchange: MainExchange, lack?: string): Promise<Read
   const { clockProblem, successor } = exchange.context.cluster;
   const warnings = [
     lack,
-    successor && `The cluster is read-only after a switchover to ${successor}`,
+    successor && `The cluster is read-only after a failover or switchover to ${successor}`,
     absence && `A data thread is unavailable: ${absence}`,
     damage && `${isFilesReport(damage) ? "Data files were lost" : "Data is corrupt"}: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
