@@ -293,6 +293,9 @@ async function send(requests: Iterable<Wanted>, statuses: Set<number>): Promise<
       const wrong = await complaint(wanted, response);
       equal(wrong, undefined, JSON.stringify({ method, path, headers, body: body?.toBase64() }));
     }
+    // The timers of a job, such as a VACUUM, would outlast the test.
+    const jobs = async () => await (await app.request("http://127.0.0.1/v1/admin/jobs")).json();
+    while ((await jobs()).jobs[0]?.state === "running") await clock.sleep(5);
     equal(fatal.length, 0);
     closing.abort();
   });
