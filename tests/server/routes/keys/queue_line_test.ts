@@ -252,7 +252,8 @@ Deno.test("many workers get the items of one scan before the next is read", asyn
     return run(command, options);
   };
   await Promise.all([take(h), take(h), take(h)]);
-  deepEqual(steps, ["scan", "give", "scan", "give", "scan", "give"]);
+  // A page that is cut short is read again under a reservation.
+  deepEqual(steps, Array(3).fill(["scan", "scan", "give"]).flat());
 });
 
 Deno.test("no item is taken while too many answers wait to be read", async () => {
