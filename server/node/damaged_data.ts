@@ -34,6 +34,7 @@ import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
 import { askToBeSpared } from "../../sharding/placement/sparing.ts";
 import { groupName, metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
+import { withCallers } from "../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import { identityOf } from "../../sharding/cluster/bootstrap/introduction.ts";
 import { askMembers } from "../../sharding/cluster/bootstrap/members_question.ts";
 import {
@@ -124,7 +125,9 @@ export async function giveDataUp(
   const { disk, dataDirectory, clock, logger, nodeName } = node;
   const own = readableIdentity(disk, dataDirectory);
   const others = addressesOfOthers(node, own ?? { nodeName, founders: [] });
-  const addresses = [...new Set([...others, ...node.addresses])];
+  // All members that the folder still knows may have been replaced.
+  const known = [...others, ...node.addresses];
+  const addresses = withCallers(node.channel, { known, clusterId: own?.clusterId });
   if (addresses.length === 0) throw withAdvice(damage);
   logger.log("error", "data_damaged", { dataDirectory, reason: damage.message });
   const options = { addresses, deadlineMs: clock.monotonicMs() + spareMsMax };
@@ -249,13 +252,16 @@ export function damagedSetCount(folder: Pick<DamagedFolder, "disk" | "dataDirect
  * Returns the peer addresses of the cluster that the node must come back to. Returns `undefined` if the
  * folder has an identity, or never had one.
  */
-export function addressesToReturnTo(folder: DamagedFolder): readonly string[] | undefined {
+export function addressesToReturnTo(
+  folder: DamagedFolder & Pick<DamagedNode, "channel" | "addresses">,
+): readonly string[] | undefined {
   const { disk, dataDirectory } = folder;
   const last = numbersOf(folder).at(-1);
   if (last === undefined || disk.exists(`${dataDirectory}/${identityName}`)) return undefined;
   const ending = `${suffix}${last}`;
   const identity = readIdentityFile(disk, `${dataDirectory}/${identityName}${ending}`);
-  return addressesOfOthers(folder, identity, ending);
+  const known = [...addressesOfOthers(folder, identity, ending), ...folder.addresses];
+  return withCallers(folder.channel, { known, clusterId: identity.clusterId });
 }
 
 /** Returns the peer addresses of the other members, as far as the folder knows them. */

@@ -124,7 +124,7 @@ async function openMembership(config: NodeConfig, channel: PeerChannel): Promise
   const { cluster, nodeName: name } = config;
   const said: Omit<MemberIntroduction, "name" | "nonce"> = cluster?.introduction() ??
     { role: "data", zone: "", peerAddress: "", apiUrl: "" };
-  const former = addressesToReturnTo(config);
+  const addresses = configuredAddresses(cluster);
   const identity = await foundOrJoin({
     ...config,
     directory: config.dataDirectory,
@@ -133,11 +133,11 @@ async function openMembership(config: NodeConfig, channel: PeerChannel): Promise
     founders: cluster?.founders,
     bootstrap: cluster?.bootstrap,
     join: cluster?.join,
-    returnTo: former && [...new Set([...former, ...configuredAddresses(cluster)])],
+    returnTo: addressesToReturnTo({ ...config, channel, addresses }),
     closing: cluster?.closing,
     onWaiting: (why) => cluster?.onWaiting?.(why),
   });
-  await checkSameCluster({ ...config, channel, addresses: configuredAddresses(cluster) }, identity);
+  await checkSameCluster({ ...config, channel, addresses }, identity);
   const found = layoutText(identity);
   const asked = layoutText(layoutFrom(config.layout, identity));
   if (asked !== found) config.logger.log("warn", "shards_kept", { found, asked });

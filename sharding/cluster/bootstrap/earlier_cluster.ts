@@ -58,11 +58,7 @@ export class EarlierCluster {
     this.#archives = archives.map((archive) =>
       new ArchiveCheck(archive, { clock, logger, waitMs, isReplaced })
     );
-    // The node's `PeerBook` replaces this handler.
-    channel.onAsk("members", (body) => {
-      this.#noteCaller(unpackBody(body));
-      throw new PeerCallError("refused", "This node has not joined a cluster yet");
-    });
+    onCaller(channel, (question) => this.#noteCaller(question));
   }
 
   /** True once all checks have ended without a sign. A member may still make contact later. */
@@ -98,6 +94,26 @@ export class EarlierCluster {
   #isReplaced(clusterId: string): boolean {
     return this.#checks.replacedIds?.some((id) => id === clusterId || id === "any") === true;
   }
+}
+
+/** Returns a list of peer addresses that grows by the members of a cluster that make contact from now on. */
+export function withCallers(
+  channel: PeerChannel,
+  { known, clusterId }: { readonly known: readonly string[]; readonly clusterId?: string },
+): readonly string[] {
+  const addresses = [...new Set(known)];
+  onCaller(channel, ({ clusterId: id, peerAddress: address }) => {
+    if (id && id === clusterId && address && !addresses.includes(address)) addresses.push(address);
+  });
+  return addresses;
+}
+
+/** The node's `PeerBook` replaces this handler. */
+function onCaller(channel: PeerChannel, note: (question: Partial<MembersQuestion>) => void): void {
+  channel.onAsk("members", (body) => {
+    note(unpackBody(body));
+    throw new PeerCallError("refused", "This node has not joined a cluster yet");
+  });
 }
 
 function obstacleIn({ target, timeline }: ArchiveCheck): string | undefined {
