@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { latin1Bytes } from "../../storage/env/mod.ts";
+import { ignore, latin1Bytes } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { type Database, etcdIdOf, isEtcdLease, leaseIdOfEtcd, leaseLimits } from "../node/mod.ts";
@@ -60,7 +60,8 @@ export const leaseMethods: readonly Method[] = [{
     const { ID, keys } = await call.read<LeaseRequest & { keys: boolean }>(
       "LeaseTimeToLiveRequest",
     );
-    const lease = await unlessMissing(runOnLease(exchange, "inspect", leaseIdOfEtcd(ID)));
+    const lease = await runOnLease(exchange, "inspect", leaseIdOfEtcd(ID))
+      .catch(ignore(RequestError, "lease_not_found"));
     const shown = keys ? lease?.keys?.filter((key) => exchange.caller.rights.has("read", key)) : [];
     return call.answer("LeaseTimeToLiveResponse", {
       header: call.headers.of(),
@@ -112,11 +113,9 @@ export function keepAliveMethod(monitor: LeaderMonitor, limits: StreamLimits): M
       const renew = async (ID: bigint): Promise<void> => {
         const deadlineMs = context.clock.monotonicMs() +
           (call.requiresLeader ? impatientMs : callMsDefault);
-        const lease = await unlessMissing(
-          runOnLease({ context, caller, deadlineMs }, "renew", leaseIdOfEtcd(ID)),
+        const lease = await runOnLease({ context, caller, deadlineMs }, "renew", leaseIdOfEtcd(ID))
           // An error for another token's lease would cost the client its other renewals.
-          ["lease_not_found", "forbidden"],
-        );
+          .catch(ignore(RequestError, "lease_not_found", "forbidden"));
         const TTL = secondsOf(lease?.ttlMs ?? 0);
         stream.send("LeaseResponse", { header: call.headers.of(), ID, TTL });
       };
@@ -144,16 +143,4 @@ export async function grantEtcdLease(
 
 function secondsOf(durationMs: number): bigint {
   return BigInt(Math.floor(durationMs / 1_000));
-}
-
-async function unlessMissing<Result>(
-  running: Promise<Result>,
-  codes: readonly string[] = ["lease_not_found"],
-): Promise<Result | undefined> {
-  try {
-    return await running;
-  } catch (error) {
-    if (error instanceof RequestError && codes.includes(error.code)) return undefined;
-    throw error;
-  }
 }

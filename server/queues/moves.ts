@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { ignore } from "../../storage/env/mod.ts";
 import {
   type Check,
   type CommandResult,
@@ -231,12 +232,6 @@ function fitted(
 }
 
 /** Runs a transaction that several jobs share. Returns undefined if it lacks space, because single jobs may still fit. */
-export async function ifItFits<Result>(run: () => Promise<Result>): Promise<Result | undefined> {
-  try {
-    return await run();
-  } catch (error) {
-    const code = error instanceof ShardError && error.code;
-    if (code === "disk_full" || code === "request_too_large") return undefined;
-    throw error;
-  }
+export function ifItFits<Result>(run: () => Promise<Result>): Promise<Result | undefined> {
+  return Promise.try(run).catch(ignore(ShardError, "disk_full", "request_too_large"));
 }

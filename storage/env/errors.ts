@@ -19,25 +19,25 @@ export function errorText(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Returns the result of a synchronous call; undefined if it throws an error of the given class, and code if given. */
+/** Returns the result of a synchronous call; undefined if it throws an error of the given class, and codes if given. */
 export function ignoring<Result, Kind extends Error & { readonly code?: unknown }>(
   kind: new (...args: never[]) => Kind,
   call: () => Result,
-  code?: Kind["code"],
+  ...codes: Kind["code"][]
 ): Result | undefined {
   try {
     return call();
   } catch (error) {
-    return ignore(kind, code)(error);
+    return ignore(kind, ...codes)(error);
   }
 }
 
-/** Returns a rejection handler that turns an error of the given class, and of the code if given, into undefined. */
+/** Returns a rejection handler that turns an error of the given class, and of the codes if given, into undefined. */
 export function ignore<Kind extends Error & { readonly code?: unknown }>(
   kind: new (...args: never[]) => Kind,
-  code?: Kind["code"],
+  ...codes: Kind["code"][]
 ): (error: unknown) => undefined {
   return (error) => {
-    if (!(error instanceof kind) || (code !== undefined && error.code !== code)) throw error;
+    if (!(error instanceof kind) || (codes.length > 0 && !codes.includes(error.code))) throw error;
   };
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, type Disk, type DiskEntry, DiskError } from "../env/mod.ts";
+import { type Clock, type Disk, type DiskEntry, DiskError, ignoring } from "../env/mod.ts";
 import { asStorageError, attempt } from "./errors.ts";
 
 /** The regular files and the subfolders that Ankylo creates in one kind of folder. */
@@ -122,13 +122,8 @@ export async function removeGradually(disk: Disk, path: string): Promise<void> {
 
 /** Lists a folder. Returns `undefined` if it is missing, unreadable or not a folder. @throws {DiskError} `io` */
 export function listIfReadable(disk: Disk, directory: string): DiskEntry[] | undefined {
-  try {
-    return disk.exists(directory) ? disk.list(directory) : undefined;
-  } catch (error) {
-    const isForeign = error instanceof DiskError && ["denied", "not_found"].includes(error.code);
-    if (!isForeign) throw error;
-    return undefined;
-  }
+  const list = () => disk.exists(directory) ? disk.list(directory) : undefined;
+  return ignoring(DiskError, list, "denied", "not_found");
 }
 
 interface Found {
