@@ -11,7 +11,7 @@ import {
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
-import { mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { ignore, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import { keyWriteProblems, readProblems, tagged, workerRoute } from "../../middleware/route.ts";
@@ -225,13 +225,9 @@ async function valueAt(
   key: string,
   { at, isRequired }: { readonly at: number; readonly isRequired: boolean },
 ): Promise<StoredValue | undefined> {
-  try {
-    return (await context.database.get(key, { deadlineMs, at })).value;
-  } catch (error) {
-    const isLost = error instanceof ShardError && /^version_(vacuumed|abandoned)$/.test(error.code);
-    if (isRequired || !isLost) throw error;
-    return undefined;
-  }
+  const reading = Promise.try(() => context.database.get(key, { deadlineMs, at }));
+  if (isRequired) return (await reading).value;
+  return (await reading.catch(ignore(ShardError, "version_vacuumed", "version_abandoned")))?.value;
 }
 
 function sizeOf({ value }: KeyVersion): number {
