@@ -149,6 +149,8 @@ export async function giveDataUp(
       { cause: damage },
     );
   }
+  // The members that have made contact meanwhile may know of such a running member too.
+  await checkReturn({ ...node, addresses }, identity);
   const keptAs = await setDataAside(node, identity);
   logger.log("warn", "damaged_data_put_aside", { dataDirectory, keptAs });
   return `${damage.message}; kept as ${keptAs}, and resynchronized from other members`;
@@ -254,14 +256,15 @@ export function damagedSetCount(folder: Pick<DamagedFolder, "disk" | "dataDirect
  */
 export function addressesToReturnTo(
   folder: DamagedFolder & Pick<DamagedNode, "channel" | "addresses">,
-): readonly string[] | undefined {
+): { readonly clusterId: string; readonly addresses: readonly string[] } | undefined {
   const { disk, dataDirectory } = folder;
   const last = numbersOf(folder).at(-1);
   if (last === undefined || disk.exists(`${dataDirectory}/${identityName}`)) return undefined;
   const ending = `${suffix}${last}`;
   const identity = readIdentityFile(disk, `${dataDirectory}/${identityName}${ending}`);
   const known = [...addressesOfOthers(folder, identity, ending), ...folder.addresses];
-  return withCallers(folder.channel, { known, clusterId: identity.clusterId });
+  const { clusterId } = identity;
+  return { clusterId, addresses: withCallers(folder.channel, { known, clusterId }) };
 }
 
 /** Returns the peer addresses of the other members, as far as the folder knows them. */

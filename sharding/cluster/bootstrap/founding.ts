@@ -88,8 +88,8 @@ export interface FoundingConfig {
   readonly layout?: Partial<ShardLayout>;
   /** Set to join a cluster: the peer address of any member. */
   readonly join?: string;
-  /** Set to come back after a loss of data: peer addresses of the cluster's members. */
-  readonly returnTo?: readonly string[];
+  /** Set to come back after a loss of data: the cluster, and peer addresses that its members have had. */
+  readonly returnTo?: { readonly clusterId: string; readonly addresses: readonly string[] };
   /** Aborted when the node stops. */
   readonly closing?: AbortSignal;
   /** Called now and then with the reason for waiting. */
@@ -121,7 +121,7 @@ export async function foundOrJoin(config: FoundingConfig): Promise<NodeIdentity>
   const introduction = { ...who, nonce };
   // A node that comes back never founds a new cluster, even if it was a founder.
   const identity = founders === undefined || returnTo !== undefined
-    ? await joinThrough(config, introduction, returnTo ?? [join ?? ""])
+    ? await joinThrough(config, introduction, returnTo?.addresses ?? [join ?? ""])
     : await claimPlace(config, introduction, founders);
   await dropClaim(disk, directory);
   answerAsMember(config, identity);
@@ -308,12 +308,16 @@ async function joinThrough(
 
 /** Asks a member once to let this node join. @returns The error if it does not. */
 async function askJoin(
-  { channel, clock, disk, directory }: FoundingConfig,
+  { channel, clock, disk, directory, returnTo }: FoundingConfig,
   address: string,
   who: MemberIntroduction,
 ): Promise<MembershipGrant | Error> {
   try {
     const deadlineMs = clock.monotonicMs() + askMsMax;
+    const found = returnTo && await channel.ask(address, "who", packBody({}), { deadlineMs });
+    if (found && unpackBody<WhoAnswer>(found).clusterId !== returnTo.clusterId) {
+      return new Error("it is not in this node's cluster; only an empty directory joins another");
+    }
     const question: JoinQuestion = {
       ...who,
       protocolVersion: protocolVersionMax,

@@ -1,6 +1,7 @@
 import { equal, notEqual, ok } from "node:assert/strict";
 import { dataDirectory } from "../single_node.ts";
 import { PlainCluster } from "./plain_cluster.ts";
+import { SimMember } from "./sim_member.ts";
 
 Deno.test("a node that lost its data returns although the other founders were replaced", async () => {
   const roles = ["data", "data", "data"] as const;
@@ -14,6 +15,13 @@ Deno.test("a node that lost its data returns although the other founders were re
     await scheduler.run(5_000);
     founder.kill();
   }
+  // Another cluster now uses the address of a former founder.
+  const founders = [{ name: second.name, address: second.address }];
+  const world = { ...second.world, founders };
+  const other = new SimMember(world, { name: second.name, role: "data", rate: 1 });
+  cluster.members.push(other);
+  other.start();
+  await cluster.write(other, 20_000);
   const { nodeId } = damaged.identity;
   damaged.kill();
   for (const name of ["log", "groups"]) damaged.lose(`${dataDirectory}/${name}`);
@@ -22,4 +30,5 @@ Deno.test("a node that lost its data returns although the other founders were re
   await cluster.write(damaged, 20_000);
   notEqual(damaged.identity.nodeId, nodeId);
   equal(damaged.identity.clusterId, newer.identity.clusterId);
+  equal(other.node?.cluster.members().length, 1);
 });
