@@ -181,10 +181,7 @@ export class Engine {
       this.damage ?? this.#tree.headroom?.shortage;
   }
 
-  /**
-   * The damage of a table that a read or a merge has met; undefined if none is known. If the disk cannot read
-   * the table, `failure` tells only that merges are held up.
-   */
+  /** The damage of a table that a read or a merge has met, including unreadable blocks; undefined if none is known. */
   get damage(): StorageError | undefined {
     const isDamage = (error?: StorageError) => error?.code === "corruption";
     return this.#files.damage ?? this.#lanes.map(({ failure }) => failure).find(isDamage);

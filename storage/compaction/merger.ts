@@ -9,6 +9,7 @@
  */
 import { invariant } from "../env/mod.ts";
 import { isUnreadable, withWanted } from "../model/errors.ts";
+import { runInSlices } from "../reads/read_task.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import { optionsForShare } from "../model/options.ts";
 import type { Tree } from "../lsm/tree.ts";
@@ -180,9 +181,25 @@ export class Merger {
     } catch (error) {
       files.removeTables(first, count);
       if (isUnreadable(error)) this.suspects = job.plan.inputs.flat().map(({ number }) => number);
+      // A merge has readers of its own, and `io` may also be a failed write: only a second read starts a repair.
+      const isUnexplained = isUnreadable(error) && error.code === "io" && !files.damage;
+      if (isUnexplained) await this.findDamage();
       throw withWanted(error, "merge tables", sizeBytesOf(job.plan.inputs.flat()));
     } finally {
       this.#job = undefined;
+    }
+  }
+
+  /** Reads the tables of a failed merge, so that all their damaged blocks are known. @throws {StorageError} `closed`. */
+  async findDamage(): Promise<void> {
+    const { files, clock, lifecycle } = this.#tree;
+    using set = files.current.hold();
+    for (const table of set.tables()) {
+      // The reload of evicted metadata may have failed only once.
+      const isUnconfirmed = table.isLost && !table.hasMetadata;
+      if (!isUnconfirmed && !this.suspects.includes(table.meta.number)) continue;
+      const onPause = () => lifecycle.check();
+      await runInSlices((task) => table.findDamage(task), { clock, onPause });
     }
   }
 

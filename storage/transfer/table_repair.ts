@@ -38,7 +38,6 @@ import { SstableWriter } from "../sstable/sstable_writer.ts";
 import { type ContentRequest, decodePiece } from "../mvcc/range_content.ts";
 import type { Tree } from "../lsm/tree.ts";
 import type { TreeFiles } from "../lsm/tree_files.ts";
-import { runInSlices } from "../reads/read_task.ts";
 
 /** Gets a piece of another replica: the answer of its `Engine.content`. */
 export type ContentSource = (request: ContentRequest) => Promise<Uint8Array>;
@@ -76,7 +75,8 @@ export async function repairTables(
   let failure: StorageError | undefined;
   // Ends: each round but the last finds more damage.
   for (let knownCount = 0;;) {
-    await findDamage(parts);
+    await merger.findDamage();
+    merger.suspects = [];
     // Before the flush: a repair that is tried again and again would fill level 0.
     const { left, refusal } = await findRefused(tree, ask);
     spare(merger.state, tree, left);
@@ -145,19 +145,6 @@ function rangesOf(table: SstableReader): Bounds[] {
 
 function countBlocks({ blocks }: LeftOut): number {
   return [...blocks.values()].reduce((sum, { size }) => sum + size, 0);
-}
-
-/** Reads the tables of a failed merge, so that all their damaged blocks are known. */
-async function findDamage({ tree, merger }: RepairParts): Promise<void> {
-  const { files, clock } = tree;
-  using set = files.current.hold();
-  for (const table of set.tables()) {
-    // The reload of evicted metadata may have failed only once.
-    const isUnconfirmed = table.isLost && !table.hasMetadata;
-    if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
-    await runInSlices((task) => table.findDamage(task), { clock });
-  }
-  merger.suspects = [];
 }
 
 /** Returns the damage of all tables but some. */

@@ -308,6 +308,34 @@ Deno.test("Engine.damage names a table that a read could not read, while `failur
   await scheduler.until(engine.close());
 });
 
+for (
+  const [what, rule, code] of [
+    [
+      "names a table that only a merge cannot read",
+      { kinds: ["read"], times: Infinity },
+      "corruption",
+    ],
+    ["ignores a read of a merge that fails once", { kinds: ["read"], times: 1 }, undefined],
+    ["ignores a merge that cannot write", { kinds: ["create"], times: Infinity }, undefined],
+  ] as const
+) {
+  Deno.test(`Engine.damage ${what}`, async () => {
+    const { scheduler, faults, engine } = await simulated({ blockCache: new BlockCache(0) });
+    for (let count = 0; count < 2; count++) {
+      applyEntry(engine, [{ key: "ka", value: `${count}` }]);
+      await scheduler.until(engine.flush());
+    }
+    faults.add({ ...rule, path: /\.sst$/ });
+    await scheduler.until(rejects(engine.vacuum(), { code: "io" }));
+    equal(engine.damage?.code, code);
+    faults.clear();
+    await scheduler.run(10_000);
+    await scheduler.until(engine.vacuum());
+    equal(engine.failure, undefined);
+    await scheduler.until(engine.close());
+  });
+}
+
 Deno.test("Engine.admission() lets writes go on where a damaged table cannot be merged", async () => {
   const disk = memoryDisk();
   const engine = await openEngine({ disk, blockCache: new BlockCache(0) });
