@@ -64,7 +64,7 @@ export type ValuesOf<Shape extends Fields> =
   & { readonly [Name in Exclude<keyof Shape, RequiredNames<Shape>>]?: ValueOf<Shape[Name]> };
 
 /** Place of a value in a request. Problem bodies contain it as it is. */
-type Place =
+export type Place =
   /** Path in the body, such as `mutations[3].key`. */
   | { readonly field: string }
   | { readonly parameter: string }

@@ -3,14 +3,7 @@
  *
  * @module
  */
-import {
-  type Check,
-  filterOf,
-  isHolderCheck,
-  isLeaseId,
-  leaseCheckOf,
-  QuerySyntaxError,
-} from "../../node/mod.ts";
+import { type Check, filterOf, isHolderCheck, isLeaseId, leaseCheckOf } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
@@ -32,6 +25,7 @@ import {
 import { readRange } from "../../wire/parameters.ts";
 import { parseConditionVersion, parseVersionstamp } from "../../wire/times.ts";
 import { warnOfConditions } from "./condition_warnings.ts";
+import { parseAt } from "./query.ts";
 
 const checkedVersion: Field<number | null> = {
   rule: "a versionstamp, or null for a key without a value",
@@ -163,11 +157,7 @@ function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check
 
 function checkConditions(where: readonly string[], field: string): void {
   checkSize(sizeOf(where), { field, limit: querySizeBytesMax });
-  try {
-    filterOf(where);
-  } catch (error) {
-    throw error instanceof QuerySyntaxError ? unreadable({ field }, error.message) : error;
-  }
+  parseAt({ field }, () => filterOf(where));
 }
 
 function sizeOf(where: readonly string[]): number {

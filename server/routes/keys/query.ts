@@ -28,7 +28,14 @@ import { readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { QueryText } from "../../wire/cursor_token.ts";
-import { flag, repeatedText, text, unreadable, type ValuesOf } from "../../wire/fields.ts";
+import {
+  flag,
+  type Place,
+  repeatedText,
+  text,
+  unreadable,
+  type ValuesOf,
+} from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import {
   conditionCountMax,
@@ -100,13 +107,18 @@ export function parseIndex(name: string | undefined): string | undefined {
   return name === "none" ? "" : spelledFields(name, "index");
 }
 
+/** Runs a parser of the query language on a parameter or field. @throws {RequestError} `invalid_request`. */
+export function parseAt<Part>(place: Place, parse: () => Part): Part {
+  try {
+    return parse();
+  } catch (error) {
+    throw error instanceof QuerySyntaxError ? unreadable(place, error.message) : error;
+  }
+}
+
 /** Returns the fields of an index in their one spelling. @throws {RequestError} `invalid_request`. */
 export function spelledFields(fields: string, parameter: string): string {
-  try {
-    return indexFieldsText(parseIndexFields(fields));
-  } catch (error) {
-    throw error instanceof QuerySyntaxError ? unreadable({ parameter }, error.message) : error;
-  }
+  return indexFieldsText(parseAt({ parameter }, () => parseIndexFields(fields)));
 }
 
 /** Reads a query. @throws {RequestError} `invalid_request`. */
@@ -123,11 +135,7 @@ export function parseQuery(
     }
     const text = keyText(bytes);
     if (text === undefined) throw unreadable({ parameter }, "it is not UTF-8");
-    try {
-      return parse(text);
-    } catch (error) {
-      throw error instanceof QuerySyntaxError ? unreadable({ parameter }, error.message) : error;
-    }
+    return parseAt({ parameter }, () => parse(text));
   };
   return {
     where: where.map((condition) => read("where", condition, parseCondition)),
