@@ -140,8 +140,12 @@ export class ShardSet {
 
   /** Follows the meta group from now on. */
   start(): void {
+    const { machine, placing } = this.#config;
+    const { shards, clusterId } = machine.state;
+    // A recovered cluster keeps the shards that serve now, and `NODE` may lack the end of a split or merge.
+    if (shards !== undefined && clusterId !== placing?.clusterId) this.#route(shards);
     this.#isStarted = true;
-    this.#config.machine.observe(() => {
+    machine.observe(() => {
       if (this.#wanted !== this.#seen) this.look();
     });
     this.look();

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { RaftGroup } from "../../../consensus/group/raft_group.ts";
 import { groupIdsIn } from "../../../sharding/cluster/directory/data_folder.ts";
+import { IdentityFile } from "../../../sharding/cluster/directory/identity.ts";
 import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { checkDataFolder } from "../../../server/node/check.ts";
 import type { Freshness } from "../../../sharding/shard/api/database.ts";
@@ -18,6 +19,7 @@ import {
   placedCluster,
   restart,
   settle,
+  unplacedCluster,
 } from "../../sharding/router/placed_cluster.ts";
 import {
   all,
@@ -45,6 +47,16 @@ function starve(...groupIds: readonly number[]): Disposable {
     if (!isLost) step.call(this, message);
   };
   return { [Symbol.dispose]: () => RaftGroup.prototype.step = step };
+}
+
+/** Stalls each write of `NODE` that would end a split or merge of two shards, until that is disposed of. */
+function stallEndOfJob(): Disposable {
+  const { change } = IdentityFile.prototype;
+  IdentityFile.prototype.change = function (fields) {
+    const isEnd = fields.shards !== undefined && fields.shards.serving.length !== 2;
+    return isEnd ? new Promise(() => {}) : change.call(this, fields);
+  };
+  return { [Symbol.dispose]: () => IdentityFile.prototype.change = change };
 }
 
 /** Opens three nodes with all keys, of which `b` leads. */
@@ -160,6 +172,30 @@ Deno.test(
     }
   }),
 );
+
+for (const isPlaced of [false, true]) {
+  for (const job of [split, { kind: "merge", shards: [1, 2] }] as const) {
+    const subject = `${job.kind} of ${isPlaced ? "placed" : "unplaced"} shards`;
+    Deno.test(`recoverQuorum() keeps the writes after a ${subject} whose end NODE lacks`, async () => {
+      await using cluster = await unplacedCluster();
+      if (isPlaced) await settle(cluster, { kind: "rebalance", replicaCount: 3 });
+      await setAll(cluster, "0");
+      {
+        using _ = stallEndOfJob();
+        await reshard(cluster, job);
+        await setAll(cluster, "1");
+        await cluster.run(500);
+      }
+      const serving = servingAt(cluster);
+      await recoverFromFirst(cluster, { isForced: true });
+      deepEqual([await textsAt(cluster), servingAt(cluster)], [all("1"), serving]);
+      await setAll(cluster, "2");
+      await cluster.until(() => foldersAt(cluster) === serving.toSorted().join());
+      await restart(cluster, "a");
+      deepEqual(await textsAt(cluster), all("2"));
+    });
+  }
+}
 
 Deno.test("A member that lacks one new shard leads no other, and keeps VACUUM from none", async () => {
   await using cluster = await ledBySecond({ retentionMs: 100 });
