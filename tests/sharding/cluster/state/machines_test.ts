@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { recoverQuorum } from "../../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { tidyThread } from "../../../../sharding/cluster/bootstrap/thread_folders.ts";
+import { IdentityFile } from "../../../../sharding/cluster/directory/identity.ts";
 import type { AdminCommand } from "../../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../../storage/env/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
@@ -19,7 +20,7 @@ import {
   standbyOf,
   url,
 } from "../../../server/backup/pair_archive.ts";
-import { all, servingAt, setAll, textsAt } from "../../resharding/resharded_cluster.ts";
+import { all, order, servingAt, setAll, textsAt } from "../../resharding/resharded_cluster.ts";
 import { eventsThrough, settle, settled, watchAt } from "../../router/placed_cluster.ts";
 import { SimMember } from "../sim_members.ts";
 import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "../threaded_cluster.ts";
@@ -89,6 +90,37 @@ Deno.test(
     await spread(cluster);
   },
 );
+
+for (const holder of ["a", "a.2"]) {
+  Deno.test(`recoverQuorum() keeps the writes after a split on ${holder} whose end no NODE has`, async () => {
+    await using cluster = await threadedCluster({ a: 2 }, { shardCount: 2 });
+    await spread(cluster);
+    const { change } = IdentityFile.prototype;
+    {
+      using _ = { [Symbol.dispose]: () => IdentityFile.prototype.change = change };
+      IdentityFile.prototype.change = function (fields) {
+        const isEnd = fields.shards?.placed?.length === 3;
+        return isEnd ? new Promise(() => {}) : change.call(this, fields);
+      };
+      await order(cluster, { kind: "split", shard: servingAt(cluster, holder)[0] });
+      await cluster.until(() => servingAt(cluster, holder).length === 2);
+      await setAll(cluster, "second");
+      await cluster.run(50);
+    }
+    const image = oneDisk(kill(cluster, "a"));
+    const { scheduler } = cluster.world;
+    await scheduler.until(recoverQuorum({
+      ...{ disk: new SimDisk(image), dataDirectory, clock: new SimClock(scheduler) },
+      ...{ random: new SeededRandom(1_000), logger: silentLogger },
+      ...{ isConfirmed: true, isForced: true },
+    }));
+    await start(cluster, [["a", image]]);
+    deepEqual([await textsAt(cluster), servingAt(cluster).length], [all("second"), 3]);
+    await setAll(cluster, "third");
+    await start(cluster, kill(cluster, "a"));
+    deepEqual(await textsAt(cluster), all("third"));
+  });
+}
 
 Deno.test(
   "A thread that is removed keeps its folder while a shard needs its vote",
