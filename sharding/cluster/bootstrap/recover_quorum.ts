@@ -148,7 +148,20 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     groupId,
     bestOf(folders.filter((folder) => hasCopy(folder, { groupId, role })), groupId),
   ]));
-  const lacking = (held.placed ?? []).filter(({ groupId }) => sources.get(groupId) === undefined);
+  const lackingGroupIds = [...sources.keys()].filter((id) => sources.get(id) === undefined);
+  const coming = held.coming.map(unplaced);
+  const newGroupIds: number[] = [];
+  for (const folder of folders) {
+    for (const record of folder.held.coming) {
+      const { groupId } = record;
+      if (!isWhole(folder.log, groupId, folder.appliedOf(groupId))) continue;
+      newGroupIds.push(groupId);
+      if (!held.placed || sources.has(groupId) || idsOf(coming).includes(groupId)) continue;
+      // The meta log may have the end of the job. The first start then routes to this shard.
+      sources.set(groupId, folder);
+      coming.push(unplaced(record));
+    }
+  }
   const gathered = [...sources].flatMap(([groupId, source = own]) =>
     source === own ? [] : [{ groupId, source }]
   );
@@ -162,24 +175,13 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     member.nodeId !== nodeId && member.machine !== nodeName
   )
     .map(({ name }) => name);
-  const newGroupIds = folders.flatMap(({ held, log, appliedOf }) =>
-    idsOf(held.coming).filter((groupId) => isWhole(log, groupId, appliedOf(groupId)))
-  );
-  const report = {
-    nodeName,
-    nodeId,
-    clusterId,
-    lostMembers,
-    groups,
-    newGroupIds,
-    lackingGroupIds: idsOf(lacking),
-  };
+  const report = { nodeName, nodeId, clusterId, lostMembers, groups, newGroupIds, lackingGroupIds };
   if (!isConfirmed) return { ...report, newClusterId: undefined };
-  if (lacking.length > 0) {
+  if (lackingGroupIds.length > 0) {
     throw new StorageError(
       "io",
       `Cannot recover ${dataDirectory}: it lacks the shards ` +
-        `${idsOf(lacking).map(shardIdOf).join(", ")}; use a survivor that has all shards, ` +
+        `${lackingGroupIds.map(shardIdOf).join(", ")}; use a survivor that has all shards, ` +
         "such as a learner, or restore from an archive",
     );
   }
@@ -203,11 +205,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     // The new cluster grants no place to a founder of the old one.
     founders: founders.filter((founder) => founder.nodeId === nodeId),
     ...held.placed && {
-      shards: {
-        epoch: held.epoch,
-        serving: held.placed.map(unplaced),
-        coming: held.coming.map(unplaced),
-      },
+      shards: { epoch: held.epoch, serving: held.placed.map(unplaced), coming },
     },
   });
   // Rejects if the sync fails. Then the result is unknown.
