@@ -364,7 +364,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...twinOf("sharding/cluster/bootstrap/recover_quorum"),
     name: "a folder that lacks shards is recovered",
-    find: "if (lacking.length > 0) {",
+    find: "if (lackingGroupIds.length > 0) {",
     replace: "if (false) {",
   },
   {

@@ -148,7 +148,6 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     groupId,
     bestOf(folders.filter((folder) => hasCopy(folder, { groupId, role })), groupId),
   ]));
-  const lackingGroupIds = [...sources.keys()].filter((id) => sources.get(id) === undefined);
   const coming = held.coming.map(unplaced);
   const newGroupIds: number[] = [];
   for (const folder of folders) {
@@ -156,12 +155,13 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
       const { groupId } = record;
       if (!isWhole(folder.log, groupId, folder.appliedOf(groupId))) continue;
       newGroupIds.push(groupId);
-      if (!held.placed || sources.has(groupId) || idsOf(coming).includes(groupId)) continue;
-      // The meta log may have the end of the job. The first start then routes to this shard.
+      if (!held.placed || sources.get(groupId) || idsOf(coming).includes(groupId)) continue;
+      // The job may have ended: each thread's `NODE` records that later than the meta log does.
+      if (!sources.has(groupId)) coming.push(unplaced(record));
       sources.set(groupId, folder);
-      coming.push(unplaced(record));
     }
   }
+  const lackingGroupIds = [...sources.keys()].filter((id) => sources.get(id) === undefined);
   const gathered = [...sources].flatMap(([groupId, source = own]) =>
     source === own ? [] : [{ groupId, source }]
   );

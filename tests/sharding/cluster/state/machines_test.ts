@@ -91,8 +91,8 @@ Deno.test(
   },
 );
 
-for (const holder of ["a", "a.2"]) {
-  Deno.test(`recoverQuorum() keeps the writes after a split on ${holder} whose end no NODE has`, async () => {
+for (const [holder, lagging] of [["a", "every"], ["a.2", "every"], ["a.2", "its own"]]) {
+  Deno.test(`recoverQuorum() keeps the writes after a split on ${holder} whose end ${lagging} NODE lacks`, async () => {
     await using cluster = await threadedCluster({ a: 2 }, { shardCount: 2 });
     await spread(cluster);
     const { change } = IdentityFile.prototype;
@@ -100,7 +100,8 @@ for (const holder of ["a", "a.2"]) {
       using _ = { [Symbol.dispose]: () => IdentityFile.prototype.change = change };
       IdentityFile.prototype.change = function (fields) {
         const isEnd = fields.shards?.placed?.length === 3;
-        return isEnd ? new Promise(() => {}) : change.call(this, fields);
+        const isLagging = lagging === "every" || fields.shards?.serving.length === 2;
+        return isEnd && isLagging ? new Promise(() => {}) : change.call(this, fields);
       };
       await order(cluster, { kind: "split", shard: servingAt(cluster, holder)[0] });
       await cluster.until(() => servingAt(cluster, holder).length === 2);
