@@ -107,6 +107,9 @@ interface Process {
   opening: Promise<void>;
 }
 
+/** The peer port of a member that has not moved. */
+export const firstPort = 4_513;
+
 /** A node, running or not. */
 export class SimMember {
   readonly world: MemberWorld;
@@ -120,7 +123,9 @@ export class SimMember {
   #process: Process | undefined;
   latencyMs: number;
   /** Port for its peers from its next start on. */
-  port = 4_513;
+  port = firstPort;
+  /** The addresses in its `--cluster` list by name, where an operator has updated them. */
+  listedAddresses: ReadonlyMap<string, string> = new Map();
   /** Its zone from its next start on; empty for none. */
   zone: string;
   /** Options of its last start. */
@@ -319,7 +324,8 @@ export class SimMember {
     // Whoever starts a new one knows where the others are; a restart goes by what it was given once.
     const founders = this.world.founders.map((founder) => ({
       ...founder,
-      address: this.#isWiped && this.world.addressOf(founder.name) || founder.address,
+      address: this.#isWiped && this.world.addressOf(founder.name) ||
+        (this.listedAddresses.get(founder.name) ?? founder.address),
     }));
     const logger: Logger = {
       log: (_level, event, fields) => {

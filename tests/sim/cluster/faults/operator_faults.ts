@@ -5,6 +5,7 @@
  */
 import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { quiet } from "../../script.ts";
+import { firstPort } from "../sim_member.ts";
 import { administer, anyOf, type Faults, isIntact, sleep, sleepExactly } from "./fault.ts";
 import { drawShardGroup, transferGroup } from "./transfers.ts";
 
@@ -72,6 +73,11 @@ export const operatorFaults: Faults = {
     const member = anyOf(nemesis);
     member.kill();
     member.port++;
+    // Once all addresses have changed, no member may know a valid one. The manual demands a new list for that.
+    const { members } = nemesis;
+    if (members.every(({ port }) => port !== firstPort)) {
+      member.listedAddresses = new Map(members.map(({ name, address }) => [name, address]));
+    }
     await sleep(nemesis, 1_000);
     member.start();
   },
