@@ -15,7 +15,7 @@
 /** Oldest supported version. Calls in versions 1 and 2 have no ID, so duplicates could not be detected. */
 export const protocolVersionMin = 3;
 /** Newest supported version. */
-export const protocolVersionMax = 18;
+export const protocolVersionMax = 19;
 
 /** The first version that supports each feature, oldest first. */
 export const protocolSince = {

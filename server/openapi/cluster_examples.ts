@@ -7,12 +7,12 @@ import type { Examples } from "./example_parts.ts";
 
 const upgrade = {
   state: "finalized",
-  protocol: 18,
-  targetProtocol: 18,
+  protocol: 19,
+  targetProtocol: 19,
   downgradeProtocol: null,
   blockers: [],
   nextStep: "none",
-  members: [{ name: "node1", version: "0.5.0", protocol: 18, protocolMax: 18 }],
+  members: [{ name: "node1", version: "0.6.0", protocol: 19, protocolMax: 19 }],
   standbys: [],
 };
 
@@ -54,8 +54,8 @@ export const clusterExamples: Examples = {
         comingCount: 0,
         peerAddress: "127.0.0.1:4513",
         url: "http://127.0.0.1:4512",
-        version: "0.5.0",
-        protocol: 18,
+        version: "0.6.0",
+        protocol: 19,
       }],
     },
   },
@@ -164,8 +164,8 @@ export const clusterExamples: Examples = {
         zone: "",
         url: "http://127.0.0.1:4512",
         peerAddress: "127.0.0.1:4513",
-        version: "0.5.0",
-        protocol: 18,
+        version: "0.6.0",
+        protocol: 19,
         alive: true,
         seenAt: "2026-12-27T11:43:11.383Z",
         draining: false,
@@ -217,7 +217,7 @@ export const clusterExamples: Examples = {
     url: "/v1/status",
     response: {
       node: "node1",
-      version: "0.5.0",
+      version: "0.6.0",
       role: "data",
       leader: true,
       dataLeader: true,

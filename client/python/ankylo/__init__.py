@@ -7,4 +7,4 @@ from ._core.errors import *  # noqa: F403
 from ._core.watch import Change as Change
 from ._core.wire import Entry as Entry
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

@@ -5,8 +5,8 @@ import {
   protocolVersionMin,
 } from "../../../consensus/peers/protocol.ts";
 
-/** The newest version of release 0.4.0. */
-const releasedVersion = 17;
+/** The newest version of release 0.5.0. */
+const releasedVersion = 18;
 
 Deno.test("released protocol versions keep their features and gain none", () => {
   const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
@@ -75,6 +75,10 @@ Deno.test("released protocol versions keep their features and gain none", () => 
     timelines: 17,
     retryScopes: 17,
     tokenNaming: 17,
+    readinessProbes: 18,
+    backupPolicy: 18,
+    lastArchiveMove: 18,
+    boundedFencingCheck: 18,
   });
   equal(protocolVersionMin, 3);
 });

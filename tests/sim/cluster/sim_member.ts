@@ -86,7 +86,7 @@ export interface MemberSetting {
 
 const oldShare = 6;
 /** The protocols from which a rolling upgrade must work. */
-export const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17];
+export const releasedProtocols: readonly number[] = [14, 13, 15, 16, 17, 18];
 
 /** Draws the `previousProtocol` of a run. One run in four has one. */
 export function drawPreviousProtocol(random: Random): number | undefined {
@@ -239,6 +239,7 @@ export class SimMember {
       (this.isOld ? protocolVersionMin : this.#drawProtocol());
     if (protocolVersion < protocolVersionMax) {
       this.world.note(this.name, "speaks an older protocol", { protocolVersion });
+      coverageMark("member of protocol 18", protocolVersion === 18);
       coverageMark("member of protocol 17", protocolVersion === 17);
       coverageMark("member of protocol 16", protocolVersion === 16);
       coverageMark("member of protocol 15", protocolVersion === 15);

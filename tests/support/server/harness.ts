@@ -229,8 +229,8 @@ export async function problem(
 
 const finalizedUpgrade = {
   state: "finalized",
-  protocol: 18,
-  targetProtocol: 18,
+  protocol: 19,
+  targetProtocol: 19,
   downgradeProtocol: null,
   members: [],
   standbys: [],
