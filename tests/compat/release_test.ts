@@ -12,6 +12,7 @@ import { openStore } from "../../server/archive/open_store.ts";
 import { findMoment } from "../../server/cli/backup/archive_moment.ts";
 import { readKeyRing } from "../../server/config/key_file.ts";
 import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
+import { untilHolds } from "../cluster/cluster_life.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
@@ -19,6 +20,7 @@ import { ShiftedClock } from "../support/sharding/test_node.ts";
 import { checkEtcdAndJobs, readEtcdAndJobs, readFormerPrimary } from "./etcd_and_jobs.ts";
 import { callerOf, checkFeatures } from "./features.ts";
 import { checkProtocol17, checkRetry, tokenIdOf } from "./protocol_17.ts";
+import { checkBackupPolicy, checkProtocol18 } from "./protocol_18.ts";
 import type { KeptRelease } from "./write_release.ts";
 
 /** A release's files in a temporary folder. */
@@ -50,7 +52,10 @@ function withRelease(name: string, test: (release: Unpacked) => Promise<void>): 
 
 async function withServer(
   dataDir: string,
-  { encryptionKeyFile, clock, accessToken }: Unpacked & { readonly accessToken?: string },
+  { encryptionKeyFile, clock, accessToken, archive }: Unpacked & {
+    readonly accessToken?: string;
+    readonly archive?: string;
+  },
   check: (server: Server) => Promise<void>,
 ): Promise<void> {
   const listen = "127.0.0.1:0";
@@ -59,6 +64,7 @@ async function withServer(
     dataDir,
     encryptionKeyFile,
     accessToken,
+    archive,
     listen,
     etcdListen: listen,
   };
@@ -79,6 +85,7 @@ function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
       await checkProtocol17(server, set);
       await checkRetry(server, set, { isRestored: dataDir.endsWith("/restored") });
     }
+    for (const set of release.protocol18 ?? []) await checkProtocol18(server.url, set);
     await checkFeatures(server.url, release, (ms) => release.clock.pass(ms * 1_000));
   });
 }
@@ -90,6 +97,15 @@ async function checkUnnamedToken(release: Unpacked): Promise<void> {
     `${release.folder}/data`,
     { ...release, accessToken: secret },
     async ({ url }) => equal(await tokenIdOf(url, secret), id),
+  );
+}
+
+async function checkInheritedPolicy(dataDir: string, release: Unpacked): Promise<void> {
+  if (release.protocol18 === undefined) return;
+  await withServer(
+    dataDir,
+    { ...release, archive: `file://${release.folder}/archive` },
+    ({ url }) => untilHolds(() => checkBackupPolicy(url)),
   );
 }
 
@@ -121,7 +137,8 @@ async function restore(
 }
 
 /** The gate opens one directory and archive of each release, and the sweep all of them. */
-const sweepOnly = /^(1197e045_(encrypted_1|plain_[14])|9159f226_switchover|d7ca4cf5_plain)/;
+const sweepOnly =
+  /^(1197e045_(encrypted_1|plain_[14])|9159f226_switchover|(d7ca4cf5|cbd86c57)_plain)/;
 
 for (const { name } of Deno.readDirSync(releases)) {
   const ignore = !(sweepOnly.test(name) ? isSweep : isLongRun);
@@ -141,7 +158,9 @@ for (const { name } of Deno.readDirSync(releases)) {
     { ignore },
     () =>
       withRelease(name, async (release) => {
-        await checkDirectory(await restore(release, { path: "archive", to: "end" }), release);
+        const dataDir = await restore(release, { path: "archive", to: "end" });
+        await checkDirectory(dataDir, release);
+        await checkInheritedPolicy(dataDir, release);
       }),
   );
 

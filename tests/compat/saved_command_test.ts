@@ -67,7 +67,7 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5"]) {
+for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5", "cbd86c57"]) {
   Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
     // Later permissions include those of bf0fbaca.
     ignore: !isSweep && !["ca9cb042", "bf0fbaca"].includes(release),
@@ -91,7 +91,7 @@ for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226", "d7ca4cf5
   });
 }
 
-for (const release of ["9159f226", "d7ca4cf5"]) {
+for (const release of ["9159f226", "d7ca4cf5", "cbd86c57"]) {
   Deno.test(
     `a command printed by ${release} serves etcd's API`,
     { ignore: !isLongRun },

@@ -1,6 +1,6 @@
 /**
- * Writes the data directory and the archive of a real server with the features of `features.ts`, `etcd_and_jobs.ts`
- * and `protocol_17.ts`, packed in one file:
+ * Writes the data directory and the archive of a real server with the features of `features.ts`, `etcd_and_jobs.ts`,
+ * `protocol_17.ts` and `protocol_18.ts`, packed in one file:
  *
  * ```
  * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted] [switchover] [bulk]
@@ -29,6 +29,7 @@ import {
   writeBulkDeletion,
   writeProtocol17,
 } from "./protocol_17.ts";
+import { type Protocol18Set, writeClusterRecords, writeProtocol18 } from "./protocol_18.ts";
 import { filesOf } from "./write_folder.ts";
 
 /** The files of a release, and what is in them. */
@@ -39,6 +40,8 @@ export interface KeptRelease extends WrittenFeatures {
   readonly etcdAndJobs?: readonly EtcdAndJobs[];
   /** Since 0.4.0. */
   readonly protocol17?: readonly Protocol17Set[];
+  /** Since 0.5.0. */
+  readonly protocol18?: readonly Protocol18Set[];
   /** An unnamed root token with which the node first started, and its ID. Since 0.4.0. */
   readonly unnamedToken?: { readonly secret: string; readonly id: string };
   /** After a switchover, `files` also has `former/data/…` and `former/archive/…`, which contain this set. */
@@ -72,6 +75,7 @@ async function writeRelease(
     );
   const etcdAndJobs: EtcdAndJobs[] = [];
   const protocol17: Protocol17Set[] = [];
+  const protocol18: Protocol18Set[] = [];
   let unnamedToken: KeptRelease["unnamedToken"];
   let former: KeptRelease["former"];
   const flagsOf = (root: string) => ({
@@ -91,9 +95,11 @@ async function writeRelease(
     const renew = () => Promise.all(leases.map((lease) => command("lease", "renew", lease)));
     const timer = setInterval(renew, 400);
     await untilHolds(() => command("restore-point", "create", "empty"));
+    await untilHolds(() => writeClusterRecords(url));
     sets["tables/"] = await writeFeatures(url, "tables/", keepAlive);
     etcdAndJobs.push(await writeEtcdAndJobs(server, "tables/"));
     protocol17.push(await writeProtocol17(server, "tables/"));
+    protocol18.push(await writeProtocol18(url, "tables/"));
     await command("vacuum");
     await untilHolds(() => command("backup", "full"));
     files = filesOf(new DenoDisk(), folder);
@@ -102,6 +108,7 @@ async function writeRelease(
     sets["log/"] = await writeFeatures(url, "log/", keepAlive);
     etcdAndJobs.push(await writeEtcdAndJobs(server, "log/"));
     protocol17.push(await writeProtocol17(server, "log/"));
+    protocol18.push(await writeProtocol18(url, "log/"));
     if (hasBulkDeletion) await writeBulkDeletion(server, "log/");
     await command("restore-point", "create", "end");
     files = filesOf(new DenoDisk(), folder);
@@ -137,6 +144,7 @@ async function writeRelease(
     sets,
     etcdAndJobs,
     protocol17,
+    protocol18,
     unnamedToken,
     former,
     writtenAtMicros: Date.now() * 1_000,
