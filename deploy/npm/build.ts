@@ -23,12 +23,17 @@ const entries: Readonly<Record<string, string>> = {
   front_worker: "server/threads/front_worker.ts",
 };
 
-/** The folder of a package in the cache of Deno, as the bundler names it, with name and version. */
-const packageFolder = /[^\s"]*\/npm\/[^/\s]+\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d[^/\s]*)\//g;
+/**
+ * The folder of a package in Deno's cache, with its name and version, as the bundler writes it in a comment or a
+ * string. The cache's path may contain spaces, and the registry's URL may have a path.
+ */
+const packageFolder =
+  /(?<=^ *\/\/ |")[^"\n]*\/npm\/[^"\n]+?\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d+\.\d+\.[^/\s]+)\//gm;
 
 const bundleArguments: readonly string[] = ["bundle", "--quiet", "--lock=deno.lock", "--frozen"];
 /** This configuration enforces the lockfile too, but keeps the packages of the tests out of the image. */
-const programArguments: readonly string[] = ["bundle", "--quiet", "--config=server/deno.jsonc"];
+const programConfig = "--config=server/deno.jsonc";
+const programArguments: readonly string[] = ["bundle", "--quiet", programConfig];
 
 /**
  * The AWS SDK is the only code of the command that a node can import after it is ready, when an upgrade may have
@@ -68,6 +73,7 @@ export async function buildPackage(stage: string): Promise<void> {
 
 /** Writes the command and its threads into `lib` of a directory. @returns Their code as the bundler wrote it. */
 export async function buildProgram(stage: string): Promise<string> {
+  await downloadOnDemandPackages();
   const { main, ...threads } = entries;
   let bundled = await buildCommand(stage, main);
   for (const [name, source] of Object.entries(threads)) {
@@ -78,6 +84,16 @@ export async function buildProgram(stage: string): Promise<string> {
     bundled += code;
   }
   return bundled;
+}
+
+/** The bundler includes the packages that are imported `as string`, but does not download them. */
+async function downloadOnDemandPackages(): Promise<void> {
+  const specifiers = readdirSync(`${root}server`, { recursive: true, encoding: "utf8" })
+    .filter((path) => path.endsWith(".ts"))
+    .flatMap((path) =>
+      Deno.readTextFileSync(`${root}server/${path}`).match(/npm:[^"]+(?=" as string)/g) ?? []
+    );
+  await run(Deno.execPath(), ["cache", "--quiet", programConfig, ...specifiers]);
 }
 
 /** Writes `lib/main.mjs`, and its chunks into `lib/command`. @returns Their code as the bundler wrote it. */

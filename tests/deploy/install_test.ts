@@ -115,7 +115,7 @@ Deno.test("an installation from a Git URL builds once", { ignore: !isWholeRun },
     // npm hides the output of scripts.
     const shell = `${home}/shell`;
     Deno.writeTextFileSync(shell, '#!/bin/sh\nexec sh "$@" 2>>"$0.log"\n', { mode: 0o755 });
-    const env = { npm_config_script_shell: shell };
+    const env = { npm_config_script_shell: shell, DENO_DIR: `${home}/empty cache` };
     const cwd = await install(`git+file://${source}`, { home, env });
     deepEqual(Deno.readTextFileSync(`${shell}.log`).match(/^ankylo: .*/gm), [
       "ankylo: built",

@@ -1,48 +1,37 @@
 /**
- * Runs the commands of the README and the introductory pages in a copy of the checkout, with free ports
- * and a temporary home directory. It needs curl, and npm with the `deno` package cached or reachable.
+ * Runs the commands of the README and the introductory pages as a new user, on free ports. It needs curl, npm and
+ * the package registry.
  *
  * @module
  */
 import { equal, ok, rejects, throws } from "node:assert/strict";
-import { cpSync } from "node:fs";
 import { freePorts } from "../support/free_ports.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
-import { runExamples, type ShellExample, shellExamples } from "./shell_examples.ts";
+import { createNewUser } from "./new_user.ts";
+import {
+  runExamples,
+  type ShellExample,
+  shellExamples,
+  type ShellOptions,
+} from "./shell_examples.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
-const sourceFolders = ["client", "consensus", "deploy", "server", "sharding", "storage"];
+const root = new URL("../../", import.meta.url);
 const defaultPort = 4_512;
 
 /** Runs a page. `adapt` supplies what its prose asks the reader to do. */
 async function follow(
   path: string,
-  home: string,
+  user: ShellOptions,
   adapt: (examples: ShellExample[]) => ShellExample[] = (examples) => examples,
 ): Promise<void> {
   const ports = freePorts(22);
-  const page = Deno.readTextFileSync(root + path)
-    .replace(/\b45[123][23]\b/g, (port) => String(ports[Number(port) - defaultPort]))
-    .replaceAll("$HOME", home);
+  const page = Deno.readTextFileSync(new URL(path, root))
+    .replace(/\b45[123][23]\b/g, (port) => String(ports[Number(port) - defaultPort]));
   const examples = shellExamples(page);
   ok(examples.some(({ output }) => output !== undefined), `${path} shows output`);
-  // npm may need the user's proxy, but requests to the nodes must bypass it.
-  const noProxy = ["127.0.0.1", Deno.env.get("no_proxy"), Deno.env.get("NO_PROXY")].filter(Boolean)
-    .join();
-  await runExamples(adapt(examples), {
-    cwd: `${home}/checkout`,
-    env: {
-      ANKYLO_LISTEN: `127.0.0.1:${ports[0]}`,
-      ANKYLO_URL: `http://127.0.0.1:${ports[0]}`,
-      TMPDIR: home,
-      CURL_HOME: home,
-      no_proxy: noProxy,
-      NO_PROXY: noProxy,
-      npm_config_prefer_offline: "true",
-      npm_config_audit: "false",
-      npm_config_update_notifier: "false",
-    },
-  });
+  const address = `127.0.0.1:${ports[0]}`;
+  const env = { ...user.env, ANKYLO_LISTEN: address, ANKYLO_URL: `http://${address}` };
+  await runExamples(adapt(examples), { ...user, env });
 }
 
 /** Starts a node as if in another terminal, and waits until it is ready. */
@@ -51,49 +40,30 @@ function inBackground(command: string): ShellExample {
   return { commands: `{ ${command}\n} >&2 &\n${wait}` };
 }
 
-Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRun }, async (t) => {
-  const home = Deno.makeTempDirSync({ prefix: "ankylo_manual_" });
-  try {
-    // Hides the user's own curl configuration.
-    Deno.writeTextFileSync(`${home}/.curlrc`, "");
-    for (
-      const name of [
-        ...sourceFolders,
-        "deno.json",
-        "deno.lock",
-        "package.json",
-        "mod.ts",
-        "LICENSE",
-      ]
-    ) {
-      cpSync(root + name, `${home}/checkout/${name}`, { recursive: true });
-    }
-    await t.step("README.md", () =>
-      follow("README.md", home, ([first, ...rest]) => {
-        // The test command is the only one skipped: it would run this suite again.
-        const [start, ...skipped] = first.commands.trim().split("\n");
-        equal(skipped.join("\n").replace(/ +#.*/, ""), start.replace(/start +#.*/, "test"));
-        return [inBackground(start), ...rest];
-      }));
+Deno.test("the README's commands work for a new user", { ignore: !isLongRun }, async () => {
+  using user = createNewUser();
+  await follow("README.md", user, ([first, ...rest]) => {
+    // The test command is the only one skipped: it would run this suite again.
+    const [start, ...skipped] = first.commands.trim().split("\n");
+    equal(skipped.join("\n").replace(/ +#.*/, ""), start.replace(/start +#.*/, "test"));
+    return [inBackground(start), ...rest];
+  });
+});
+
+Deno.test("Getting started works for a new user", { ignore: !isLongRun }, async (t) => {
+  using user = createNewUser();
+  await follow("docs/getting-started.md", user);
+  // These use the command that the tutorial has installed.
+  const setup = [
+    { commands: 'PATH="$HOME/.local/bin:$PATH"; cd "$(mktemp -d)"' },
+    inBackground("ankylo serve"),
+  ];
+  for (const path of ["docs/data-model.md", "docs/reference/data-model.md", "docs/queries.md"]) {
     await t.step({
-      name: "docs/getting-started.md",
+      name: path,
       ignore: !isSweep,
-      fn: () => follow("docs/getting-started.md", home),
+      fn: () => follow(path, user, (examples) => [...setup, ...examples]),
     });
-    // These use the command that the tutorial has installed.
-    const setup = [
-      { commands: `PATH="${home}/.local/bin:$PATH"; cd "$(mktemp -d)"` },
-      inBackground("ankylo serve"),
-    ];
-    for (const path of ["docs/data-model.md", "docs/reference/data-model.md", "docs/queries.md"]) {
-      await t.step({
-        name: path,
-        ignore: !isSweep,
-        fn: () => follow(path, home, (examples) => [...setup, ...examples]),
-      });
-    }
-  } finally {
-    Deno.removeSync(home, { recursive: true });
   }
 });
 

@@ -16,6 +16,12 @@ Deno.test("relocated() points at packed files, and refuses others", () => {
 Deno.test("relocated() names no folder of the machine that packs", () => {
   const code = "// ../ada/.cache/deno/npm/registry.example/@colors/colors/1.5.0/safe.js";
   equal(relocated(code), "// @colors/colors@1.5.0/safe.js");
+  for (const cache of ["../My Files/deno/npm/example.com", "../deno/npm/example.com/api/npm/all"]) {
+    for (const file of ["@colors/colors/1.5.0/safe.js", "hono/4.1.0/dist/hono.js"]) {
+      const module = (path: string) => `// ${path}\nvar a = __commonJS({\n  "${path}"(exports) {`;
+      equal(relocated(module(`${cache}/${file}`)), module(file.replace(/\/(?=\d)/, "@")));
+    }
+  }
 });
 
 Deno.test("withNamedExports() exposes the exports of a CommonJS chunk", async () => {

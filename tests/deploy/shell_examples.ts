@@ -11,8 +11,11 @@ export interface ShellExample {
   readonly output?: string;
 }
 
+/** Where and as whom examples run. Unless `clearEnv` is set, they inherit all variables but Ankylo's. */
+export type ShellOptions = Pick<Deno.CommandOptions, "cwd" | "env" | "clearEnv" | "uid" | "gid">;
+
 const separator = "--- end of example ---";
-const sessionMsMax = 180_000;
+const sessionMsMax = 600_000;
 
 /** Returns a page's examples. @throws if it has a code block that would go untested. */
 export function shellExamples(page: string): ShellExample[] {
@@ -28,13 +31,17 @@ export function shellExamples(page: string): ShellExample[] {
  */
 export async function runExamples(
   examples: readonly ShellExample[],
-  options: { readonly cwd?: string; readonly env?: Record<string, string> } = {},
+  options: ShellOptions = {},
 ): Promise<void> {
   const script = examples.map(({ commands }) => `${commands}\necho '${separator}'\n`).join("");
-  const inherited = Object.entries(Deno.env.toObject()).filter(([name]) => !/^ANKYLO_/.test(name));
+  const inherited = Object.entries(Deno.env.toObject()).filter(([name]) =>
+    !options.clearEnv && !/^ANKYLO_/.test(name)
+  );
   const shell = new Deno.Command("bash", {
     args: ["-e", "-o", "pipefail", "-c", script],
     cwd: options.cwd,
+    uid: options.uid,
+    gid: options.gid,
     clearEnv: true,
     env: { ...Object.fromEntries(inherited), NO_COLOR: "1", ...options.env },
     // Its own process group, which includes the background jobs.
