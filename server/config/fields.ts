@@ -709,7 +709,7 @@ const limitFields = [
     name: "cursorsMax",
     kind: "integer",
     description: "maximum number of cursors that pin their own snapshot; further cursors share " +
-      "one, or are rejected if several tenants compete",
+      "a few pins",
     default: 1_024,
     bounds: [1, 1_000_000],
   },

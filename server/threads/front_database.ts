@@ -98,7 +98,7 @@ export class FrontDatabase implements WorkerDatabase {
   readonly #steps = new Map<number, (sizeBytes: number) => void>();
   #queryCount = 0;
   /** Ends each hold that is not released. */
-  readonly #holds = new Map<string, () => void>();
+  readonly #holds = new Map<string, (isByOperator: boolean) => void>();
   #holdCount = 0;
   readonly #watches: FrontWatches;
 
@@ -111,7 +111,9 @@ export class FrontDatabase implements WorkerDatabase {
     this.#first.onClose(ready.resolve);
     this.#clock = clock;
     this.#watches = new FrontWatches(this.#first);
-    this.#first.handle("hold_ended", (id: string) => this.#holds.get(id)?.());
+    this.#first.handle("hold_ended", ([id, isByOperator]: [string, boolean]) => {
+      this.#holds.get(id)?.(isByOperator);
+    });
     for (const port of ports) {
       port.handle("query_step", ([number, sizeBytes]: number[]) => {
         this.#steps.get(number)?.(sizeBytes);
@@ -312,10 +314,10 @@ export class FrontDatabase implements WorkerDatabase {
       if (this.#holds.delete(id)) this.#first.note("hold_release", id);
     };
     const hold = { id, version: 0, isEnded: false, release };
-    this.#holds.set(id, () => {
+    this.#holds.set(id, (isByOperator) => {
       hold.isEnded = true;
       release();
-      onEnded?.();
+      onEnded?.(isByOperator);
     });
     try {
       hold.version = await this.#first.call("hold", [id, holder, plain], { isRead: true });

@@ -42,7 +42,8 @@ export interface WatchReport {
 export function serveHolds(port: Port, database: Database): (held: HeldVersion) => SnapshotHold {
   const holds = new Map<string, SnapshotHold>();
   port.handle("hold", ([id, holder, options]: [string, SnapshotHolder, HoldOptions]) => {
-    const hold = database.hold(holder, { ...options, onEnded: () => port.note("hold_ended", id) });
+    const onEnded = (isByOperator = false): void => port.note("hold_ended", [id, isByOperator]);
+    const hold = database.hold(holder, { ...options, onEnded });
     holds.set(id, hold);
     return hold.version;
   });

@@ -3,7 +3,7 @@
  * of the node.
  *
  * ```
- * u8 format | u8 flags | u64 version | u64 expiry (ms since 1970) | u64 lease
+ * u8 format | u8 flags | u64 version | u64 origin | u64 lease
  * start | end | last key, each after its length | [varint limit] | [query] | u32 checksum of everything before
  * query   varint results so far | order | select | varint number of conditions | each of them | [index]
  * ```
@@ -43,8 +43,8 @@ export interface CursorToken {
   readonly version: number;
   /** Set if a former primary has issued the version, at which its successor has other data. */
   readonly isOffTimeline?: boolean;
-  /** End of its time, in milliseconds since 1970. */
-  readonly expiresAtMs: number;
+  /** Identifies the cluster that issued it, if known; see `originOf`. */
+  readonly origin?: number;
   /** Names the lease on the node that made the cursor. */
   readonly leaseId: number;
   /** Last key of the page before. */
@@ -65,6 +65,16 @@ const flagQuery = 32;
 const flagIndex = 64;
 const flagOffTimeline = 128;
 const tokenLengthMax = 21_504;
+/**
+ * On the wire: added to the origin, which is 0 if unknown. Releases up to 0.5.0 have an expiry time in that field, and
+ * so take it for one in the far future.
+ */
+const originBase = 2 ** 52;
+
+/** Returns the origin of the cursors of a cluster. */
+export function originOf(retryScopeId: string): number {
+  return crc32(retryScopeId) + 1;
+}
 
 /** Returns a cursor as a token. @param restoredAt The first version of a cluster that was restored, else 0. */
 export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
@@ -78,7 +88,7 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
       (query?.index === undefined ? 0 : flagIndex) | (cursor.isOffTimeline ? flagOffTimeline : 0),
   );
   out.u64(cursor.version);
-  out.u64(cursor.expiresAtMs);
+  out.u64(originBase + (cursor.origin ?? 0));
   out.u64(cursor.leaseId);
   out.latin1Prefixed(start ?? "");
   out.latin1Prefixed(end ?? "");
@@ -111,7 +121,7 @@ export function decodeCursor(text: string, restoredAt = 0, inheritedThrough = -1
     if (reader.u8() !== format) throw malformed();
     const flags = reader.u8();
     const version = reader.u64();
-    const expiresAtMs = reader.u64();
+    const origin = reader.u64() - originBase;
     const leaseId = reader.u64();
     const start = reader.latin1Prefixed();
     const end = reader.latin1Prefixed();
@@ -135,7 +145,7 @@ export function decodeCursor(text: string, restoredAt = 0, inheritedThrough = -1
       isReverse: (flags & flagReverse) !== 0,
       isKeysOnly: (flags & flagKeysOnly) !== 0,
       version,
-      expiresAtMs,
+      ...(origin > 0 ? { origin } : {}),
       leaseId,
       lastKey,
       ...((flags & flagOffTimeline) === 0 ? {} : { isOffTimeline: true }),

@@ -152,7 +152,8 @@ export const problemKinds = {
   cursor_expired: {
     status: 410,
     title: "Cursor expired",
-    description: "The cursor timed out or its snapshot was released. Restart the listing.",
+    description:
+      "The cursor's version is not retained, or an operator released its snapshot. Restart the listing.",
   },
   version_vacuumed: {
     status: 410,

@@ -135,6 +135,8 @@ export class LocalDatabase implements Database, ShardReader {
   #getPause: Promise<void> | undefined;
   /** Consecutive gets that had to wait for the disk. */
   #missCount = 0;
+  /** Set during `releaseHolder`, which ends a hold synchronously. */
+  #isOperatorReleasing = false;
 
   constructor(config: LocalDatabaseConfig) {
     this.#replica = config.replica;
@@ -431,7 +433,9 @@ export class LocalDatabase implements Database, ShardReader {
 
   hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold {
     try {
-      return this.#replica.hold(holder, options);
+      if (options?.onEnded === undefined) return this.#replica.hold(holder, options);
+      const onEnded = (): void => options.onEnded?.(this.#isOperatorReleasing);
+      return this.#replica.hold(holder, { ...options, onEnded });
     } catch (error) {
       throw toShardError(error);
     }
@@ -472,7 +476,12 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   releaseHolder(id: string): boolean {
-    return /^\d{1,15}$/.test(id) && this.#replica.endHold(Number(id));
+    this.#isOperatorReleasing = true;
+    try {
+      return /^\d{1,15}$/.test(id) && this.#replica.endHold(Number(id));
+    } finally {
+      this.#isOperatorReleasing = false;
+    }
   }
 
   /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */

@@ -197,9 +197,9 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: one token takes all cursors",
     file: "server/routes/keys/cursor_leases.ts",
-    find: "this.#shares.hasRoom(tenant)",
-    replace: "this.#shares.hasRoom(tenant, -Infinity)",
-    tests: ["tests/server/middleware/shares_test.ts"],
+    find: "isScarce && await",
+    replace: "false && await",
+    tests: ["tests/server/routes/keys/cursor_leases_test.ts"],
   },
   {
     name: "fair use: answers beyond a share stop the others",

@@ -40,7 +40,7 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "a cursor ends the lease of another token",
     file: "server/routes/keys/cursor_leases.ts",
-    find: "lease.callerId === callerId",
+    find: "lease.list.callerId === callerId",
     replace: "true",
     tests,
   },

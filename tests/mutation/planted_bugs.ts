@@ -434,9 +434,9 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "an old list shares a cursor that holds newer versions only",
     file: "server/routes/keys/cursor_leases.ts",
-    find: "this.#widest !== undefined && this.#widest.hold.version <= version",
-    replace: "this.#widest !== undefined",
-    tests: ["tests/server/routes/keys/range_test.ts"],
+    find: "lease === undefined || lease.hold.version > version",
+    replace: "lease === undefined",
+    tests: ["tests/server/routes/keys/cursor_leases_test.ts"],
   },
   {
     name: "a search in a table's index ends before keys that begin alike",

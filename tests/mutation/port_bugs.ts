@@ -123,10 +123,10 @@ export const portBugs: readonly PlantedBug[] = [
     tests: ["tests/server/threads/front_database_test.ts"],
   },
   {
-    name: "lists that wait for a front's holds exceed the limit of cursors",
+    name: "two requests with the same cursor each take a lease",
     file: "server/routes/keys/cursor_leases.ts",
-    find: "if (isOvertaken) return",
-    replace: "if (isOvertaken && id < 0) return",
+    find: "if (hold.isEnded || this.#own.has(leaseId)) return",
+    replace: "if (hold.isEnded) return",
     tests: ["tests/server/routes/keys/cursor_leases_test.ts"],
   },
   {

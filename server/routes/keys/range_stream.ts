@@ -29,7 +29,6 @@ import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
 import { withPlainType } from "../../wire/plain_type.ts";
 import { plainTypesPreference } from "../../wire/preferences.ts";
-import { snapshotEndedText } from "./cursor_leases.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -88,7 +87,11 @@ export async function openStream(
   const hold = await database.hold({ kind: "stream", owner }, {
     version,
     range,
-    onEnded: () => stream?.fail("version_vacuumed", snapshotEndedText),
+    onEnded: () =>
+      stream?.fail(
+        "version_vacuumed",
+        "its snapshot was released, by an operator or because this node's replica was replaced",
+      ),
   });
   unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);

@@ -340,8 +340,8 @@ export interface HoldOptions extends ReadScope {
   readonly isEarly?: boolean;
   /** Set if change records will be read too: the watermark decides how long those are kept. */
   readonly readsChanges?: boolean;
-  /** Called once, if an operator ends the hold before it was released. */
-  onEnded?(): void;
+  /** Called once, if an operator or a change of the replica ends the hold before it was released. */
+  onEnded?(isByOperator?: boolean): void;
 }
 
 /** Owner of a snapshot, as an operator sees it. */

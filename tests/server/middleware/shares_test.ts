@@ -8,7 +8,6 @@ import { afterWaiting } from "../../support/server/held_calls.ts";
 import { Shares } from "../../../storage/env/shares.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { isLongRun, withShare } from "../../support/share.ts";
-import { servingCount } from "../../support/server/application.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withNode } from "../cli/harness.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
@@ -129,35 +128,6 @@ Deno.test("the tokens of a tenant have one share, also of the reads and workers 
   equal(other.status, 200);
   h.closing.abort();
   await Promise.all([...waiting, other.body?.cancel()]);
-});
-
-// Guarantee: SEC-3
-Deno.test("open cursors of one token leave room for another's, and its idle ones give way", async () => {
-  const h = harness({ tokens, cursorCountMax: 4 * servingCount() });
-  for (const key of "ab") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
-  /** Lists once on each thread that serves data. Returns their cursors. */
-  const list = async (headers: Record<string, string>, status: number, cursors?: string[]) => {
-    const found: string[] = [];
-    while (found.length < servingCount()) {
-      const query = cursors === undefined ? "limit=1" : `cursor=${cursors[found.length]}`;
-      const answer = await h.send("GET", `/v1/kv?${query}`, { headers });
-      if (status === 429) await problem(answer.clone(), 429, "overloaded");
-      equal(answer.status, status);
-      found.push((await answer.json()).cursor);
-    }
-    return found;
-  };
-  const cursors = await list(alice, 200);
-  await list(alice, 200);
-  await list(alice, 429);
-  await list(alice, 200, cursors);
-  await list(alice, 200);
-  await list(bob, 200);
-  h.clock.advance(5_000);
-  for (const status of [200, 200, 429]) await list(alice, status);
-  for (const server of h.servers.slice(-servingCount())) {
-    deepEqual(["alice", "bob"].map((name) => server.cursors.usedBy(name)), [2, 1]);
-  }
 });
 
 // Guarantee: SEC-3

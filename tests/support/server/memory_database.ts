@@ -293,7 +293,7 @@ export class MemoryDatabase implements Database {
     if (hold === undefined) return watch !== undefined;
     this.holds.delete(hold);
     hold.isEnded = true;
-    hold.onEnded?.();
+    hold.onEnded?.(true);
     return true;
   }
 

@@ -14,7 +14,7 @@ export interface MemoryHold extends SnapshotHold {
   readonly holder: SnapshotHolder;
   readonly range: KeyRange;
   readonly heldAtMs: number;
-  readonly onEnded: (() => void) | undefined;
+  readonly onEnded: ((isByOperator: boolean) => void) | undefined;
 }
 
 /** Sources of the list. */

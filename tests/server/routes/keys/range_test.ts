@@ -128,7 +128,7 @@ Deno.test("a limit has bounds, and 100 is the default", async () => {
   }
 });
 
-Deno.test("a cursor releases its version 60 s after its last page, and is 410 then", async () => {
+Deno.test("a cursor releases its version 60 s after its last page, and is valid while that is retained", async () => {
   const h = await filled(5);
   const first = await list(h, "limit=1");
   equal(h.database.holds.size, 1);
@@ -138,6 +138,12 @@ Deno.test("a cursor releases its version 60 s after its last page, and is 410 th
   equal(h.database.holds.size, 1, "the second page put it off");
   h.clock.advance(3_000);
   equal(h.database.holds.size, 0);
+  await put(h, "k0004", "too late");
+  for (const renew of ["", "&renew=true", "&renew=false"]) {
+    equal((await list(h, `limit=9&cursor=${second.cursor}${renew}`)).entries.at(-1).value, "v4");
+  }
+  h.clock.advance(1_000);
+  h.database.watermark = h.database.lastVersion;
   const late = await h.send("GET", `/v1/kv?cursor=${second.cursor}`);
   await problem(late, 410, "cursor_expired");
   equal(h.clock.timerCount, 3, "only those that measure the process are left");
@@ -200,9 +206,9 @@ Deno.test("a list beyond the limit of cursors shares an older one, and still see
   const last = await list(h, `limit=9&cursor=${second.cursor}`);
   equal(last.versionstamp, versionstamp);
   equal(last.entries.at(-1).value, "seen");
-  equal(h.database.holds.size, 2 * servingCount(), "others may share the hold");
   h.clock.advance(61_000);
   equal(h.database.holds.size, 0);
+  h.database.watermark = h.database.lastVersion;
   await problem(
     await h.send("GET", `/v1/kv?cursor=${second.cursor}`),
     410,
@@ -320,7 +326,7 @@ Deno.test("at= refuses a future version, one that is not the cursor's, and a vac
   }
 });
 
-Deno.test("a list of an old version that is vacuumed before it is held is refused", async () => {
+Deno.test("a list of an old version that is vacuumed before it is held has no second page", async () => {
   const h = await filled(5);
   const then = h.database.lastVersion;
   await put(h, "k9", "new");
@@ -330,7 +336,8 @@ Deno.test("a list of an old version that is vacuumed before it is held is refuse
     return hold(holder, options);
   };
   const at = `0${then.toString(16)}`.padStart(16, "0") + "0000";
-  await problem(await h.send("GET", `/v1/kv?limit=1&at=${at}`), 410, "version_vacuumed");
+  const { cursor } = await list(h, `limit=1&at=${at}`);
+  await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
   equal((await list(h, "limit=1")).entries.length, 1, "the newest can still be held");
 });
 
@@ -365,7 +372,7 @@ Deno.test("a page whose version is released during the read is 410", async () =>
   await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
 });
 
-Deno.test("a cursor holds its range only, and the last possible one holds all keys", async () => {
+Deno.test("a cursor holds its range only, and the common lease holds all keys", async () => {
   const h = await filled(5, { cursorCountMax: 2 * servingCount() });
   await listOnEach(h, "limit=1&prefix=k&end=k0003");
   await listOnEach(h, "limit=1&prefix=k");
@@ -378,37 +385,6 @@ Deno.test("a cursor holds its range only, and the last possible one holds all ke
   const { cursor } = await list(h, "limit=1&prefix=l");
   equal(h.database.holds.size, 2 * servingCount(), "it shares the one of all keys");
   deepEqual(keysOf(await list(h, `cursor=${cursor}`)), ["l2"]);
-});
-
-Deno.test("a list older than the cursor of all keys shares an older one", async () => {
-  const h = await filled(4, { cursorCountMax: 2 * servingCount() });
-  const { versionstamp } = await listOnEach(h, "limit=1&prefix=k");
-  await put(h, "k0001", "too late");
-  await listOnEach(h, "limit=1&prefix=k");
-  const { cursor } = await list(h, `limit=1&prefix=k&at=${versionstamp}`);
-  equal(h.database.holds.size, 2 * servingCount());
-  h.clock.advance(59_000);
-  const second = await list(h, `limit=1&cursor=${cursor}`);
-  h.clock.advance(59_000);
-  equal((await list(h, `cursor=${second.cursor}`)).versionstamp, versionstamp);
-  // Only the threads of the last two pages still hold anything.
-  deepEqual(
-    [...h.database.holds].map(({ version }) => versionstampText(version)),
-    Array(Math.min(2, servingCount())).fill(versionstamp),
-  );
-});
-
-Deno.test("the last possible cursor holds its range where all keys cannot be held", async () => {
-  const h = await filled(0, { cursorCountMax: 1 });
-  const headers = { "content-type": "application/json" };
-  const rule = { body: '{"retention":"1d"}', headers };
-  await h.send("PUT", "/v1/admin/retention?prefix=long/", rule);
-  await put(h, "long/a", "1");
-  const then = await put(h, "long/b", "1");
-  await put(h, "short", "1");
-  h.database.watermark = h.database.lastVersion;
-  await list(h, `limit=1&prefix=long/&at=${then}`);
-  deepEqual([...h.database.holds].map(({ range }) => range), [{ start: "long/", end: "long0" }]);
 });
 
 Deno.test("a repeated delete with a limit takes no further keys of other shards", async () => {
