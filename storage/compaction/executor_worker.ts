@@ -43,7 +43,7 @@ export class WorkerCompactionExecutor extends CompactionQueue {
 
   /** Starts the thread, which blocks the caller for about 25 ms and takes about 30 MB. */
   warmUp(): void {
-    if (!this.isClosed && hasRoomForThread(this.#entry.pathname)) {
+    if (!this.isClosed && this.#hasDescriptors()) {
       this.#worker ??= this.#startThread();
     }
   }
@@ -83,12 +83,16 @@ export class WorkerCompactionExecutor extends CompactionQueue {
   #deliver(): void {
     clearTimeout(this.#timer);
     // The runtime ends the process if a thread finds no file descriptor at its start.
-    if (this.#worker === undefined && !hasRoomForThread(this.#entry.pathname)) {
+    if (this.#worker === undefined && !this.#hasDescriptors()) {
       this.#timer = setTimeout(() => this.#deliver(), shortageMs);
       return;
     }
     this.#worker ??= this.#startThread();
     for (const message of this.#unsent.splice(0)) this.#worker.postMessage(message);
+  }
+
+  #hasDescriptors(): boolean {
+    return this.#entry.protocol !== "file:" || hasRoomForThread(fileURLToPath(this.#entry));
   }
 
   #startThread(): Worker {

@@ -180,6 +180,8 @@ export class ReaderThreads {
     const { idleMs, demandCount } = this.#options;
     this.#recentCount = 0;
     this.#idleTimer = setInterval(() => {
+      // On a busy machine, a thread's start can take longer than the period.
+      if (this.#readyCount === 0) return;
       if (this.#recentCount < demandCount && this.#pending.length === 0) this.stop();
       this.#recentCount = 0;
     }, idleMs);

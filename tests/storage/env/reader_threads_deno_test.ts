@@ -63,6 +63,13 @@ Deno.test("ReaderThreads exit when idle, start again, and abandon reads when sto
   equal(await reading, false);
 });
 
+Deno.test("ReaderThreads do not count a thread's start as idle time", async () => {
+  using test = fixture({ idleMs: 1, entry: new URL("data:text/javascript,close()") });
+  await until(() => test.read() === undefined && test.readers.descriptorCount > 0);
+  await nextPoll(5);
+  ok(test.readers.descriptorCount > 0);
+});
+
 Deno.test("ReaderThreads abandon the reads of a thread that dies, and start no other", async () => {
   const source = `onmessage = ({ data }) => {
     postMessage("ready");
