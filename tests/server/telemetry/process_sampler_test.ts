@@ -74,10 +74,10 @@ Deno.test("GarbageMeter reads the runtime's own unit: collections take less than
   const meter = new GarbageMeter();
   const startMs = performance.now();
   meter.collect();
-  let kept: unknown[] = [];
-  for (let index = 0; index < 1_000_000; index++) {
-    kept.push({ index });
-    if (kept.length > 50_000) kept = [];
+  // The allocation that causes a collection depends on the heap's size, and on earlier tests.
+  for (let round = 0; round < 10_000 && Object.keys(meter.statistics()).length === 0; round++) {
+    Array.from({ length: 50_000 }, (_, index) => ({ index }));
+    meter.collect();
   }
   meter.close();
   const passedMs = performance.now() - startMs;
