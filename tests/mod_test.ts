@@ -1,4 +1,5 @@
 import { equal, rejects } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { connect } from "../client/mod.ts";
 import { createServer, openServer, readConfig } from "../mod.ts";
 import { silentLogger } from "../storage/env/mod.ts";
@@ -17,7 +18,7 @@ Deno.test("openServer() runs and merges with no permission but for its folder, a
       await Promise.all(Array.from({ length: 30 }, (_, at) => db.set("k" + at, "x".repeat(30_000))));
       console.log(await db.add("starts"), await db.count({ prefix: "k" }));`;
     await Deno.writeTextFile(`${folder}/main.ts`, program);
-    const config = new URL("deno.json", root).pathname;
+    const config = fileURLToPath(new URL("deno.json", root));
     const flags = ["--no-prompt", "--no-check", `--config=${config}`];
     const allowed = [`--allow-read=${dataDir}`, `--allow-write=${dataDir}`];
     const args = ["run", ...locked, ...flags, ...allowed, `${folder}/main.ts`];

@@ -12,6 +12,7 @@ import { Buffer } from "node:buffer";
 import { appendFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
+import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { AnkyloNode } from "./ankylo_node.ts";
 import { chosenCases } from "./cases.ts";
@@ -75,7 +76,7 @@ const textFormats: Readonly<Record<string, Format | undefined>> = {
     line: (user) => json({ key: keyOf(user), flags: 0, value: btoa(json(user)) }, null, "\t"),
   },
 };
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 const batchSize = 1_000;
 
 export async function runImportPart(settings: RunSettings, samples: Samples): Promise<void> {

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { fileURLToPath } from "node:url";
 import type { LoadOptions, LoadResult } from "./load_generator.ts";
 import type { Peer } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
@@ -20,7 +21,7 @@ export async function runLoadProcess(
   peer: Loaded | Peer,
   options: Omit<LoadOptions, "peer" | "ports">,
 ): Promise<LoadResult> {
-  const program = new URL("./load_generator.ts", import.meta.url).pathname;
+  const program = fileURLToPath(new URL("./load_generator.ts", import.meta.url));
   const ports = "ports" in peer ? peer.ports : [peer.port];
   const given: LoadOptions = { ...options, peer: peer.name, ports };
   const command = new Deno.Command(Deno.execPath(), {

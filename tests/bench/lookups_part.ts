@@ -8,6 +8,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { fileURLToPath } from "node:url";
 import { freePorts } from "../support/free_ports.ts";
 import { Api, inPieces } from "../datasets/api.ts";
 import type { Place } from "../datasets/places.ts";
@@ -131,7 +132,7 @@ function fillPostgres(postgres: Postgres, all: readonly Entry[]): void {
 
 function startStore(name: StoreName, file: string): Promise<Peer> {
   const [port] = freePorts(1);
-  const program = new URL("./lookup_server.ts", import.meta.url).pathname;
+  const program = fileURLToPath(new URL("./lookup_server.ts", import.meta.url));
   const given = ["run", ...locked, "-A", "--no-check", program, name, file, `${port}`];
   return peerOf(spawn(Deno.execPath(), given, { stdio: "ignore" }), { name: "bare", port });
 }

@@ -13,6 +13,7 @@
  * @module
  */
 import os from "node:os";
+import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { parseSize } from "../../server/config/values.ts";
 import { runClientsPart, runRuntimesPart } from "./clients_part.ts";
@@ -137,7 +138,7 @@ function settingsOf(
     typeof readArguments
   >,
 ): RunSettings {
-  const temporary = new URL(".tmp/", root).pathname;
+  const temporary = fileURLToPath(new URL(".tmp/", root));
   Deno.mkdirSync(temporary, { recursive: true });
   return {
     isQuick,

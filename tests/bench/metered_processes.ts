@@ -4,6 +4,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { Api } from "../datasets/api.ts";
 import { freePorts } from "../support/free_ports.ts";
 import type { RunningProcess } from "../support/running_process.ts";
@@ -19,7 +20,7 @@ export interface MeteredNode {
 
 type Output = ReadableStream<Uint8Array>;
 
-const main = new URL("../../server/main.ts", import.meta.url).pathname;
+const main = fileURLToPath(new URL("../../server/main.ts", import.meta.url));
 const program = ["run", "--v8-flags=--max-semi-space-size=8,--expose-gc", "-A", main];
 const sampleMs = 100;
 

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { fileURLToPath } from "node:url";
 import { chosenCases } from "./cases.ts";
 import { startCluster } from "./cluster_peers.ts";
 import { isInstalled, startPeer } from "./peers.ts";
@@ -113,7 +114,7 @@ async function measure(
     : stack.adopt(await startPeer(system, directory), (peer) => peer.kill());
   const ports = "port" in server ? [server.port] : await server.ports();
   const load: TailLoad = { ...phases, system, ports };
-  const program = new URL("./tail_generator.ts", import.meta.url).pathname;
+  const program = fileURLToPath(new URL("./tail_generator.ts", import.meta.url));
   const { success, stdout } = await new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-check", program, JSON.stringify(load)],
     stderr: "inherit",

@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { hasChromium, launchChromium } from "../support/chromium.ts";
 import { withNode } from "../server/cli/harness.ts";
@@ -11,7 +12,7 @@ import { isLongRun } from "../support/share.ts";
 import { transpileClient } from "../support/transpiled_client.ts";
 import { examples } from "./examples.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 const main = "tests/client/node_main";
 
 /** Returns the major version of a program; 0 without it. */

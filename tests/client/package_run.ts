@@ -7,11 +7,12 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { lockedSeparately } from "../support/lockfile.ts";
 
 /** Runs a file beside this one. Without its packages it is left out, and says so. */
 export async function runWithPackages(name: string): Promise<void> {
-  const path = new URL(name, import.meta.url).pathname;
+  const path = fileURLToPath(new URL(name, import.meta.url));
   const flags = [
     ...lockedSeparately,
     "--no-check",

@@ -5,6 +5,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { clientExamples, codeOf, shownOutputOf } from "../support/manual_code.ts";
 import { withServers } from "../support/server_process.ts";
 import { isLongRun, isSweep } from "../support/share.ts";
@@ -37,7 +38,13 @@ Deno.test("the manual's client examples print what they show", async () => {
         await Deno.writeTextFile(path, program.replaceAll("http://127.0.0.1:4512", url));
         const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
           args: [
-            ...["run", ...locked, "--no-prompt", "--config", new URL("deno.json", root).pathname],
+            ...[
+              "run",
+              ...locked,
+              "--no-prompt",
+              "--config",
+              fileURLToPath(new URL("deno.json", root)),
+            ],
             checksTypes ? "--check" : "--no-check",
             ...["--allow-net=127.0.0.1", "--allow-env", "--allow-read=.", "--allow-write=.", path],
           ],

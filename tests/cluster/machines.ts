@@ -5,12 +5,13 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { isApart, sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 
 /** The first three numbers of all addresses. */
 export const subnet = "10.45.0";
-const tests = new URL("../", import.meta.url).pathname;
+const tests = fileURLToPath(new URL("../", import.meta.url));
 
 /** Machines by their places, from 0. */
 export class Machines {

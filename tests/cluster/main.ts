@@ -14,6 +14,7 @@
  */
 import { Command, Option } from "commander";
 import { dirname, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { wholeNumber } from "../../server/cli/support/verb_options.ts";
 import { locked } from "../support/lockfile.ts";
 import { canRunApart, isApart, runApart } from "../support/programs.ts";
@@ -23,7 +24,7 @@ import { type ChaosReport, failureText, reportPage, summaryOf, tableText } from 
 import { startDocker } from "./docker_engine.ts";
 import { Machines } from "./machines.ts";
 
-const temporary = new URL("../../.tmp/", import.meta.url).pathname;
+const temporary = fileURLToPath(new URL("../../.tmp/", import.meta.url));
 const runMs = 60_000;
 const isLive = Deno.stdout.isTerminal();
 const clearLine = isLive ? "\r\x1b[K" : "";

@@ -5,6 +5,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
 import { buildProgram } from "../../deploy/npm/build.ts";
@@ -18,7 +19,7 @@ import { brokenLinks } from "../lint/document_rules.ts";
 import { locked } from "../support/lockfile.ts";
 import { program } from "../server/cli/loaded_program.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 const manual: readonly string[] = [
   "operations",
   "kubernetes",
@@ -172,7 +173,7 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
       modules: { specifier: string }[];
     };
     const paths = modules.map(({ specifier }) => specifier).filter((url) => url.startsWith("file:"))
-      .map((url) => new URL(url).pathname.slice(root.length));
+      .map((url) => fileURLToPath(url).slice(root.length));
     const countMin = entry === "storage/env/reader_worker.ts" ? 1 : 10;
     ok(paths.length > countMin, `${entry} has ${paths.length} modules`);
     deepEqual(paths.filter((path) => !kept.some((name) => path.startsWith(name))), []);

@@ -4,11 +4,12 @@
  *
  * @module
  */
+import { fileURLToPath } from "node:url";
 import { locked } from "../support/lockfile.ts";
 import { canRunApart, runApart } from "../support/programs.ts";
 import { runInKubernetes, whyKubernetesCannotStart } from "./kubernetes/cluster.ts";
 
-const folder = new URL("./", import.meta.url).pathname;
+const folder = fileURLToPath(new URL("./", import.meta.url));
 /** These fetch packages of npm. All others run in a network of their own. */
 const fetching = ["package", "manifests"];
 

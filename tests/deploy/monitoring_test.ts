@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { backgroundJobs } from "../../server/node/mod.ts";
 import { healthRoutes } from "../../server/routes/monitoring/health.ts";
 import { problemCodes } from "../../server/routes/monitoring/overview_problems.ts";
@@ -12,7 +13,7 @@ import { metricsText } from "../../server/telemetry/metrics.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { isLongRun } from "../support/share.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 const rulesPath = `${root}deploy/prometheus/alerts.yaml`;
 const jobsPage = "reference/background-jobs.md";
 

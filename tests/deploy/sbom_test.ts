@@ -1,9 +1,10 @@
 import { deepEqual, equal, match, notEqual, ok, throws } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import project from "../../deno.json" with { type: "json" };
 import { billOfMaterials } from "../../deploy/sbom.ts";
 import importMap from "../../server/import_map.json" with { type: "json" };
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 const lockText = Deno.readTextFileSync(`${root}deno.lock`);
 const lock = JSON.parse(lockText);
 const bill: {

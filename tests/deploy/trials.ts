@@ -4,13 +4,14 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { until } from "../cluster/cluster_life.ts";
 import { type ClusterOptions, ClusterProcesses } from "../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
 import { findProgram } from "../support/programs.ts";
 import { cli } from "../server/cli/harness.ts";
 
-export const root = new URL("../../", import.meta.url).pathname;
+export const root = fileURLToPath(new URL("../../", import.meta.url));
 
 /** A trial's folder, and what has to end with it. */
 export interface Trial {

@@ -5,6 +5,7 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { type Client, connect, type HeldLock, type QueueWorker } from "../../client/mod.ts";
 import { patient } from "../client/stand_ins.ts";
 import { untilPasses } from "../support/installed_programs.ts";
@@ -352,7 +353,7 @@ class TestServer {
 /** Takes seconds, so only the sweep does it. */
 async function checkTypes(path: string): Promise<void> {
   const { success, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["check", ...locked, "--config", new URL("deno.json", root).pathname, path],
+    args: ["check", ...locked, "--config", fileURLToPath(new URL("deno.json", root)), path],
     env: { NO_COLOR: "1" },
   }).output();
   ok(success, new TextDecoder().decode(stderr));

@@ -4,8 +4,9 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 
-const script = new URL("../../.ci/run", import.meta.url).pathname;
+const script = fileURLToPath(new URL("../../.ci/run", import.meta.url));
 
 /** Runs the script with an `npx` that prints a text and ends with a code. */
 function count(printed: string, exitCode: number): { lines: string[]; code: number } {

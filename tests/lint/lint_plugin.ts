@@ -9,14 +9,16 @@
  *    handed on.
  *  - `ankylo/console`: `no-console` is not bypassed through `globalThis`, except in listed files.
  *  - `ankylo/protocol-gate`: only the peer transport compares protocol versions.
+ *  - `ankylo/file-url-path`: the `pathname` of a file URL is percent-encoded, and so is no file path.
  *
  * What needs more than one file is in `source_rules.ts`.
  *
  * @module
  */
+import { fileURLToPath } from "node:url";
 import { judgeImport, mayCallHost } from "./layers.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url)).replaceAll("\\", "/");
 
 /** Globals that a simulation could not replay: time, chance, threads, the outer world. */
 const hostNames: ReadonlySet<string> = new Set([
@@ -214,6 +216,30 @@ const protocolGate: Deno.lint.Rule = {
   },
 };
 
+const fileUrlPath: Deno.lint.Rule = {
+  create(context) {
+    const fileUrlNames = new Set<string>();
+    const isFileUrl = (node: Deno.lint.Node): boolean => {
+      if (node.type === "Identifier") return fileUrlNames.has(node.name);
+      if (node.type === "NewExpression") return node.arguments.some(isFileUrl);
+      return /^(import\.meta\.|Deno\.mainModule|pathToFileURL\()/
+        .test(context.sourceCode.getText(node));
+    };
+    const report = (node: Deno.lint.Node): void =>
+      context.report({ node, message: "Cannot use a file URL's pathname: call fileURLToPath()" });
+    return {
+      VariableDeclarator({ id, init }) {
+        if (init === null || !isFileUrl(init)) return;
+        if (id.type === "Identifier") fileUrlNames.add(id.name);
+        else if (/\bpathname\b/.test(context.sourceCode.getText(id))) report(id);
+      },
+      MemberExpression(node) {
+        if (keyName(node.property) === "pathname" && isFileUrl(node.object)) report(node);
+      },
+    };
+  },
+};
+
 /** A bare `name()` or `this.name()`; any other callee belongs to an object we cannot know. */
 function calleeName(callee: Deno.lint.Node): string | undefined {
   if (callee.type === "Identifier") return callee.name;
@@ -271,6 +297,7 @@ const plugin: Deno.lint.Plugin = {
     "floating-promise": floatingPromise,
     "console": consoleUse,
     "protocol-gate": protocolGate,
+    "file-url-path": fileUrlPath,
   },
 };
 

@@ -7,6 +7,18 @@ function rulesThatBite(path: string, source: string): string[] {
 }
 
 const samples: { name: string; path: string; source: string; want: string[] }[] = [
+  ...[
+    'new URL("a", import.meta.url).pathname;',
+    'new URL(import.meta.resolve("./a")).pathname;',
+    'const { pathname } = new URL("a", import.meta.url);',
+    'const root = new URL("..", import.meta.url); new URL("a", root).pathname;',
+  ].map((source) => ({ name: source, path: "tests/a.ts", source, want: ["ankylo/file-url-path"] })),
+  {
+    name: "the path of a request",
+    path: "tests/a.ts",
+    source: "new URL(request.url).pathname;",
+    want: [],
+  },
   {
     name: "an arrow upwards",
     path: "storage/engine.ts",

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { until } from "../cluster/cluster_life.ts";
 import { locked } from "../support/lockfile.ts";
 import { launcherFlags, runProgram } from "../support/command_process.ts";
@@ -235,7 +236,7 @@ Deno.test(
 
 /** Starts a node over a disk whose syncs fail once the file `brokenPath` exists. */
 function spawnFailing(folder: string, brokenPath: string): Promise<ServerProcess> {
-  const script = new URL("./cli/failing_serve.ts", import.meta.url).pathname;
+  const script = fileURLToPath(new URL("./cli/failing_serve.ts", import.meta.url));
   const args = [
     "run",
     launcherFlags,

@@ -3,7 +3,8 @@
  *
  * @module
  */
-const main = new URL("../../server/main.ts", import.meta.url).pathname;
+import { fileURLToPath } from "node:url";
+const main = fileURLToPath(new URL("../../server/main.ts", import.meta.url));
 
 /**
  * The V8 flags of all supplied launchers. The code cache holds each module for one set of V8 flags, so a

@@ -4,8 +4,9 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 
-const ownRoot = new URL("../../", import.meta.url).pathname;
+const ownRoot = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Writes the client of a checkout and further files into a folder, under their paths in the checkout. */
 export async function transpileClient(

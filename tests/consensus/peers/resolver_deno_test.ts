@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { PeerResolver } from "../../../consensus/peers/resolver_deno.ts";
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import type { LogFields } from "../../../storage/env/mod.ts";
@@ -147,7 +148,7 @@ Deno.test({
       const { code, stderr } = await new Deno.Command(Deno.execPath(), {
         args: [
           ...["run", "--no-check", "--no-prompt", `--allow-net=${hosts.join()}`],
-          new URL("./slow_lookups.ts", import.meta.url).pathname,
+          fileURLToPath(new URL("./slow_lookups.ts", import.meta.url)),
           JSON.stringify({ hosts, tls, secret }),
         ],
         env: { LD_PRELOAD: `${folder}/resolver.so`, NO_PROXY: "*" },

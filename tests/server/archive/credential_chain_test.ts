@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { chainPermissions } from "../../../server/archive/credential_chain.ts";
 import { sh } from "../../support/programs.ts";
 import { fewOf, isSweep } from "../../support/share.ts";
@@ -10,7 +11,7 @@ import { launcherFlags } from "../../support/command_process.ts";
 
 type Variables = Record<string, string>;
 
-const probe = new URL("credential_probe.ts", import.meta.url).pathname;
+const probe = fileURLToPath(new URL("credential_probe.ts", import.meta.url));
 
 /**
  * Writes to a bucket twice, in a process with the permissions of `--print-command`. One loopback server plays S3, STS

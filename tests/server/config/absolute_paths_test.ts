@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { withAbsolutePaths } from "../../../server/config/absolute_paths.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
@@ -32,7 +33,7 @@ Deno.test("an embedded node keeps its files when the program changes its directo
 }, async () => {
   await withFolder(async (folder) => {
     // The working directory belongs to the process, so this cannot run beside other tests.
-    const program = new URL("changing_directory.ts", import.meta.url).pathname;
+    const program = fileURLToPath(new URL("changing_directory.ts", import.meta.url));
     const { code, stderr } = await new Deno.Command(Deno.execPath(), {
       args: ["run", launcherFlags, "-A", "--no-check", program],
       cwd: folder,

@@ -4,13 +4,14 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { freePorts } from "../../../support/free_ports.ts";
 import { cli } from "../harness.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { launcherFlags } from "../../../support/command_process.ts";
 import { isSweep } from "../../../support/share.ts";
 
-const root = new URL("../../../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../../../", import.meta.url));
 
 function clusterCommand(args: readonly string[]): Deno.Command {
   return new Deno.Command(Deno.execPath(), {

@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { connect } from "../../../../client/mod.ts";
 import project from "../../../../deno.json" with { type: "json" };
 import { bucketVariables, openStore } from "../../../../server/archive/open_store.ts";
@@ -13,7 +14,7 @@ import { ServerProcess } from "../../../support/server_process.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { printed, secrets } from "../printed_command.ts";
 
-const root = new URL("../../../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../../../", import.meta.url));
 
 const rooms = ["storage", "server", "sharding", "consensus"].map((room) => root + room);
 

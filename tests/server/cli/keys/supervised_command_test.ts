@@ -2,6 +2,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mock } from "node:test";
+import { fileURLToPath } from "node:url";
 import { runSupervised } from "../../../../server/cli/keys/supervised_command.ts";
 import { Watchdog } from "../../../../server/cli/keys/watchdog.ts";
 import { connect } from "../../../../client/mod.ts";
@@ -13,7 +14,7 @@ import { commandFlags, launcherFlags } from "../../../support/command_process.ts
 
 const isLinux = Deno.build.os === "linux";
 const slow = { ignore: !isLongRun || !isLinux };
-const main = new URL("../../../../server/main.ts", import.meta.url).pathname;
+const main = fileURLToPath(new URL("../../../../server/main.ts", import.meta.url));
 
 function isAlive(pid: number): boolean {
   try {

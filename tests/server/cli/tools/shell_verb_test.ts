@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
 import { completionsOf } from "../../../../server/cli/tools/shell_verb.ts";
 import { wordsOf } from "../../../../server/cli/tools/shell_words.ts";
 import { cli, withNode } from "../harness.ts";
@@ -32,7 +33,7 @@ Deno.test("ankylo shell brings back the lines of an earlier run with the arrow u
       Object.defineProperty(process.stdout, "isTTY", { value: true });
       const given = { isTerminal: true, environment: { HOME: "${folder}" } };
       await cli(["shell", "--url", "${url}"], given);`;
-    const config = new URL("../../../../deno.json", import.meta.url).pathname;
+    const config = fileURLToPath(new URL("../../../../deno.json", import.meta.url));
     const history = `${folder}/.ankylo_history`;
     await Deno.writeTextFile(history, "get a\nexit");
     const shell = new Deno.Command(Deno.execPath(), {
