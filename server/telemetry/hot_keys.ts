@@ -51,7 +51,7 @@ export class HotKeys {
     return {
       keys: scaled(this.#requests.rates(nowMs)),
       prefixes: scaled(this.#requests.rates(nowMs, prefixesOf)),
-      failedChecks: this.failedChecks.rates(nowMs),
+      failedChecks: this.failedChecks.partialRates(nowMs),
     };
   }
 }

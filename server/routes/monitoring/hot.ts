@@ -8,7 +8,7 @@ import { NodeQuestion } from "../../http/node_question.ts";
 import { route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
-import { mergedRates, type Rates } from "../../node/mod.ts";
+import { mergedRates, type Rates, withoutRare } from "../../node/mod.ts";
 import type { HotNames } from "../../telemetry/hot_keys.ts";
 import { integerText } from "../../wire/fields.ts";
 import { keyDetails, prefixDetails } from "../../wire/keys.ts";
@@ -55,7 +55,7 @@ export function hotRoutes(server: RequestServer) {
       return {
         keys: merged("keys"),
         prefixes: merged("prefixes"),
-        failedChecks: merged("failedChecks"),
+        failedChecks: withoutRare(merged("failedChecks")),
         lockWaits: node.lockWaits(),
       };
     },

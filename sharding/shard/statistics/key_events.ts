@@ -38,14 +38,19 @@ export class KeyEvents {
 
   /** @param namesOf Returns the names under which an event counts; by default its keys. */
   rates(nowMs: number, namesOf = (keys: Keys): Iterable<string> => keys): Rates {
+    return withoutRare(this.partialRates(nowMs, namesOf));
+  }
+
+  /** Like `rates`, for one of several threads: a name that is rare here may be frequent in their sum. */
+  partialRates(nowMs: number, namesOf = (keys: Keys): Iterable<string> => keys): Rates {
     const recent = this.recent(nowMs);
-    const spanMs = recent.length === eventCountMax
-      ? Math.max(spanMsMin, nowMs - this.#events[this.#next].atMs)
-      : windowMs;
+    const isFull = recent.length === eventCountMax;
+    const spanMs = isFull ? Math.max(spanMsMin, nowMs - this.#events[this.#next].atMs) : windowMs;
     const counts = sums(
       recent.flatMap((keys) => [...namesOf(keys)].map((name) => [name, 1] as const)),
     );
-    return counts.filter(([, count]) => count >= countMin)
+    // A full ring covers a short time, in which a single event would look like a high rate.
+    return counts.filter(([, count]) => !isFull || count >= countMin)
       .map(([name, count]) => [name, count * 1_000 / spanMs]);
   }
 }
@@ -53,6 +58,11 @@ export class KeyEvents {
 /** Adds up the rates of several threads or nodes. */
 export function mergedRates(all: readonly Rates[]): Rates {
   return sums(all.flat());
+}
+
+/** Removes the names that may be there by chance. */
+export function withoutRare(rates: Rates): Rates {
+  return rates.filter(([, perSecond]) => Math.round(perSecond * windowMs / 1_000) >= countMin);
 }
 
 function sums(terms: Rates): Rates {

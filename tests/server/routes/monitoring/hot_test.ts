@@ -35,6 +35,8 @@ Deno.test("GET /v1/hot names the keys of failed checks and of lock waits", async
     await problem(await h.send("PUT", "/v1/kv/leader", { headers }), 412, "precondition_failed");
     equal((await (await post("/v1/batch", { operations })).json()).results[0].status, 412);
   }
+  const once = { checks: [{ key: "rare", versionstamp: "00000000000000010000" }] };
+  await problem(await post("/v1/txn", once), 409, "check_failed");
   deepEqual((await (await h.send("GET", "/v1/hot")).json()).contended, [
     { key: "total", shard: 1, failedChecksPerSecond: 0, lockWaitsPerSecond: 7 },
     { key: "stock", shard: 1, failedChecksPerSecond: 0.1, lockWaitsPerSecond: 1 },
