@@ -194,6 +194,10 @@ Deno.test("a process passes its main tests with two fronts", async () => {
   await passWithFronts(2, ["tests/server/main_test.ts", "--filter", filter]);
 });
 
+Deno.test("the tests of the routes pass with two HTTP workers", async () => {
+  await passWithFronts(2, ["tests/server/threads/route_tests.ts"]);
+});
+
 Deno.test(
   "the tests of the routes pass with one front and with three",
   { ignore: !isSweep },

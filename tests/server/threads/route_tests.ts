@@ -16,6 +16,8 @@ const folders = ["routes", "middleware", "access", "admission", "forwarding", "k
 await loadTests(
   Deno.args.length > 0 ? Deno.args : [
     ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
-    ...["app", "api"].map((name) => `tests/server/${name}_test.ts`),
+    ...["app", "api", "http_semantics", "openapi/written_json", "telemetry/metrics"].map((name) =>
+      `tests/server/${name}_test.ts`
+    ),
   ],
 );
