@@ -1,6 +1,6 @@
 /**
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
- * [--cases PATTERN] [--before FOLDER] [--size 10GB]`.
+ * [--cases PATTERN] [--before FOLDER]... [--size 10GB]`.
  *
  * `--only` takes names from `parts`, separated by commas.
  *
@@ -28,6 +28,7 @@ import { runLightPart } from "./light_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runContentionPart, runNetworkPart } from "./network_part.ts";
+import { runOperationsPart } from "./operations_part.ts";
 import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueuesPart } from "./queues_part.ts";
@@ -44,6 +45,7 @@ import { runYcsbPart } from "./ycsb_part.ts";
 
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
+    operations: runOperationsPart,
     compare: runComparePart,
     clients: runClientsPart,
     runtimes: runRuntimesPart,
@@ -71,6 +73,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
   };
 
 const partsWithCases: readonly string[] = [
+  "operations",
   "clients",
   "runtimes",
   "etcd-api",
@@ -104,7 +107,7 @@ function readArguments() {
       only: { type: "string", default: Object.keys(parts).join(",") },
       repetitions: { type: "string", default: "3" },
       cases: { type: "string" },
-      before: { type: "string" },
+      before: { type: "string", multiple: true, default: [] },
       size: { type: "string" },
     },
   });
@@ -119,6 +122,9 @@ function readArguments() {
   if (!/^[1-9]\d*$/.test(values.repetitions)) {
     throw new Error(`Cannot use --repetitions ${values.repetitions}: expected a positive integer`);
   }
+  if (values.before.length > 1 && values.only !== "operations") {
+    throw new Error("Cannot repeat --before: --only must be operations");
+  }
   const dataSizeBytes = parseSize(values.size ?? (values.quick ? "100MB" : "1GB"));
   if (!dataSizeBytes) {
     throw new Error(`Cannot use --size ${values.size}: expected a size such as 10GB`);
@@ -129,12 +135,12 @@ function readArguments() {
     chosen,
     casePattern: values.cases === undefined ? undefined : new RegExp(values.cases),
     repetitionCount: Number(values.repetitions),
-    sourceDirectory: values.before,
+    sourceDirectories: values.before,
   };
 }
 
 function settingsOf(
-  { isQuick, repetitionCount, casePattern, sourceDirectory, dataSizeBytes }: ReturnType<
+  { isQuick, repetitionCount, casePattern, sourceDirectories, dataSizeBytes }: ReturnType<
     typeof readArguments
   >,
 ): RunSettings {
@@ -144,7 +150,8 @@ function settingsOf(
     isQuick,
     repetitionCount,
     casePattern,
-    sourceDirectory,
+    sourceDirectory: sourceDirectories.at(0),
+    sourceDirectories,
     dataSizeBytes,
     loadMs: isQuick ? 2_000 : 6_000,
     warmUpMs: isQuick ? 1_000 : 2_000,

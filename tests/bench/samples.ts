@@ -89,6 +89,8 @@ export interface RunSettings {
   readonly missedKeyCount: number;
   /** Folder of an older version of the project, which is measured beside this one. */
   readonly sourceDirectory: string | undefined;
+  /** All such folders, for the part that compares with several. */
+  readonly sourceDirectories: readonly string[];
   /** A folder on the disk that is to be measured. */
   readonly directory: string;
   /** Is told what is being done. */

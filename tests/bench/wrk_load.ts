@@ -18,6 +18,7 @@ export interface WrkResult {
 
 /** A load. */
 export interface WrkLoad {
+  readonly scheme?: "http" | "https";
   readonly port: number;
   /** Lua that defines the requests. It may call `text(size)` for random base64 digits. */
   readonly script: string;
@@ -51,12 +52,12 @@ end
 
 /** Runs a load against a port on loopback. @throws if wrk fails. */
 export async function runWrk(load: WrkLoad): Promise<WrkResult> {
-  const { port, script, clientCount, seconds, directory } = load;
+  const { scheme = "http", port, script, clientCount, seconds, directory } = load;
   const path = `${directory}/load.lua`;
   Deno.writeTextFileSync(path, prelude + script);
   const args = ["-t1", `-c${clientCount}`, `-d${seconds}s`, "--timeout=30s", "-s", path];
   const { stdout } = await new Deno.Command("wrk", {
-    args: [...args, `http://127.0.0.1:${port}`],
+    args: [...args, `${scheme}://127.0.0.1:${port}`],
     stderr: "inherit",
   }).output();
   const line = /^result\t(.*)/m.exec(new TextDecoder().decode(stdout));

@@ -17,6 +17,8 @@ export interface ApiOptions {
   readonly authorization?: string;
   /** Time for each request, as in `1m`; the node's default if left out. */
   readonly timeout?: string;
+  /** For a node whose certificate authority the system does not trust. */
+  readonly client?: Deno.HttpClient;
 }
 
 /** Options of a request. */
@@ -69,9 +71,13 @@ export interface Job {
 /** A client of one node. */
 export class Api {
   readonly url: string;
+  readonly #client: Deno.HttpClient | undefined;
   readonly #headers: Readonly<Record<string, string>>;
 
-  constructor({ url, token, authorization = token && `Bearer ${token}`, timeout }: ApiOptions) {
+  constructor(
+    { url, token, authorization = token && `Bearer ${token}`, timeout, client }: ApiOptions,
+  ) {
+    this.#client = client;
     this.url = url;
     this.#headers = {
       ...authorization && { authorization },
@@ -85,6 +91,7 @@ export class Api {
       method,
       headers: { ...this.#headers, ...options.headers },
       body: options.body,
+      client: this.#client,
     });
     return { status: response.status, headers: response.headers, body: await response.text() };
   }
