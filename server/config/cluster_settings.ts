@@ -3,13 +3,8 @@
  *
  * @module
  */
-import {
-  type Founder,
-  memberNamePattern,
-  type MemberRole,
-  type ShardLayout,
-  threadName,
-} from "../node/mod.ts";
+import { threadName } from "../node/lifecycle.ts";
+import { type Founder, memberNamePattern, type MemberRole, type ShardLayout } from "../node/mod.ts";
 import { refuse, type ServerConfig } from "./config.ts";
 import { formatHostPort, parseHostPort } from "./values.ts";
 import type { SettingName } from "./settings.ts";

@@ -4,12 +4,11 @@
  *
  * @module
  */
+import { joinedChecks, type NodeCheckReport } from "../node/lifecycle.ts";
 import {
   type Holder,
-  joinedChecks,
   joinedIndexChecks,
   joinedReports,
-  type NodeCheckReport,
   ShardError,
   sumOf,
   type VacuumRequest,

@@ -13,12 +13,12 @@ import { fileURLToPath } from "node:url";
 import {
   checkThreadCount,
   type MachineFolder,
-  type Node,
   threadDirectory,
   threadName,
   threadsIn,
   tidyThread,
-} from "../node/mod.ts";
+} from "../node/lifecycle.ts";
+import type { Node } from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import { type ClusterSetup, threadAddress } from "../config/cluster_settings.ts";
 import { ConfigError, type ServerConfig, type Setting } from "../config/config.ts";

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { tidyThread } from "../node/mod.ts";
+import { tidyThread } from "../node/lifecycle.ts";
 import {
   DenoDisk,
   DescriptorReserve,

@@ -5,7 +5,12 @@
  *
  * @module
  */
-import { garbageChecks, onBrokenInvariant, ServingClock } from "../../storage/env/mod.ts";
+import {
+  garbageChecks,
+  onBrokenInvariant,
+  ServingClock,
+  shrinkHeap,
+} from "../../storage/env/mod.ts";
 import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
@@ -74,6 +79,8 @@ function run({ setup, ends, address }: FrontStart): void {
   });
   port.handle("shutdown", async () => await (await listener).shutdown());
   port.handle("idle", () => front.idle());
+  // Loading the modules has grown the heap, and no request is waiting yet.
+  shrinkHeap();
 }
 
 globalThis.addEventListener("message", (event) => run((event as MessageEvent<FrontStart>).data));

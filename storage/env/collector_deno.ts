@@ -17,7 +17,9 @@ export const garbageChecks: Set<() => void> = new Set();
 let uncheckedBytes = 0;
 let recoveredAtMs = 0;
 /** Present with `--v8-flags=--expose-gc`. Setting that flag later gives a substitute that takes much longer. */
-const { gc } = globalThis as { gc?: (options?: { readonly type: "minor" }) => void };
+const { gc } = globalThis as {
+  gc?: (options?: { readonly type: "minor" | "major"; readonly flavor?: "last-resort" }) => void;
+};
 let collect: (() => void) | undefined = gc && (() => {
   gc();
   // A helper thread frees the buffers. The next collection waits for it.
@@ -49,6 +51,14 @@ export function collectYoungGarbage(): void {
   gc?.({ type: "minor" });
   // Waits for the helper thread.
   gc?.({ type: "minor" });
+}
+
+/**
+ * Blocks this thread to compact its heap and return the free pages, including those of the young generation, which
+ * other collections keep. Needs `--expose-gc`.
+ */
+export function shrinkHeap(): void {
+  gc?.({ type: "major", flavor: "last-resort" });
 }
 
 /** True after a collection has blocked this thread, for half as long as it took. */

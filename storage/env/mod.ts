@@ -17,6 +17,7 @@ export {
   countBuffer,
   garbageChecks,
   hasJustCollected,
+  shrinkHeap,
   trimAllocator,
 } from "./collector_deno.ts";
 export * from "./collections.ts";

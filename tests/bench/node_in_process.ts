@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { type Database, Node } from "../../server/node/mod.ts";
+import { Node } from "../../server/node/lifecycle.ts";
+import type { Database } from "../../server/node/mod.ts";
 import { nodeOptionsDefault } from "../../server/node/options.ts";
 import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { WorkerCompactionExecutor } from "../../storage/mod.ts";

@@ -7,7 +7,8 @@
 import { deepEqual, equal, fail, rejects } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { ConsensusError } from "../../consensus/mod.ts";
-import { Node, type WatchEvent } from "../../server/node/mod.ts";
+import { Node } from "../../server/node/lifecycle.ts";
+import type { WatchEvent } from "../../server/node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/mod.ts";
 import { MemoryHub } from "../consensus/memory_transport.ts";

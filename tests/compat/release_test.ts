@@ -7,7 +7,7 @@ import { equal, match, ok, rejects } from "node:assert/strict";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
-import { restoreFolder } from "../../server/node/mod.ts";
+import { restoreFolder } from "../../server/node/lifecycle.ts";
 import { openStore } from "../../server/archive/open_store.ts";
 import { findMoment } from "../../server/cli/backup/archive_moment.ts";
 import { readKeyRing } from "../../server/config/key_file.ts";

@@ -153,6 +153,7 @@ const modules: readonly Module[] = [
     files: /^(sharding|server\/(backup|links|node))\//,
     entryPoints: [
       "server/node/mod.ts",
+      "server/node/lifecycle.ts",
       "server/node/definitions.ts",
       "server/node/defaults.ts",
       "server/node/values.ts",

@@ -66,7 +66,8 @@ function beginningText({ beginning }: AuditReport): string {
 }
 
 async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
-  const { auditDirectory, readIdentity, readSeals } = await import("../../node/mod.ts");
+  const { auditDirectory, readIdentity } = await import("../../node/mod.ts");
+  const { readSeals } = await import("../../node/lifecycle.ts");
   const disk = diskOf(io, options);
   const folder = givenPath(
     io,

@@ -65,7 +65,7 @@ export function defineCheck(command: Command, io: CliIo): void {
 }
 
 async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
-  const { checkDataFolder } = await import("../../node/mod.ts");
+  const { checkDataFolder } = await import("../../node/lifecycle.ts");
   using progress = new Progress(io, { unit: "bytes", total: 0 });
   return await checkDataFolder({
     disk: diskOf(io, options),
@@ -123,7 +123,7 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
 }
 
 async function checkIndexesOffline(io: CliIo, options: CheckOptions): Promise<object> {
-  const { checkFolderIndexes } = await import("../../node/mod.ts");
+  const { checkFolderIndexes } = await import("../../node/lifecycle.ts");
   const { indexCheckObject } = await import("../../routes/admin/indexes.ts");
   return indexCheckObject(
     await checkFolderIndexes({

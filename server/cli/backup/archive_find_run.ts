@@ -3,10 +3,8 @@
  *
  * @module
  */
+import { type ArchivedWrite, findWrites, type FoundWrites } from "../../node/lifecycle.ts";
 import {
-  type ArchivedWrite,
-  findWrites,
-  type FoundWrites,
   type Period,
   periodsOf,
   prefixRange,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { archivedKeys } from "../../node/mod.ts";
+import { archivedKeys } from "../../node/lifecycle.ts";
 import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
 import { parseDurationMs, parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { withPlainType } from "../../wire/plain_type.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { archivedKeys, planArchiveRead } from "../../node/mod.ts";
+import { archivedKeys, planArchiveRead } from "../../node/lifecycle.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import type { CliIo } from "../cli_io.ts";

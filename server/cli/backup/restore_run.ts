@@ -5,11 +5,10 @@
  */
 import {
   type ArchivedConfiguration,
-  ArchiveError,
-  pausedRuleWarning,
   readConfiguration,
   restoreFolder,
-} from "../../node/mod.ts";
+} from "../../node/lifecycle.ts";
+import { ArchiveError, pausedRuleWarning } from "../../node/mod.ts";
 import { SeededRandom, seedFromHost, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError, usageError } from "../support/cli_error.ts";

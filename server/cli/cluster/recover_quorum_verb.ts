@@ -6,7 +6,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { RecoverReport, RecoveryPreview } from "../../node/mod.ts";
+import type { RecoverReport, RecoveryPreview } from "../../node/lifecycle.ts";
 import { SeededRandom, seedFromHost, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
@@ -37,7 +37,8 @@ export function defineRecoverQuorum(command: Command, io: CliIo): void {
 }
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
-  const { groupTitle, previewRecovery, recoverQuorum } = await import("../../node/mod.ts");
+  const { groupTitle } = await import("../../node/mod.ts");
+  const { previewRecovery, recoverQuorum } = await import("../../node/lifecycle.ts");
   const request = {
     disk: diskOf(io, options),
     clock: new SystemClock(),

@@ -51,6 +51,13 @@ Deno.test("import loads no server, and a node loads no optional part", () => {
   deepEqual([...serving].filter(([path]) => optional.test(path)), []);
 });
 
+Deno.test("an HTTP worker does not load the code that runs or restores a node", () => {
+  const loaded = loadedBy("server/threads/front_worker.ts");
+  ok(loaded.has("server/routes/keys/key.ts"));
+  const unused = /^(server\/node\/(lifecycle|node)\.ts|sharding\/(backup\/mod\.ts|router\/))/;
+  deepEqual([...loaded].filter(([path]) => unused.test(path)), []);
+});
+
 Deno.test("a command that is loaded on demand has the default of a negated option", async () => {
   await withNode(async (run) => match((await run(["split", "1"])).stdout, /^done\n/));
 });

@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
+import { Node } from "../../../server/node/lifecycle.ts";
 import {
   type Command,
   type Database,
@@ -12,7 +13,6 @@ import {
   LinkError,
   type LinkView,
   type LinkWish,
-  Node,
   ShardError,
 } from "../../../server/node/mod.ts";
 import type { LinksConfig } from "../../../server/links/links.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/cluster/state/member.ts";
 import { decodeMessage } from "../../../server/links/message.ts";
-import { recoverQuorum } from "../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import { linksOf } from "../../../sharding/shard/conflicts/settings.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun, isSweep, withShare } from "../../support/share.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { checkDataFolder } from "../../../server/node/check.ts";
-import { checkFolderIndexes } from "../../../server/node/mod.ts";
+import { checkFolderIndexes } from "../../../server/node/lifecycle.ts";
 import { previewRecovery } from "../../../server/node/recovery_preview.ts";
 import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import { heldShards, readIdentity } from "../../../sharding/cluster/directory/identity.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { groupDirectory, metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
-import { checkDataFolder } from "../../../server/node/mod.ts";
+import { checkDataFolder } from "../../../server/node/lifecycle.ts";
 import { CheckDisk } from "../../../server/node/check.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { putText } from "../../support/sharding/entry_building.ts";

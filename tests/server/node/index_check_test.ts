@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { checkFolderIndexes } from "../../../server/node/mod.ts";
+import { checkFolderIndexes } from "../../../server/node/lifecycle.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { JobMonitor } from "../../../server/node/job_monitor.ts";
-import { type Command, type JobName, recoverQuorum } from "../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
+import type { Command, JobName } from "../../../server/node/mod.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { ArchiveError } from "../../../storage/mod.ts";

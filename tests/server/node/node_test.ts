@@ -1,5 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { type Command, Node } from "../../../server/node/mod.ts";
+import { Node } from "../../../server/node/lifecycle.ts";
+import type { Command } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { putLiving } from "../../support/sharding/applied_store.ts";

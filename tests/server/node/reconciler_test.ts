@@ -1,10 +1,10 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import {
   type Command,
   leaseKeyOf,
   type LeaseRequest,
   type Mutation,
-  recoverQuorum,
 } from "../../../server/node/mod.ts";
 import { onLease } from "../../../sharding/shard/commands/lease_mutation.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";

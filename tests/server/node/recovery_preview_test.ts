@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { previewRecovery } from "../../../server/node/mod.ts";
+import { previewRecovery } from "../../../server/node/lifecycle.ts";
 import { createIndex } from "../../support/sharding/entry_building.ts";
 import { unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { staleSurvivor } from "./stale_survivor.ts";

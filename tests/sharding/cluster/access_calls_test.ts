@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { recoverQuorum } from "../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { simulateTokens } from "../../sim/cluster/tokens/simulate_tokens.ts";

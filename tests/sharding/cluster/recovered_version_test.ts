@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { recoverQuorum } from "../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import type { CommandResult } from "../../../sharding/shard/model/command_result.ts";
 import { RangeLatches } from "../../../sharding/shard/writes/range_latches.ts";
 import { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";

@@ -11,12 +11,12 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import {
   type AdminCommand,
   type Command,
   type Node,
   prefixRange,
-  recoverQuorum,
   ShardError,
 } from "../../../server/node/mod.ts";
 import { openFolderShards } from "../../../server/node/index_check.ts";

@@ -6,7 +6,8 @@
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
-import { type MemberRole, Node, type NodeUsage } from "../../../server/node/mod.ts";
+import { Node } from "../../../server/node/lifecycle.ts";
+import type { MemberRole, NodeUsage } from "../../../server/node/mod.ts";
 import type { LinksConfig } from "../../../server/links/links.ts";
 import type { BootstrapChecks } from "../../../sharding/cluster/bootstrap/earlier_cluster.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { protocolSince } from "../../../consensus/peers/protocol.ts";
-import { type AdminCommand, type MemberRole, recoverQuorum } from "../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../server/node/lifecycle.ts";
+import type { AdminCommand, MemberRole } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun, withShare } from "../../support/share.ts";
 import { SimClock } from "../sim_clock.ts";

@@ -5,7 +5,8 @@
  */
 import { ok } from "node:assert/strict";
 import type { ArchiveTarget } from "../../../server/backup/archiving/archive_context.ts";
-import { LinkError, type Node, restoreFolder, ShardError } from "../../../server/node/mod.ts";
+import { restoreFolder } from "../../../server/node/lifecycle.ts";
+import { LinkError, type Node, ShardError } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { FolderStore } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";

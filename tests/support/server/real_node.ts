@@ -5,7 +5,8 @@
  */
 import type { Hono } from "npm:hono@4.13.19";
 import { appConfig } from "../../../server/http/context.ts";
-import { Node, openScratch } from "../../../server/node/mod.ts";
+import { Node } from "../../../server/node/lifecycle.ts";
+import { openScratch } from "../../../server/node/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";

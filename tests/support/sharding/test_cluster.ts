@@ -5,7 +5,8 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { type Database, Node } from "../../../server/node/mod.ts";
+import { Node } from "../../../server/node/lifecycle.ts";
+import type { Database } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import {
-  type Command,
-  type CommandResult,
-  type Database,
-  Node,
-  type RequestIdentity,
+import { Node } from "../../../server/node/lifecycle.ts";
+import type {
+  Command,
+  CommandResult,
+  Database,
+  RequestIdentity,
 } from "../../../server/node/mod.ts";
 import type { ShardLayout } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";

@@ -4,7 +4,7 @@ import {
   openFolderKeys,
 } from "../../../../sharding/cluster/directory/folder_keys.ts";
 import { writeText } from "../../../../sharding/cluster/directory/identity.ts";
-import { checkDataFolder } from "../../../../server/node/mod.ts";
+import { checkDataFolder } from "../../../../server/node/lifecycle.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { filesOf } from "../../../compat/write_folder.ts";
 import { forgedRing, ringOf } from "../../../support/storage/key_fixture.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 import { protocolSince } from "../../../../consensus/peers/protocol.ts";
-import { recoverQuorum } from "../../../../server/node/mod.ts";
+import { recoverQuorum } from "../../../../server/node/lifecycle.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { SimClock } from "../../sim_clock.ts";
 import { SimDisk } from "../../sim_disk.ts";

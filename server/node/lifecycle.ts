@@ -1,0 +1,30 @@
+/**
+ * Entry point for opening, checking, restoring and recovering a node.
+ *
+ * It is separate from `mod.ts` because each thread keeps a copy of every module that it loads,
+ * which takes about eight times the size of the source. HTTP workers need none of these.
+ *
+ * @module
+ */
+export { Node } from "./node.ts";
+export { archivedKeys, planArchiveRead } from "../backup/restore/archived_keys.ts";
+export * from "../backup/restore/archived_writes.ts";
+export { restoreFolder } from "../backup/restore/restored_folder.ts";
+export {
+  type ArchivedConfiguration,
+  readConfiguration,
+} from "../backup/restore/archived_configuration.ts";
+export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";
+export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";
+export {
+  checkThreadCount,
+  isLoneMachine,
+  type MachineFolder,
+  threadDirectory,
+  threadName,
+  threadsIn,
+  tidyThread,
+} from "../../sharding/cluster/bootstrap/thread_folders.ts";
+export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
+export { checkFolderIndexes } from "./index_check.ts";
+export { previewRecovery, type RecoveryPreview } from "./recovery_preview.ts";
