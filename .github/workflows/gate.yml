@@ -39,7 +39,9 @@ jobs:
         with:
           fetch-depth: 0 # The tests of earlier releases
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get -qq update
-      - run: apt-get -qq install -y --no-install-recommends chromium etcd-server etcd-client redis-server postgresql
-      - run: npx -y deno@2.9.6 task compat
+      - run: .ci/run compat

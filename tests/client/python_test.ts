@@ -55,6 +55,12 @@ Deno.test(
     }),
 );
 
+Deno.test("Python: the public names of every release still exist", needsPython, async () => {
+  const current = (await checkout.run([python, `${testFolder}/surface.py`])).split("\n");
+  const recorded = Deno.readTextFileSync(`${root}tests/compat/python_surface.txt`).trim();
+  deepEqual(recorded.split("\n").filter((entry) => !current.includes(entry)), []);
+});
+
 Deno.test("Python: ruff accepts all code", needsPython, async () => {
   await checkout.run([python, "-m", "ruff", "check"]);
   await checkout.run([python, "-m", "ruff", "format", "--check"]);
@@ -64,7 +70,10 @@ Deno.test(
   "Python: mypy --strict accepts the client and a program that uses it",
   needsPython,
   async () => {
-    const paths = ["client/python/ankylo", `${testFolder}/shop.py`, `${testFolder}/typed_use.py`];
+    const paths = [
+      "client/python/ankylo",
+      ...["shop", "typed_use", "surface"].map((name) => `${testFolder}/${name}.py`),
+    ];
     await programsIn(root).run([
       python,
       "-m",
