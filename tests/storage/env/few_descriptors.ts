@@ -18,6 +18,9 @@ function takeAll(): void {
   }
 }
 
+// Without a listener, the runtime sets up signal handling after half a second, and panics if no descriptor is free.
+Deno.addSignalListener("SIGHUP", () => {});
+
 const reserve = new DescriptorReserve(8);
 equal(reserve.fill(`${root}/none`), true, "a missing folder is no shortage");
 equal(reserve.fill(root), true);

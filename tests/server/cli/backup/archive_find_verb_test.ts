@@ -46,7 +46,7 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
     match(
       (await cli([...from, "--key", "town", "--url", "http://127.0.0.1:1", "--key-file", "none"]))
         .stdout,
-      /restore --key-file none --url \S+:1 --from \S+-3f2a91c5 --to \w+ --key town --diff\n$/,
+      /restore --key-file none --url \S+:1 --from .+-3f2a91c5'? --to \w+ --key town --diff\n$/,
     );
     const both = await cli([...from, "--prefix", "city/", "--op", "delete", "--output", "json"]);
     const stamps = both.stdout.trim().split("\n").map((line) => JSON.parse(line).versionstamp);

@@ -20,7 +20,7 @@ Deno.test("backup list ends with a command in which a shell runs nothing else", 
     const folder = `${url.slice("file://".length)}/a $(b)`;
     await smallArchive(new DenoDisk(), folder);
     const { stdout } = await cli(["backup", "list", "--from", `file://${folder}`]);
-    match(stdout, /\nankylo restore --from 'file:\S+\/a \$\(b\)' --to /);
+    match(stdout, /\nankylo restore --from 'file:.+\/a \$\(b\)' --to /);
   });
 });
 
@@ -28,13 +28,18 @@ Deno.test("backup list shows a chain as a tree, without any server", async () =>
   await withArchive(async (url) => {
     const { stdout, stderr, exitCode } = await cli(["backup", "list", "--from", url]);
     deepEqual([exitCode, stderr], [0, ""]);
-    match(stdout, /^file:.* times are [+-].*\nrecovery window: 2026-12-03 .* to 2026-12-04 .*\n/);
-    match(stdout, /│ 2026-12-03 \S+ +│ full +│ 2\.\d\d KiB │ 7s +│ verified +│ aaaa /);
-    match(stdout, /│ ├ 2026-12-04 \S+ +│ incremental /);
-    match(stdout, /│ └ 2026-12-05 \S+ +│ incremental .*│ 1 of its 1 tables are missing +│ cccc /);
-    match(stdout, /\nkept year: 2026-12-03 \S+, /);
+    match(stdout, /^file:.* times are [+-].*\nrecovery window: 2026-.* to 2026-.*\n/);
+    match(stdout, /│ 2026-\S+ \S+ +│ full +│ 2\.\d\d KiB │ 7s +│ verified +│ aaaa /);
+    match(stdout, /│ ├ 2026-\S+ \S+ +│ incremental /);
+    match(stdout, /│ └ 2026-\S+ \S+ +│ incremental .*│ 1 of its 1 tables are missing +│ cccc /);
+    match(stdout, /\nkept year: 2026-\S+ \S+, /);
+    // The command prints local times, and Date parses them as such.
+    deepEqual(
+      stdout.match(/2026-\S+ [\d:]+/g)?.map((time) => new Date(time).toISOString().slice(5, 13)),
+      ["12-03T03", "12-04T12", "12-03T03", "12-04T03", "12-05T03", "12-03T03", "12-04T12"],
+    );
     match(stdout, /\nrun `ankylo backup full` to start a new chain/);
-    match(stdout, /\nankylo restore --from file:\S+ --to "2026-\S+ \S+ \S+" --data-dir DIR\n$/);
+    match(stdout, /\nankylo restore --from '?file:.+ --to "2026-\S+ \S+ \S+" --data-dir DIR\n$/);
     const json = JSON.parse((await cli(["backup", "--from", url, "-o", "json"])).stdout);
     equal(json.backups.length, 3);
   });

@@ -296,11 +296,12 @@ Deno.test("a command under ankylo lock reads the terminal and receives Ctrl-C", 
   withNode(async (_run, { url }) => {
     const command =
       `trap "" TERM; trap "exit 7" INT; read a; read b </dev/tty; echo got $a $b; read c`;
-    const line = `exec ${Deno.execPath()} run ${
-      commandFlags.join(" ")
-    } -A ${main} lock a --url ${url} -- sh -c '${command}'`;
+    const line = `exec "${Deno.execPath()}" run ${
+      commandFlags.map((flag) => `"${flag}"`).join(" ")
+    } -A "${main}" lock a --url ${url} -- sh -c '${command}'`;
     await using terminal = new Deno.Command("script", {
       args: ["-qec", line, "/dev/null"],
+      env: { SHELL: "/bin/sh" },
       stdin: "piped",
       stdout: "piped",
     }).spawn();

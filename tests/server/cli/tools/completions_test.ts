@@ -7,7 +7,10 @@ Deno.test("completions bash completes verbs and options in bash", async () => {
     const list = words.map((word) => `'${word}'`).join(" ");
     const script = `${stdout}\nCOMP_WORDS=(${list}); COMP_CWORD=${words.length - 1}; _ankylo; ` +
       'echo "${COMPREPLY[@]}"';
-    const output = await new Deno.Command("bash", { args: ["-u", "-c", script] }).output();
+    const output = await new Deno.Command("bash", {
+      args: ["-u", "-c", script],
+      env: { LC_ALL: "C" },
+    }).output();
     equal(new TextDecoder().decode(output.stderr), "");
     return new TextDecoder().decode(output.stdout).trim();
   };
