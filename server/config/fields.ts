@@ -667,11 +667,13 @@ const etcdFields = [
   },
 ] as const satisfies FieldGroup;
 
+const beyondLimit = "excess requests receive 429, but tenants that hold few share a further 50%";
+
 const limitFields = [
   {
     name: "requestsMax",
     kind: "integer",
-    description: "maximum number of concurrent requests; excess requests receive 429",
+    description: `maximum number of concurrent requests; ${beyondLimit}`,
     // Far more than two cores can serve, and far fewer than would fill the memory.
     default: 4_096,
     bounds: [1, 1_000_000],
@@ -694,7 +696,7 @@ const limitFields = [
   {
     name: "streamsMax",
     kind: "integer",
-    description: "maximum number of open NDJSON streams; excess requests receive 429",
+    description: `maximum number of open NDJSON streams; ${beyondLimit}`,
     default: 256,
     bounds: [1, 1_000_000],
   },
@@ -724,8 +726,7 @@ const limitFields = [
   {
     name: "watchesMax",
     kind: "integer",
-    description:
-      "maximum number of open watches, including blocking reads; excess requests receive 429",
+    description: `maximum number of open watches, including blocking reads; ${beyondLimit}`,
     default: nodeOptionsDefault.watchCountMax,
     bounds: watchCountBounds,
   },

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type MemoryPool, Shares } from "../../storage/env/mod.ts";
+import { type MemoryPool, Slots } from "../../storage/env/mod.ts";
 import { Rates } from "../access/rates.ts";
 import { pause } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
@@ -35,7 +35,7 @@ export class StreamLimits {
   readonly #server: RequestServer;
   readonly #memory: StreamMemory;
   readonly #pools: Readonly<
-    Record<Pool, { readonly counts: Shares; readonly budget: StreamBudget }>
+    Record<Pool, { readonly counts: Slots; readonly budget: StreamBudget }>
   >;
   readonly #keepAliveRates: Rates;
   readonly #connectionIds = new WeakMap<object, string>();
@@ -44,7 +44,7 @@ export class StreamLimits {
     const { clock, closing, config: { watchCountMax } } = server.context;
     const { memory, admission } = server;
     const isShared = (): boolean => server.authenticator.isShared;
-    const pool = (bytes: MemoryPool, counts = new Shares(watchCountMax, isShared)) => (
+    const pool = (bytes: MemoryPool, counts = new Slots(watchCountMax, isShared)) => (
       { counts, budget: new StreamBudget(bytes) }
     );
     this.deletedKeys = new DeletedKeys(memory.etcd_deleted_keys);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { limitWithReserve } from "../../storage/env/mod.ts";
 import { hasArrayPathIndexes, hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../../sharding/backup/placed_data.ts";
@@ -145,7 +146,9 @@ function openRouter(config: NodeConfig, given: Given): Router {
   const { clock, logger } = config;
   const { stores, groups, identity, calls, options, opened } = given;
   const { machine, metaGroup } = groups;
-  const { watchCountMax, watchLagMsMax } = options;
+  const { watchLagMsMax } = options;
+  // The routes enforce the limit and the shares of tenants.
+  const watchCountMax = limitWithReserve(options.watchCountMax);
   const serving = groups.shards.filter(({ replica }) => replica.isServing);
   const { nodeId } = identity;
   const held = heldShards(identity);

@@ -43,6 +43,7 @@ export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom, seedFromHost } from "./random_system.ts";
 export { MemoryPool, type PoolOptions, Reservation } from "./memory_pool.ts";
 export { type OtherThreads, Shares } from "./shares.ts";
+export { fitsReserve, limitWithReserve, Slots } from "./slots.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, Slices } from "./slices.ts";
 export * from "./steps.ts";

@@ -1,5 +1,5 @@
 /**
- * Shares of what a node has only so much of: places for requests, memory for bodies, streams.
+ * Shares of a supply that cannot be exceeded, such as memory. Count limits have their own rule in `slots.ts`.
  *
  * A client gets no more than is still free (the dynamic thresholds of Choudhury and Hahne, 1998). So
  * one that takes what it can get leaves half, two leave a third, and a newcomer always finds room.

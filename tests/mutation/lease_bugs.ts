@@ -161,10 +161,10 @@ export const leaseBugs: readonly PlantedBug[] = [
     replace: "false",
   },
   {
-    ...limits("half of"),
+    ...limits("leaves others room"),
     name: "one tenant takes all leases of a shard",
     file: keeper,
-    find: "reaper.countOf(tenant) >= freeCount",
+    find: "!fitsReserve({ limit, usedCount, ownCount })",
     replace: "false",
   },
   {

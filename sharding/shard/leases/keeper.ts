@@ -7,7 +7,7 @@
  * @module
  */
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { type JobState, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
+import { fitsReserve, type JobState, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import { onLease } from "../commands/lease_mutation.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
@@ -162,9 +162,13 @@ export class LeaseKeeper {
     reaper: Reaper,
     deadlineMs: number,
   ): Promise<LeaseResult> {
-    const freeCount = leaseLimits.leaseCountMax - reaper.leases.size;
-    if (freeCount <= 0) return { outcome: "too_many_leases" };
-    if (isShared && reaper.countOf(tenant) >= freeCount) return { outcome: "share_exceeded" };
+    const limit = leaseLimits.leaseCountMax;
+    const usedCount = reaper.leases.size;
+    if (usedCount >= limit) {
+      if (!isShared) return { outcome: "too_many_leases" };
+      const ownCount = reaper.countOf(tenant);
+      if (!fitsReserve({ limit, usedCount, ownCount })) return { outcome: "share_exceeded" };
+    }
     const { database, counts } = this.#config;
     const isChosen = isEtcdLease(lease);
     const action = isChosen ? "grant_id" : "grant";

@@ -38,11 +38,11 @@ Deno.test("etcd: watches and keep-alives each have a tenant's share, and do not 
   const token = await issue(node, { name: "busy" });
   await using open = new AsyncDisposableStack();
   const watches = open.use(
-    await new Gateway(node.etcdUrl, token).stream("watch", ...Array(5).fill(create)),
+    await new Gateway(node.etcdUrl, token).stream("watch", ...Array(9).fill(create)),
   );
-  for (let count = 0; count < 4; count++) equal((await watches.next()).canceled, undefined);
+  for (let count = 0; count < 8; count++) equal((await watches.next()).canceled, undefined);
   match((await watches.next()).cancel_reason, /too many watches/);
-  equal((await fillKeepAlives(node, token, open)).count, 4);
+  equal((await fillKeepAlives(node, token, open)).count, 8);
   using grpc = new GrpcClient(node.etcdUrl, token);
   for (const method of ["Watch/Watch", "Lease/LeaseKeepAlive"]) {
     equal((await grpc.send(`etcdserverpb.${method}`, ["Empty", {}])).code, 14);
@@ -128,4 +128,24 @@ Deno.test("etcd: a login whose message follows its headers returns the memory of
   );
   client.send({ type: DATA, flags: END_STREAM, stream: 1, payload });
   ok((await client.text(1)).includes(rootToken));
+});
+
+// Guarantee: SEC-3
+Deno.test("etcd: a tenant can lock while the HTTP watches of another fill the limit", async () => {
+  await using nodes = new Nodes();
+  const node = await nodes.start({ etcdListen, watchesMax: "8" });
+  const headers = { authorization: `Bearer ${await issue(node, { name: "busy" })}` };
+  await using open = new AsyncDisposableStack();
+  const watch = (prefix: string) =>
+    fetch(`${node.root.url}/v1/watch?prefix=${prefix}`, { headers });
+  for (let count = 0; count < 8; count++) {
+    const response = await watch(`k${count}`);
+    open.defer(() => response.body?.cancel());
+    equal(response.status, 200);
+  }
+  equal((await (await watch("k")).json()).code, "overloaded");
+  const etcd = new Gateway(node.etcdUrl, rootToken);
+  await etcd.call("lease/grant", { ID: 1, TTL: 600 });
+  const { key, message } = await etcd.call("lock/lock", { name: "lock", lease: 1 });
+  ok(key, message);
 });

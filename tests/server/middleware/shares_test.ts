@@ -59,7 +59,7 @@ function unfinished(h: Harness): { answer: Promise<Response>; stop: () => void }
 // Guarantee: SEC-3
 Deno.test("unfinished bodies of one token leave places for another's requests", async () => {
   const h = harness({ tokens, requestCountMax: 8 });
-  const bodies = Array.from({ length: 4 }, () => unfinished(h));
+  const bodies = Array.from({ length: 8 }, () => unfinished(h));
   await problem(await h.send("GET", "/v1/kv", { headers: alice }), 429, "overloaded");
   equal((await h.send("GET", "/v1/kv", { headers: bob })).status, 200);
   for (const { stop } of bodies) stop();
@@ -83,7 +83,7 @@ for (
   ]
 ) {
   Deno.test(name, async () => {
-    const h = harness({ tokens, streamCountMax: 4, watchCountMax: 4 });
+    const h = harness({ tokens, streamCountMax: 2, watchCountMax: 2 });
     const open = (who: Record<string, string>) =>
       h.send("GET", path, { headers: { ...who, accept } });
     // More than a stream reads ahead.
@@ -95,10 +95,10 @@ for (
     await problem(await open(alice), 429, "overloaded");
     const other = await open(bob);
     equal(other.status, 200);
-    await held[0].body?.cancel();
+    for (const { body } of [held[0], other]) await body?.cancel();
     const next = await open(alice);
     equal(next.status, 200);
-    for (const { body } of [held[1], other, next]) await body?.cancel();
+    for (const { body } of [held[1], next]) await body?.cancel();
   });
 }
 
@@ -114,7 +114,7 @@ Deno.test("Shares forgets clients that have nothing, and no others", () => {
 });
 
 Deno.test("the tokens of a tenant have one share, also of the reads and workers that wait", async () => {
-  const h = harness({ tokens, watchCountMax: 4 });
+  const h = harness({ tokens, watchCountMax: 2 });
   const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
   const made = { name: "till", tenant: "shop", makers: ["shop", "root"] };
   const till = await grant(h.cluster, made, { "": "write" });
@@ -151,7 +151,7 @@ Deno.test("unread answers to the writes of one token stop no reads of another", 
 
 // Guarantee: SEC-3
 Deno.test(
-  "of 4,200 unfinished bodies of one token a node takes half, and answers another token",
+  "of 4,200 unfinished bodies of one token a node takes its limit, and answers another token",
   { ignore: !isLongRun },
   withShare(1, async (share) => {
     for (const count of share.of([4_200])) {
@@ -163,7 +163,7 @@ Deno.test(
         await using bodies = new UnfinishedBodies(url, { count, ...alice });
         await until(
           "the refusals",
-          () => Promise.resolve(bodies.statuses.length >= count - 4_096 / 2),
+          () => Promise.resolve(bodies.statuses.length >= count - 4_096),
         );
         deepEqual(new Set(bodies.statuses), new Set([429]));
         const statuses = [];

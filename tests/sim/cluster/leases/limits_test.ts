@@ -40,7 +40,7 @@ Deno.test("a lease refuses more bytes of values than one commit can remove", asy
   deepEqual(await cluster.keys(), ["b", "c"]);
 });
 
-Deno.test("a tenant gets half of a shard's leases, however many tokens it creates", async () => {
+Deno.test("a tenant that fills a shard's leases leaves others room, however many tokens it creates", async () => {
   using _ = lowered({ leaseCountMax: 8 });
   using cluster = await LeaseCluster.open(alone);
   actAs(cluster, root);
@@ -51,7 +51,7 @@ Deno.test("a tenant gets half of a shard's leases, however many tokens it create
   actAs(cluster, greedy);
   const child = await tokenOf(cluster, "c", "write", { rights: [{ prefix: "a/", can: "write" }] });
   const leases = [];
-  for (let count = 0; count < 4; count++) leases.push(await cluster.grant("1m"));
+  for (let count = 0; count < 8; count++) leases.push(await cluster.grant("1m"));
   equal(await cluster.refusal("POST leases", minute), "409 lease_limit_exceeded");
   await cluster.ok(`DELETE leases/${leases[0]}`);
   actAs(cluster, child);
