@@ -5,6 +5,7 @@
  */
 import { refusal } from "./errors.ts";
 import type { Change, Stored } from "./memory_log.ts";
+import { MemoryRoles } from "./memory_roles.ts";
 import type { KeyMutation, Mutation, QueueMutation } from "./operation_types.ts";
 import { isOfQueue } from "./operations.ts";
 import { refusalDelayMs } from "./refused_runs.ts";
@@ -23,6 +24,7 @@ export interface QueueStore {
 
 interface Item {
   readonly key: string;
+  readonly prefix: string;
   readonly due: number;
   readonly serial: string;
   readonly tries: number;
@@ -65,14 +67,11 @@ const itemPattern = /^(.*\/)([\da-f]{16})-([\da-f]{8})-(\d\d)$/s;
 /** Serves the routes of queues. */
 export class MemoryQueues {
   readonly #store: QueueStore;
-  /** By serial. */
+  /** By `jobOf`. */
   readonly #terms = new Map<string, Terms>();
-  /** The successors of running jobs that were replaced, by the serial of those jobs. */
+  /** The successors of running jobs that were replaced, by `jobOf` those jobs. */
   readonly #reruns = new Map<string, NewItem>();
-  /** The keys that hold jobs. Any other key is a program's own data, even if it has the name of an item. */
-  readonly #keys = new Set<string>();
-  /** The values that those keys have had, so that a revert can bring a job back. */
-  readonly #jobValues = new WeakSet<Stored>();
+  readonly #roles = new MemoryRoles();
   #lastMicros = 0;
 
   constructor(store: QueueStore) {
@@ -87,7 +86,7 @@ export class MemoryQueues {
     const acks = mutations.filter((one) => one.op === "ack");
     if (acks.some((one) => !itemPattern.test(keyOf(one)))) throw invalid("the ID of an item");
     const failedAcks = mutations.flatMap((one, at) =>
-      one.op === "ack" && !this.#keys.has(keyOf(one)) ? [at] : []
+      one.op === "ack" && !this.#roles.isItem(keyOf(one)) ? [at] : []
     );
     if (failedAcks.length > 0) {
       const detail = "Cannot commit: the item was acknowledged, cancelled or redelivered";
@@ -124,7 +123,7 @@ export class MemoryQueues {
       writes: [...ended, ...writes],
       failedCancels: plan.failedCancels,
       onCommit: () => {
-        for (const [serial, rerun] of plan.reruns) this.#reruns.set(serial, rerun);
+        for (const [job, rerun] of plan.reruns) this.#reruns.set(job, rerun);
         const given = new Set<Mutation>(mutations);
         for (const write of [...ended, ...writes]) if (!given.has(write)) this.#track(write.key);
         return resultOf(plan);
@@ -132,20 +131,26 @@ export class MemoryQueues {
     };
   }
 
-  /** Follows a commit: an overwritten job stays one, and a deleted one frees its key. */
+  /** Gives a role to each key with the name of an item, by the state before the commit. */
   noteCommit(changes: readonly Change[]): void {
-    for (const [key] of changes) if (this.#keys.has(key)) this.#track(key);
+    const written = itemsOf(changes.map(([key]) => key)).map((item) => {
+      const { key, prefix } = item;
+      const value = this.#store.values.get(key);
+      const isLive = () => this.#liveIds(prefix).has(idOf(item));
+      return { key, value, role: value && this.#roles.ofWrite(key, value, isLive) };
+    });
+    for (const { key, value, role } of written) this.#roles.set(key, value, role);
   }
 
   /** Follows the revert of a key to an earlier value. */
   noteRevert(key: string, earlier: Stored): void {
-    if (this.#jobValues.has(earlier)) this.#track(key);
+    this.#roles.set(key, this.#store.values.get(key), this.#roles.ofEarlier(earlier));
   }
 
   /** Returns the acknowledgment that deleting a key stands for, if its job is to run once more. */
   ackOf(key: string): QueueMutation<"ack"> | undefined {
     const [item] = itemsOf([key]);
-    if (!item || !this.#reruns.has(item.serial) || !this.#keys.has(key)) return undefined;
+    if (!item || !this.#reruns.has(jobOf(item)) || !this.#roles.isItem(key)) return undefined;
     return { op: "ack", queue: key.slice(0, key.lastIndexOf("/")), id: idOf(item) };
   }
 
@@ -188,7 +193,7 @@ export class MemoryQueues {
         state,
         due: timeOf(item.due),
         refusals: this.#refusalsOf(item),
-        rerun: this.#reruns.has(item.serial),
+        rerun: this.#reruns.has(jobOf(item)),
       };
     }
     if (method === "GET") return this.#stats(prefix, query);
@@ -248,9 +253,9 @@ export class MemoryQueues {
       note(holder ?? item, "added");
       return holder ? [] : [item.write];
     }
-    if (this.#terms.get(holder.serial)?.isLeased) {
+    if (this.#termsOf(holder)?.isLeased) {
       note(holder, "rerun");
-      plan.reruns.set(holder.serial, item);
+      plan.reruns.set(jobOf(holder), item);
       return [{ ...item.write, key: holder.key }];
     }
     const keepsPlace = holder.tries === 0 && Math.max(holder.due, item.due) <= this.#now();
@@ -265,8 +270,8 @@ export class MemoryQueues {
   }
 
   /** Returns the item that a replaced job becomes when its delivery ends. */
-  #successorOf(prefix: string, { serial }: Item): NewItem | undefined {
-    const rerun = this.#reruns.get(serial);
+  #successorOf(prefix: string, item: Item): NewItem | undefined {
+    const rerun = this.#reruns.get(jobOf(item));
     return rerun && dueAt(prefix, rerun, Math.max(rerun.due, this.#now()));
   }
 
@@ -294,9 +299,10 @@ export class MemoryQueues {
     const serial = this.#terms.size.toString(16).padStart(8, "0");
     const id = idOf({ due, serial, tries: 0 });
     const jobId = givenId === undefined ? id : jobIdOf(givenId);
-    this.#terms.set(serial, { pausesMs, prefix, jobId });
+    this.#terms.set(jobOf({ prefix, serial }), { pausesMs, prefix, jobId });
     return {
       key: prefix + id,
+      prefix,
       due,
       serial,
       tries: 0,
@@ -387,9 +393,10 @@ export class MemoryQueues {
 
   #purge(prefix: string, { state = "dead", limit = 1_000, before = this.#now() }: Fields): Fields {
     if (state !== "dead" && state !== "waiting") throw invalid(`the state ${state}`);
-    const all = state === "dead"
+    const found = state === "dead"
       ? this.#items(prefix + dead).filter(({ due }) => due <= Number(before))
       : this.#items(prefix).filter((item) => this.#stateOf(item) !== "running");
+    const all = found.filter((item) => !this.#isCopy(item));
     const some = all.slice(0, countOf(limit, 1_000));
     this.#delete(some);
     return { purged: some.length, more: all.length > some.length, before: String(before) };
@@ -435,25 +442,25 @@ export class MemoryQueues {
     return new Map(this.#items(prefix).map((item) => [this.#jobIdOf(item), idOf(item)]));
   }
 
-  #stateOf({ due, serial }: Item): JobState {
-    if (due <= this.#now()) return "ready";
-    return this.#terms.get(serial)?.isLeased ? "running" : "delayed";
+  #stateOf(item: Item): JobState {
+    if (item.due <= this.#now()) return "ready";
+    return this.#termsOf(item)?.isLeased ? "running" : "delayed";
   }
 
   #jobIdOf(item: Item): string {
-    return this.#terms.get(item.serial)?.jobId ?? idOf(item);
+    return this.#termsOf(item)?.jobId ?? idOf(item);
   }
 
-  #refusalsOf({ serial }: Item): number {
-    return this.#reruns.has(serial) ? 0 : this.#terms.get(serial)?.refusals ?? 0;
+  #refusalsOf(item: Item): number {
+    return this.#reruns.has(jobOf(item)) ? 0 : this.#termsOf(item)?.refusals ?? 0;
   }
 
   #isLastAttempt(prefix: string, item: Item): boolean {
-    return !this.#reruns.has(item.serial) && item.tries > this.#pausesOf(prefix, item).length;
+    return !this.#reruns.has(jobOf(item)) && item.tries > this.#pausesOf(prefix, item).length;
   }
 
   #shown(item: Item): Fields {
-    const { reason } = this.#terms.get(item.serial) ?? {};
+    const { reason } = this.#termsOf(item) ?? {};
     const stored = this.#store.values.get(item.key);
     return { ...stored, id: idOf(item), jobId: this.#jobIdOf(item), tries: item.tries, reason };
   }
@@ -462,37 +469,48 @@ export class MemoryQueues {
     return this.#store.commit(() => items.map(({ key }) => [key, "delete"]));
   }
 
-  #pausesOf(prefix: string, { serial }: Item): readonly number[] {
-    const terms = this.#terms.get(serial);
+  #pausesOf(prefix: string, item: Item): readonly number[] {
+    const terms = this.#termsOf(item);
     return terms?.prefix === prefix ? terms.pausesMs : pausesMsDefault;
   }
 
   /** Renames an item, and returns its terms. */
   #move(item: Item, key: string): Partial<Terms> {
     const stored = this.#store.values.get(item.key) as Stored;
+    const jobId = this.#jobIdOf(item);
+    if (this.#isCopy(item)) {
+      this.#terms.set(jobOf(item), { pausesMs: pausesMsDefault, prefix: item.prefix, jobId });
+    }
+    if (jobId === idOf(item)) this.#roles.noteDelivery(item.key, stored);
     this.#store.commit((
       versionstamp,
     ) => [[item.key, "delete"], [key, { ...stored, versionstamp }]]);
     this.#track(key);
-    return this.#terms.get(item.serial) ?? {};
+    return this.#termsOf(item) ?? {};
   }
 
   #track(key: string): void {
-    const stored = this.#store.values.get(key);
-    if (stored === undefined) return void this.#keys.delete(key);
-    this.#keys.add(key);
-    this.#jobValues.add(stored);
+    this.#roles.set(key, this.#store.values.get(key), "job");
+  }
+
+  /** A copy has none until it moves. */
+  #termsOf(item: Item): Terms | undefined {
+    return this.#isCopy(item) ? undefined : this.#terms.get(jobOf(item));
+  }
+
+  #isCopy({ key }: Item): boolean {
+    return this.#roles.of(key) === "copy";
   }
 
   #held(key: string): Item {
-    const [item] = this.#keys.has(key) ? itemsOf([key]) : [];
+    const [item] = this.#roles.isItem(key) ? itemsOf([key]) : [];
     if (item) return item;
     throw refusal(404, "not_found", "The item was acknowledged or redelivered");
   }
 
   /** Returns the items of a queue in delivery order. */
   #items(prefix: string): Item[] {
-    const keys = [...this.#keys]
+    const keys = this.#roles.itemKeys()
       .filter((key) => key.startsWith(prefix) && !key.includes("/", prefix.length));
     return itemsOf(keys.sort());
   }
@@ -525,12 +543,17 @@ function dueAt(prefix: string, item: NewItem, due: number): NewItem {
 
 function itemsOf(keys: readonly string[]): Item[] {
   return keys.flatMap((key) => {
-    const [, , due, serial, tries] = itemPattern.exec(key) ?? [];
-    return due ? { key, due: parseInt(due, 16), serial, tries: Number(tries) } : [];
+    const [, prefix, due, serial, tries] = itemPattern.exec(key) ?? [];
+    return due ? { key, prefix, due: parseInt(due, 16), serial, tries: Number(tries) } : [];
   });
 }
 
-function idOf({ due, serial, tries }: Omit<Item, "key">): string {
+/** Names a job in all its states. A copy in another queue has the same serial, but is another job. */
+function jobOf({ prefix, serial }: Pick<Item, "prefix" | "serial">): string {
+  return prefix.replace(/\/(?:dead\/)+$/, "/") + serial;
+}
+
+function idOf({ due, serial, tries }: Omit<Item, "key" | "prefix">): string {
   return `${due.toString(16).padStart(16, "0")}-${serial}-${String(tries).padStart(2, "0")}`;
 }
 

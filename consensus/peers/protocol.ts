@@ -169,6 +169,9 @@ export const protocolSince = {
   lastArchiveMove: 18,
   /** A node responds to a starting peer's fencing check even while its archive hangs. */
   boundedFencingCheck: 18,
+
+  /** A mutation names the role of its result (`sharding/shard/model/item_role.ts`). */
+  itemRoles: 19,
 } as const;
 
 /** The name of a protocol feature. */

@@ -15,13 +15,13 @@ import {
   newValueOf,
   type RequestIdentity,
 } from "../node/mod.ts";
-import { ambiguousKeysIn, findPlainKeys } from "../queues/mod.ts";
+import { findRoles, type RoleOptions, unmarkedWritesIn } from "../queues/mod.ts";
 import { itemType, openItem } from "../wire/queue_item.ts";
 import type { Rights } from "./rights.ts";
 import type { RequestView } from "./request_view.ts";
 
 /** Options of {@linkcode submit}. */
-export interface SubmitOptions {
+export interface SubmitOptions extends Pick<RoleOptions, "roleOf"> {
   /** Left out, that of the request. */
   readonly deadlineMs?: number;
   readonly request?: RequestIdentity;
@@ -33,19 +33,14 @@ export interface SubmitOptions {
    * full disk and over a quota, within bounds. Never set it for a transaction with a client's own writes.
    */
   readonly isMove?: boolean;
-  /** Set if the command may create jobs whose content types lack the mark. None of its values is then plain. */
-  readonly createsJobs?: boolean;
 }
-
-/** The label of a live restore in every release. It writes unmarked jobs back as ordinary keys. */
-const restoreLabelPattern = /^restore to [\d:.T-]{26}Z$/;
 
 /** Runs a command for a request. @throws {RequestError} as `admitCommand`; `quota_exceeded`. @throws {ShardError} */
 export function submit(
   exchange: RequestView,
   command: Command,
-  { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove, createsJobs }:
-    SubmitOptions = {},
+  { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove, roleOf }: SubmitOptions =
+    {},
 ): Promise<CommandResult> {
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   exchange.touched = command;
@@ -53,14 +48,13 @@ export function submit(
   const refusalOf = isInDoubt ? undefined : exchange.quotas.refusalOf;
   const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
   const options = { deadlineMs, writer, label, request, refusalOf };
-  const ambiguous = isMove || createsJobs ? undefined : ambiguousKeysIn(command);
-  const running = ambiguous === undefined || restoreLabelPattern.test(label ?? "")
+  const unmarked = isMove ? undefined : unmarkedWritesIn(command);
+  const running = unmarked === undefined
     ? database.run(marked, options)
-    : findPlainKeys(exchange.context, ambiguous, options).then(({ keys, hasJobs, failures }) => {
+    : findRoles(exchange, unmarked, { deadlineMs, roleOf }).then(({ roles, failures }) => {
       const [failure] = failures.values();
       if (failure !== undefined) throw failure;
-      // The flag covers the whole command, and would hide a job that it overwrites.
-      return database.run(marked, hasJobs ? options : { ...options, plainKeys: keys });
+      return database.run(marked, { ...options, roles });
     });
   const isChecked = "checks" in command
     ? command.checks.length > 0 || command.mutations.some(hasCondition)

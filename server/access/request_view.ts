@@ -19,6 +19,7 @@ export interface RequestView {
   readonly response: { isCut: boolean };
   /** What the request accessed, for the audit log. */
   touched: Touched | undefined;
+  header(name: string): string | null;
   /** Records the keys on which a check or a condition has failed. */
   failedChecks(keys: readonly string[]): void;
 }

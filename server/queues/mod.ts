@@ -33,7 +33,13 @@ export { findJob, jobIdOf, type JobState, stateOf } from "./jobs.ts";
 export { QueueLine, type Taker } from "./line.ts";
 export { releaseLost } from "./lost_takes.ts";
 export { readWithOwner, requireLocal } from "./ownership.ts";
-export { ambiguousKeysIn, ambiguousKeysOf, findPlainKeys, type PlainKeys } from "./plain_keys.ts";
+export {
+  findRoles,
+  type FoundRoles,
+  type RoleOptions,
+  unmarkedWritesIn,
+  unmarkedWritesOf,
+} from "./item_roles.ts";
 export { cancel, type Cancellation, isCancellable, purge } from "./removal.ts";
 export { hasRerun } from "./reruns.ts";
 export { findQueues, queueOf } from "./search.ts";

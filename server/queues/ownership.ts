@@ -27,7 +27,7 @@ export function requireLocal(
   throw store.errorOf({ outcome: "refused", reason: "not_home", key, home: owner }, key);
 }
 
-/** Reads one key with its `owner` and `isPlain`. Only an unmarked value, or a key that is or was linked, takes a second read. */
+/** Reads one key with its owner and role. Only an unmarked value, or a key that is or was linked, takes a second read. */
 export async function readWithOwner(
   database: Pick<QueueStore["database"], "get" | "getNow" | "scan">,
   key: string,

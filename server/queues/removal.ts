@@ -5,7 +5,7 @@
  */
 import type { Check, Mutation, RequestIdentity } from "../node/mod.ts";
 import { parseRecord, recordsOf } from "../wire/job_keys.ts";
-import { deadFolder } from "../wire/queue_item.ts";
+import { deadFolder, itemRoleOf } from "../wire/queue_item.ts";
 import { buryAround, buryExpired } from "./dead_letters.ts";
 import { findJob, isLeased, type JobState, recordedJob } from "./jobs.ts";
 import { removalOf } from "./moves.ts";
@@ -87,21 +87,26 @@ export async function cancel(
   }
 }
 
-/** Deletes the first dead or waiting jobs. Never deletes one that a worker has. */
+/** Deletes the first dead or waiting jobs. Never deletes one that a worker has, and skips copies. */
 export async function purge(
   store: QueueStore,
   queue: string,
   { state, limit, before = Infinity }: PurgeOptions,
-): Promise<Progress & { readonly before: number }> {
+): Promise<Progress & { readonly before: number; readonly hasCopies: boolean }> {
   const prefix = state === "dead" ? queue + deadFolder : queue;
   await (state === "dead" ? buryExpired(store, queue) : buryAround(store, queue));
   const now = await presentVersion(store, { prefix: queue, deadlineMs: store.deadlineMs });
   const versionMax = Math.min(before, now);
+  let hasCopies = false;
   const progress = await changeJobs(store, {
     prefix,
     range: itemsOf(prefix),
     limit,
-    isChosen: (job) => job.entry.version <= versionMax && !isLeased(prefix, job, now),
+    isChosen(job) {
+      const isCopy = itemRoleOf(job.entry) === "copy";
+      hasCopies ||= isCopy;
+      return !isCopy && job.entry.version <= versionMax && !isLeased(prefix, job, now);
+    },
     async change(job) {
       const { key, version } = job.entry;
       const result = await store.submit(
@@ -113,7 +118,7 @@ export async function purge(
       return result.version;
     },
   });
-  return { ...progress, before: versionMax };
+  return { ...progress, before: versionMax, hasCopies };
 }
 
 /**

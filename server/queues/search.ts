@@ -1,5 +1,5 @@
 /**
- * Finds the queues among the keys. Nothing registers a queue: it is any prefix with an item.
+ * Finds the queues among the keys. Nothing registers a queue: it is any prefix with a job. A copy does not count.
  *
  * The search reads a bounded number of pages and leaps over items. Where a page does not exhaust a prefix, it splits
  * the rest by the next byte. The parts share the priority of their prefix, so millions of similar keys cannot hide a
@@ -9,7 +9,7 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { type KeyRange, prefixRange, type ScanResult, type StoredEntry } from "../node/mod.ts";
-import { deadFolder, isItem } from "../wire/queue_item.ts";
+import { deadFolder, itemRoleOf } from "../wire/queue_item.ts";
 import type { QueueStore } from "./store.ts";
 
 /** The keys under a prefix, from `start` on. */
@@ -87,5 +87,7 @@ async function readPage(
 function folderOfItem(entry: StoredEntry): string | undefined {
   const { key } = entry;
   const length = key.lastIndexOf("/") + 1;
-  return length > 1 && key[length] === "0" && isItem(entry) ? key.slice(0, length) : undefined;
+  return length > 1 && key[length] === "0" && itemRoleOf(entry) === "job"
+    ? key.slice(0, length)
+    : undefined;
 }

@@ -39,8 +39,8 @@ export interface CommitOptions {
    */
   readonly purpose: "write" | "move" | "maintenance";
   readonly label?: string;
-  /** Set if every unmarked value is the caller's own write, and so may be plain (`plain_keys.ts`). */
-  readonly mayBePlain?: boolean;
+  /** The keys of the caller's own mutations. Any other item that the command writes is a job. */
+  readonly callerKeys?: ReadonlySet<string>;
 }
 
 /** A reservation for jobs that are read and written again (`job_memory.ts`). */

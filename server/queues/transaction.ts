@@ -37,7 +37,6 @@ import {
 import { IdChanges } from "./id_changes.ts";
 import type { JobHead, JobState } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
-import { ambiguousKeysOf } from "./plain_keys.ts";
 import { type Cancellation, isCancellable, stateCodes } from "./removal.ts";
 import { completionOf, hasRerun } from "./reruns.ts";
 import {
@@ -107,6 +106,7 @@ export async function runWithJobs(
   const first = firstSerialOf(request);
   const serials = jobs.map((_, at) => serialAt(first, hasGivenIds ? at * serialStride : at));
   const callerCount = transaction.checks.length;
+  const callerKeys = new Set(transaction.mutations.map(({ key }) => key));
   const named = [...jobs, ...cancels];
   const isById = hasGivenIds || cancels.length > 0;
   for (let attempt = 0;; attempt++) {
@@ -146,8 +146,7 @@ export async function runWithJobs(
       ...isMove && { isMove },
     };
     const options = { request: attemptOf(request, attempt), label, purpose: "write" } as const;
-    const mayBePlain = !ambiguousKeysOf(command.mutations.slice(transaction.mutations.length));
-    const result = await store.submit(command, { ...options, mayBePlain });
+    const result = await store.submit(command, { ...options, callerKeys });
     if (result.outcome === "committed") {
       const numbers = [...result.numbers ?? []];
       const own = numbers.splice(transaction.mutations.filter(hasNumber).length).map(Number);

@@ -256,7 +256,7 @@ export class FrontDatabase implements WorkerDatabase {
       writeData(out, this.#leftMs(options.deadlineMs));
       writeData(out, options.writer);
       writeData(out, options.label);
-      writeData(out, options.plainKeys);
+      writeData(out, options.roles);
       writeData(out, options.request);
       writeData(out, refusal && plainError(refusal));
     }, readData<CommandResult>);

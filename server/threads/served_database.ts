@@ -3,7 +3,7 @@
  *
  * ```
  * get     key | time left                                          ─▶ value, as `writeFound` has it
- * run     command | time left | writer | label | plain keys | request | refusal ─▶ result
+ * run     command | time left | writer | label | roles | request | refusal ─▶ result
  * others  [method, arguments, options], with the time left as `deadlineMs`, and a hold by its number
  * ◀─ notes: the time, the state, the steps of a query
  * ```
@@ -20,6 +20,7 @@ import {
   type Database,
   footprint,
   type GetResult,
+  type ItemRoles,
   primaryRole,
   type RequestIdentity,
   type RetentionView,
@@ -178,7 +179,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       deadlineMs: clock.monotonicMs() + readData<number>(question),
       writer: readData<string | undefined>(question),
       label: readData<string | undefined>(question),
-      plainKeys: readData<Record<string, true> | undefined>(question),
+      roles: readData<ItemRoles | undefined>(question),
       request: readData<RequestIdentity | undefined>(question),
       refusalOf: refusing(readData(question)),
     };

@@ -9,7 +9,14 @@
  */
 import { createHash } from "node:crypto";
 import type { KeyRange, NewValue } from "../node/mod.ts";
-import { markerKey, markerValue, recordKey, recordType, recordValue } from "./job_keys.ts";
+import {
+  markerKey,
+  markerValue,
+  recordedPrefixLengthMax,
+  recordKey,
+  recordType,
+  recordValue,
+} from "./job_keys.ts";
 import {
   deadFolder,
   isDeadQueue,
@@ -103,6 +110,15 @@ export function itemRangesOf(queue: string): Required<KeyRange>[] {
 /** Returns the key that a job's record has, or would have after its first move. */
 export function recordKeyOf({ prefix, id, jobId = id, serial }: JobCopy): string {
   return recordKey(prefix, jobId, serial);
+}
+
+/** Returns the keys of which one has a record from the first take of a key's item until the end of its job. */
+export function laterRecordKeysOf(key: string): string[] {
+  const item = parseItemKey(key);
+  if (item === undefined) return [];
+  return [item.queue, item.queue + deadFolder]
+    .filter((prefix) => prefix.length <= recordedPrefixLengthMax)
+    .map((prefix) => recordKey(prefix, item.id, item.serial));
 }
 
 /** Returns the key under which a job that has moved was enqueued, if its ID tells that. */

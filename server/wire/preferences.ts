@@ -4,5 +4,11 @@
  * @module
  */
 
-/** Gives a streamed list the parameter of `plain_type.ts`. Older releases ignore it. */
+/** Gives a streamed list the parameters of `role_type.ts`. Releases before 0.5.0 ignore it. */
 export const plainTypesPreference = "plain-types";
+
+/** Also tells copies from receipts. The commands of 0.5.0 would store a copy's parameter as part of its type. */
+export const copyTypesPreference = "copy-types";
+
+/** Followed by a role, it declares what a request writes under the names of items. Releases before 0.6.0 ignore it. */
+export const rolePreference = "item-role=";

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import type { NewValue, StoredEntry } from "../node/mod.ts";
+import type { ItemRole, NewValue, StoredEntry } from "../node/mod.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -138,9 +138,17 @@ export function isMarked(value: NewValue): boolean {
   return hasParameter(value) || value.contentType === itemType;
 }
 
-/** Tells whether an entry that was read `withOwners` is an item, and not a program's data under such a name. */
+/** Returns the role of an entry that was read `withOwners`; undefined unless it has the name of an item. */
+export function itemRoleOf(entry: StoredEntry): ItemRole | undefined {
+  if (!isItemKey(entry.key)) return undefined;
+  if (entry.isPlain !== true || isMarked(entry)) return "job";
+  return entry.isCopy ? "copy" : "receipt";
+}
+
+/** Tells whether a take from its prefix would deliver such an entry. */
 export function isItem(entry: StoredEntry): boolean {
-  return isItemKey(entry.key) && (entry.isPlain !== true || isMarked(entry));
+  const role = itemRoleOf(entry);
+  return role === "job" || role === "copy";
 }
 
 /** Returns the name of such an entry if it is an item directly under a prefix. */

@@ -30,6 +30,7 @@ export const warningCodes = [
   "expiry_dropped",
   "mistyped_queue",
   "remote_jobs",
+  "copies_kept",
 ] as const;
 
 /** The code of a warning. */

@@ -237,7 +237,6 @@ export {
   decodeValue,
   encodeTombstone,
   expiryFlag,
-  isPlainWriter,
   leaseOf,
   TombstoneCause,
   valueBodyStart,
@@ -257,3 +256,4 @@ export { answerMsMax, hasCode } from "../shard/model/failures.ts";
 export { pause, unlessAborted, untilStopped } from "../shard/model/pause.ts";
 export type { Refusal } from "../cluster/state/shards_state.ts";
 export type { ChangeSpan } from "../shard/model/change_record.ts";
+export { roleFlagsOf } from "../shard/model/item_role.ts";

@@ -202,6 +202,10 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which would drop the jobs that are to run once more"),
     message: untilSupported("replace jobs"),
   },
+  itemRoles: {
+    policy: "all_then_none",
+    ...recorded("which cannot edit a job and a result in one transaction"),
+  },
   queueVacuum: { policy: "reachable", uses: [] },
   bulkColocation: { policy: "all", uses: [] },
   holderChecks: {

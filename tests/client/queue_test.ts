@@ -56,10 +56,8 @@ testBoth("results under the IDs of a job are no jobs", async (db) => {
   await db.set(`paid/${item.id}`, new Uint8Array(1));
   await db.atomic().add(`paid/${item.jobId}`).set(`jobs/${item.jobId}`, item.value).ack(item)
     .commit();
-  for (const one of [queue, db.queue("paid")]) {
-    deepEqual(await depthOf(one), [0, 0, 0, 0]);
-    deepEqual([await one.take(), await one.purge({ state: "waiting" })], [undefined, 0]);
-  }
+  deepEqual([await depthOf(queue), await queue.take()], [[0, 0, 0, 0], undefined]);
+  for (const one of [queue, db.queue("paid")]) equal(await one.purge({ state: "waiting" }), 0);
   deepEqual([await db.count({}), await db.get(`jobs/${item.jobId}`)], [3, "edited"]);
 });
 
@@ -93,6 +91,25 @@ testBoth("a job is due at a date, or after months", async (db) => {
   }
   await rejects(queue.add(1, { due, delay: "1s" }), { code: "invalid" });
   deepEqual(await depthOf(queue), [0, 6, 0, 0]);
+});
+
+testBoth("jobs that are moved by key are delivered by each queue that gets them", async (db) => {
+  const ids = [await db.queue("slow").add(1), await db.queue("slow").add(2)];
+  for await (const { key, value } of db.list({ prefix: "slow/" })) {
+    await db.atomic().delete(key).set(key.replace("slow/", "fast/"), value).commit();
+    await db.set(key.replace("slow/", "audit/"), value);
+  }
+  for (const name of ["fast", "audit"]) {
+    const queue = db.queue(name);
+    deepEqual(await depthOf(queue), [2, 0, 0, 0]);
+    const items = await queue.take({ limit: 9 });
+    deepEqual(items.map(({ jobId, value }) => [jobId, value]), [[ids[0], 1], [ids[1], 2]]);
+    deepEqual(await depthOf(queue), [0, 0, 2, 0]);
+    for (const item of items) await db.atomic().ack(item).commit();
+    await db.set(`${name}/${ids[0]}`, "a result");
+    await db.set(`${name}/${ids[1]}`, 2);
+    deepEqual((await queue.take({ limit: 9 })).map(({ value }) => value), [2]);
+  }
 });
 
 testBoth("an item is extended, released, dead-lettered and redriven", async (db) => {

@@ -47,6 +47,7 @@ export function jobs(cell: Cell): Record<JobKind, Cell> {
     delayed: cell,
     ready: cell,
     named: cell,
+    moved: cell,
     running: cell,
     lastAttempt: cell,
     retrying: cell,

@@ -123,6 +123,13 @@ const creators: Record<Kind, (creation: Creation) => Promise<unknown>> = {
   delayed: (creation) => enqueue(creation, { delay: "1h" }),
   ready: (creation) => enqueue(creation, {}),
   named: (creation) => enqueue(creation, { jobId: "order/7 ü" }),
+  async moved({ root, item, value }) {
+    const queue = `${item.prefix}first`;
+    const { id } = await root.batch({ op: "enqueue", queue, ...value });
+    await root.batch({ op: "set", key: item.prefix + id, ...value });
+    await root.batch({ op: "delete", key: `${queue}/${id}` });
+    item.jobId = id;
+  },
   running: (creation) => start(creation, {}),
   lastAttempt: (creation) => start(creation, { attempts: 1 }),
   retrying: (creation) => fail(creation, { delay: "1h" }),

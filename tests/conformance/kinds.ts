@@ -4,11 +4,12 @@
  * @module
  */
 
-/** A job in each of its states. `named` is a ready job with a given ID. */
+/** A job in each of its states. `named` is a ready job with a given ID, and `moved` one that was moved by key. */
 const jobKinds = [
   "delayed",
   "ready",
   "named",
+  "moved",
   "running",
   "lastAttempt",
   "retrying",
@@ -20,7 +21,7 @@ export const kinds = ["plain", "expiring", "leased", "indexed", ...jobKinds, "lo
 
 export type Kind = typeof kinds[number];
 export type JobKind = typeof jobKinds[number];
-export type JobState = Exclude<JobKind, "named">;
+export type JobState = Exclude<JobKind, "named" | "moved">;
 
 /** The type of the initial values, which an event chooses so that its operation applies to them. */
 export type ValueForm = "document" | "number" | "u64";
@@ -73,6 +74,7 @@ export function initialState(kind: Kind, form: ValueForm): State {
     delayed: { ...plain, job: ["delayed"] },
     ready: { ...plain, job: ["ready"] },
     named: { ...plain, job: ["ready"] },
+    moved: { ...plain, job: ["ready"] },
     running: { ...plain, job: ["running"] },
     lastAttempt: { ...plain, job: ["lastAttempt"] },
     retrying: { ...plain, job: ["retrying"] },

@@ -18,6 +18,7 @@ const columnOf: Readonly<Record<Kind, string>> = {
   delayed: "Job",
   ready: "Job",
   named: "Job",
+  moved: "Job",
   running: "Job",
   lastAttempt: "Job",
   retrying: "Job",

@@ -83,6 +83,7 @@ const used: Row = {
   delayed: unchanged,
   ready: { job: ["running"] },
   named: { job: ["running"] },
+  moved: { job: ["running"] },
   running: unchanged,
   lastAttempt: { job: ["dead"] },
   retrying: unchanged,
@@ -114,6 +115,7 @@ function usedJobs(told: Expectation): Record<JobKind, Expectation> {
     delayed: unchanged,
     ready: { job: ["running"], ...told },
     named: { job: ["running"], ...told },
+    moved: { job: ["running"], ...told },
     running: told,
     lastAttempt: { job: ["dead"], ...told },
     retrying: unchanged,
@@ -132,7 +134,7 @@ const restoredInUse: Row = {
   expiring: { ttl: "new", notice: /kept the longer TTL of 1 key/ },
   leased: unchanged,
   indexed: unchanged,
-  ...usedJobs({ notice: /skipped 5 jobs/ }),
+  ...usedJobs({ notice: /skipped 6 jobs/ }),
   lock: { ...secondHolder, notice: /skipped 1 lock/ },
 };
 
@@ -203,6 +205,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     delayed: gone,
     ready: gone,
     named: gone,
+    moved: { notice: /copies_kept/ },
     retrying: gone,
   },
 
@@ -235,7 +238,7 @@ export const table: Readonly<Record<EventName, Row>> = {
   importInUse: {
     ...everyKind(unchanged),
     leased: { notice: /left out 1 key attached/ },
-    ...usedJobs({ notice: /skipped jobs that still exist: 7/ }),
+    ...usedJobs({ notice: /skipped jobs that still exist: 8/ }),
     lock: { ...secondHolder, notice: /skipped locks that are held at present: 1/ },
   },
   liveRestore: {
@@ -277,6 +280,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     delayed: remote,
     ready: { job: ["running"], ...remote },
     named: { job: ["running"], ...remote },
+    moved: { job: ["running"], ...remote },
     running: remote,
     lastAttempt: { job: ["dead"], ...remote },
     retrying: remote,

@@ -59,11 +59,11 @@ export const queueBugs: readonly PlantedBug[] = [
     tests: jobs,
   },
   {
-    name: "queues: a job that is overwritten beside a result becomes plain data",
-    file: "server/access/gate.ts",
-    find: "hasJobs ? options",
-    replace: "false ? options",
-    tests: ["tests/server/queues/plain_keys_test.ts"],
+    name: "queues: a result that is computed beside a job becomes a job",
+    file: "sharding/shard/commands/transaction.ts",
+    find: "mutation.role === undefined ? writer",
+    replace: "true ? writer",
+    tests: ["tests/server/queues/item_roles_test.ts"],
   },
   {
     name: "queues: a purge of waiting jobs removes running ones",

@@ -17,8 +17,8 @@ import {
 } from "../../../storage/mod.ts";
 import {
   decodeValue,
-  isPlainWriter,
   prefixRange,
+  roleFlagsOf,
   type StoredEntry,
   treeKeyOf,
   treeRange,
@@ -94,6 +94,6 @@ export async function* archivedKeys(
 
 /** Decodes the value of an archived write. */
 export function archivedValue(envelope: Uint8Array, version: number): Omit<StoredEntry, "key"> {
-  const isPlain = isPlainWriter(valueWriter(envelope, 0, envelope.length));
-  return { ...decodeValue(envelope, version), ...isPlain && { isPlain } };
+  const flags = roleFlagsOf(valueWriter(envelope, 0, envelope.length));
+  return { ...decodeValue(envelope, version), ...flags };
 }

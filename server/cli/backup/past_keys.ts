@@ -6,7 +6,7 @@
 import { archivedKeys } from "../../node/lifecycle.ts";
 import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
 import { parseDurationMs, parseVersionstamp, versionstampText } from "../../wire/times.ts";
-import { withPlainType } from "../../wire/plain_type.ts";
+import { withRoleType } from "../../wire/role_type.ts";
 import { type CliIo, readLines } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { keyBehind, prefixText, queryOf } from "../support/key_argument.ts";
@@ -76,7 +76,7 @@ export function keysInArchive(
         key: entry.key,
         versionstamp: versionstampText(entry.version),
         valueBase64: entry.bytes.toBase64(),
-        contentType: withPlainType(entry).contentType,
+        contentType: withRoleType(entry).contentType,
         expiresAt: entry.expiresAt,
         isLeased: entry.lease !== undefined,
       };
@@ -130,7 +130,7 @@ export async function copyRetainedKeys(
     const lines = async function* (): AsyncGenerator<string, void, undefined> {
       for await (
         const line of client.lines(`/v1/kv${queryOf({ ...range, at, exact: "true" })}`, {
-          withPlainTypes: true,
+          withRoleTypes: true,
         })
       ) {
         progress.update(++count);

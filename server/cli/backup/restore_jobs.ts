@@ -7,7 +7,8 @@
  * @module
  */
 import { isCompanion, isRunning, type JobCopy, renamedCompanion } from "../../wire/job_copy.ts";
-import { JobCopier, jobIn, recordIn } from "../support/job_copier.ts";
+import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
+import { JobCopier, jobIn, recordIn, takenAmong } from "../support/job_copier.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { Difference } from "./differences.ts";
 
@@ -46,6 +47,8 @@ export class JobRestore {
       return undefined;
     }
     if (present !== undefined && isCompanion(key, present.contentType)) return undefined;
+    const copy = copyIn(difference);
+    if (copy !== undefined) this.#open().noteJob(copy);
     const stored = value ?? present;
     const job = stored && jobIn(key, stored);
     if (job === undefined) return difference;
@@ -75,7 +78,15 @@ export class JobRestore {
     return this.#copier ??= new JobCopier(this.#client);
   }
 
-  async #decide(group: readonly Difference[]): Promise<Difference[]> {
+  /** A copy is restored as an ordinary key, unless it has been taken since. */
+  async #withTakenAsJobs(group: readonly Difference[]): Promise<Difference[]> {
+    const copies = group.filter((one) => one.job === undefined && mayBeJob(one));
+    const taken = await takenAmong(this.#client, copies.map(({ keyBase64 }) => atob(keyBase64)));
+    return group.map((one) => taken.has(atob(one.keyBase64)) ? { ...one, job: copyIn(one) } : one);
+  }
+
+  async #decide(given: readonly Difference[]): Promise<Difference[]> {
+    const group = await this.#withTakenAsJobs(given);
     const copier = this.#open();
     const jobsOf = (isNew: boolean): JobCopy[] =>
       group.flatMap(({ kind, job }) => (kind === "new") === isNew && job || []);
@@ -101,4 +112,15 @@ export class JobRestore {
         : { ...difference, writes };
     });
   }
+}
+
+/** Tells whether `decide` settles what becomes of a difference. */
+export function mayBeJob({ job, skipped, value }: Difference): boolean {
+  return job !== undefined || (skipped === undefined && roleInType(value ?? {}) === "copy");
+}
+
+/** Returns the job that the old value stands for, if it was a copy. */
+function copyIn({ keyBase64, value }: Difference): JobCopy | undefined {
+  const isCopy = value !== undefined && roleInType(value) === "copy";
+  return isCopy ? jobIn(atob(keyBase64), withoutRoleType(value)) : undefined;
 }

@@ -16,7 +16,10 @@
 import { keyDetails } from "../../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
 import { timeText } from "../../wire/times.ts";
-import { hasPlainType, withoutPlainType } from "../../wire/plain_type.ts";
+import type { ItemRole } from "../../node/mod.ts";
+import { rolePreference } from "../../wire/preferences.ts";
+import { isItemKey } from "../../wire/queue_item.ts";
+import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
@@ -35,7 +38,7 @@ import {
 } from "./differences.ts";
 import { exactEntries } from "./exact_entries.ts";
 import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
-import { JobRestore } from "./restore_jobs.ts";
+import { JobRestore, mayBeJob } from "./restore_jobs.ts";
 import { remainingTtl } from "../import/import_line.ts";
 
 /** Options of a restore into the running cluster. */
@@ -169,7 +172,7 @@ async function writeDifferences(
     restoredLocks: 0,
   };
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
-  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`, { withPlainTypes: true }));
+  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`, { withRoleTypes: true }));
   const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
   const then = past.entries();
   using jobs = new JobRestore(client, {
@@ -189,7 +192,7 @@ async function writeDifferences(
       }
       const difference = jobs.note(found);
       if (difference === undefined) continue;
-      if (difference.job === undefined) count(difference);
+      if (!mayBeJob(difference)) count(difference);
       if (difference.skipped === undefined) {
         yield JSON.stringify({ ...difference, present: undefined });
       }
@@ -205,7 +208,7 @@ async function writeDifferences(
   await Deno.rename(path, undecided);
   const decided = async function* () {
     for await (const difference of jobs.decide(differencesIn(undecided))) {
-      if (difference.job !== undefined) count(difference);
+      if (mayBeJob(difference)) count(difference);
       if (difference.skipped === undefined) yield JSON.stringify({ ...difference, job: undefined });
     }
   };
@@ -265,21 +268,21 @@ async function writeBack(
   let length = 0;
   let checkCount = 0;
   let tookMs = 0;
-  // The label tells the node whether keys with the names of items are jobs, so a step has only one kind.
-  let stepKind: "jobs" | "plain" | undefined;
+  // A request declares one role for all its keys with the names of items.
+  let stepRole: ItemRole | undefined;
   const commit = async () => {
     if (step.length === 0) return;
     // As long as the last one took.
     if (tookMs > 0) await new Promise((resolve) => setTimeout(resolve, tookMs));
     const startMs = performance.now();
-    const done = await commitStep(client, step, stepKind === "plain" ? `${label}, no jobs` : label);
+    const done = await commitStep(client, step, { label, role: stepRole ?? "job" });
     tookMs = performance.now() - startMs;
     versionstamp = done.versionstamp ?? versionstamp;
     writtenCount += done.writtenCount;
     left.push(...done.left);
     progress.update(writtenCount + left.length);
     step = [];
-    stepKind = undefined;
+    stepRole = undefined;
     length = checkCount = 0;
   };
   try {
@@ -289,13 +292,13 @@ async function writeBack(
       const added = (value?.valueBase64.length ?? 0) + keyBase64.length +
         (writes === undefined ? 0 : JSON.stringify(writes).length);
       const addedChecks = 1 + (writes?.checks.length ?? 0);
-      const kind = writes ? "jobs" : value && hasPlainType(value) ? "plain" : undefined;
-      if (kind && stepKind && kind !== stepKind) await commit();
+      const role = value && isItemKey(atob(keyBase64)) ? roleInType(value) : undefined;
+      if (role && stepRole && role !== stepRole) await commit();
       if (checkCount + addedChecks > transactionCheckCountMax || length + added > stepLengthMax) {
         await commit();
       }
       step.push(difference);
-      stepKind ??= kind;
+      stepRole ??= role;
       length += added;
       checkCount += addedChecks;
     }
@@ -315,9 +318,11 @@ async function writeBack(
 async function commitStep(
   client: ServerCalls,
   step: readonly Difference[],
-  label: string | undefined,
+  { label: given, role }: { readonly label: string; readonly role: ItemRole },
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | undefined }> {
   const left: string[] = [];
+  // A node of 0.5.0 takes the role from the label instead.
+  let label: string | undefined = role === "job" ? given : `${given}, no jobs`;
   let rest = step;
   while (rest.length > 0) {
     const checks = rest.map(({ keyBase64, now }) => ({ keyBase64, versionstamp: now }));
@@ -332,6 +337,7 @@ async function commitStep(
     }
     const answer = await client.json("/v1/txn", {
       method: "POST",
+      headers: { prefer: rolePreference + role },
       json: { checks, mutations, label },
       accepted: [400, 409],
     });
@@ -355,7 +361,7 @@ async function commitStep(
 
 function mutationOf({ keyBase64, value, expiresAt }: Difference): object {
   if (value === undefined) return { op: "delete", keyBase64 };
-  return { op: "set", keyBase64, ...withoutPlainType(value), ttl: expiresAt && ttlText(expiresAt) };
+  return { op: "set", keyBase64, ...withoutRoleType(value), ttl: expiresAt && ttlText(expiresAt) };
 }
 
 /** Returns the time that a value has left. Rounded up: it may live a moment too long, but never too short. */

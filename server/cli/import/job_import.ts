@@ -6,13 +6,14 @@
 import { isCompanion, type JobCopy } from "../../wire/job_copy.ts";
 import { transactionCheckCountMax } from "../../wire/limits.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
-import { hasPlainType } from "../../wire/plain_type.ts";
+import { hasRoleType, roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import {
   jobCheckCountMax,
   JobCopier,
   jobIn,
   type JobWrites,
   recordIn,
+  takenAmong,
 } from "../support/job_copier.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { Change } from "./changes.ts";
@@ -35,8 +36,21 @@ const done: OperationResult = { status: 200 };
 /** Tells whether a change writes an item, a record or a marker. */
 export function isJobChange(change: Change): change is JobChange {
   const { id, operation } = change;
-  return operation.op === "set" && !hasPlainType(operation) &&
+  return operation.op === "set" && !hasRoleType(operation) &&
     (isItemKey(id) || isCompanion(id, operation.contentType));
+}
+
+/** Returns the changes, in which each copy that has been taken since the export is a job. */
+export async function withTakenAsJobs(
+  client: ServerCalls,
+  changes: readonly Change[],
+): Promise<readonly Change[]> {
+  const copies = changes.filter(({ operation }) => roleInType(operation) === "copy");
+  if (copies.length === 0) return changes;
+  const taken = await takenAmong(client, copies.map(({ id }) => id));
+  return changes.map((change) =>
+    taken.has(change.id) ? { ...change, operation: withoutRoleType(change.operation) } : change
+  );
 }
 
 export class JobImport {

@@ -6,7 +6,8 @@
  */
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { hasPlainType, withoutPlainType } from "../../wire/plain_type.ts";
+import { rolePreference } from "../../wire/preferences.ts";
+import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -77,7 +78,9 @@ export class ImportSender {
    */
   async send(operations: Batch["operations"]): Promise<OperationResult[]> {
     const batch: Batch = { id: crypto.randomUUID(), operations, results: [] };
-    await this.#sendPart(batch, operations.map((_, index) => index));
+    // A request declares one role.
+    const parts = Map.groupBy(operations.keys(), (index) => roleInType(operations[index]));
+    for (const indexes of parts.values()) await this.#sendPart(batch, indexes);
     return batch.results;
   }
 
@@ -124,16 +127,18 @@ export class ImportSender {
   async #attempt(batch: Batch, indexes: readonly number[]): Promise<OperationResult[] | CliError> {
     const operations = indexes.map((index) => batch.operations[index]);
     const isRead = operations[0].op === "get";
-    // A node lets only keys that start with `import-` create unmarked jobs (`queue_batch.ts`).
-    const kind = operations.some(hasPlainType) ? "plain" : "import";
+    const role = roleInType(operations[0]);
+    // A node of 0.5.0 takes the role from the idempotency key instead.
+    const kind = role === "job" ? "import" : "plain";
     const request = {
       method: "POST",
       handlesOverload: true,
       headers: {
         "idempotency-key": `${kind}-${batch.id}-${indexes.length}-${indexes[0]}`,
+        "prefer": rolePreference + role,
         "ankylo-timeout": "60s",
       },
-      json: { operations: operations.map(withoutPlainType) },
+      json: { operations: operations.map(withoutRoleType) },
     } as const;
     try {
       const response = isRead

@@ -11,7 +11,7 @@ import { grouped, shorten, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { type Change, keyLabel } from "./changes.ts";
 import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
-import { isJobChange, type JobChange, JobImport } from "./job_import.ts";
+import { isJobChange, type JobChange, JobImport, withTakenAsJobs } from "./job_import.ts";
 import type { LeaseCopies } from "./lease_copies.ts";
 import { type Outcomes, writeWithLeases } from "./leased_writes.ts";
 import { applyUnlessLocked, mayConcernLock } from "./lock_guard.ts";
@@ -70,7 +70,7 @@ export function writingTarget(
   return {
     async apply(changes) {
       const [ordinary, locks, jobs]: [Change[], Change[], JobChange[]] = [[], [], []];
-      for (const change of changes) {
+      for (const change of await withTakenAsJobs(client, changes)) {
         if (isJobChange(change)) jobs.push(change);
         else (mayConcernLock(change) ? locks : ordinary).push(change);
       }

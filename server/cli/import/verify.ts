@@ -12,7 +12,7 @@ import { DatabaseSync } from "node:sqlite";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseDurationMs } from "../../wire/times.ts";
-import { withoutPlainType } from "../../wire/plain_type.ts";
+import { withoutRoleType } from "../../wire/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";
 import { type Change, keyLabel, withTtlForLease } from "./changes.ts";
@@ -119,7 +119,7 @@ function differenceOf(
 ): string | undefined {
   if (operation.op === "delete") return found.status === 200 ? "not deleted" : undefined;
   if (found.status !== 200) return "missing";
-  const { contentType } = withoutPlainType(operation);
+  const { contentType } = withoutRoleType(operation);
   if (found.contentType !== contentType) {
     return `the content type is ${found.contentType}, not ${contentType}`;
   }

@@ -217,7 +217,7 @@ async function copyEntries(
 ): Promise<number> {
   let entryCount = 0;
   let piece = source.format.head;
-  for await (const line of source.client.lines(source.path, { withPlainTypes: true })) {
+  for await (const line of source.client.lines(source.path, { withRoleTypes: true })) {
     if (withoutLease(line) !== line) {
       source.leased.count++;
       if (!source.leased.isIncluded) continue;

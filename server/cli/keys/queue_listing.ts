@@ -8,7 +8,7 @@ import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseRecord, recordKey } from "../../wire/job_keys.ts";
 import { isMarked, isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
-import { hasPlainType } from "../../wire/plain_type.ts";
+import { roleInType } from "../../wire/role_type.ts";
 import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
@@ -48,7 +48,7 @@ export async function listJobs(
   return { jobs, hasMore: page.cursor !== null };
 }
 
-/** Leaves out a program's own data. Only the server can tell it from the unmarked jobs of older releases. */
+/** Leaves out receipts. Only the server can tell them from unmarked jobs. */
 async function withoutPlain(
   client: ServerCalls,
   queue: string,
@@ -62,9 +62,9 @@ async function withoutPlain(
     keys_only: "true",
   });
   const plain = new Set<string | undefined>();
-  for await (const line of client.lines(`/v1/kv${query}`, { withPlainTypes: true })) {
+  for await (const line of client.lines(`/v1/kv${query}`, { withRoleTypes: true })) {
     const entry: EntryFields = JSON.parse(line);
-    if (hasPlainType(entry)) plain.add(entry.key);
+    if (roleInType(entry) === "receipt") plain.add(entry.key);
   }
   return entries.filter(({ key }) => !plain.has(key));
 }

@@ -16,11 +16,12 @@ import {
   itemRangesOf,
   type JobCopy,
   jobCopyOf,
+  laterRecordKeysOf,
   parseItemKey,
   recordKeyOf,
 } from "../../wire/job_copy.ts";
 import { type JobRecord, parseRecord } from "../../wire/job_keys.ts";
-import { hasPlainType } from "../../wire/plain_type.ts";
+import { hasRoleType } from "../../wire/role_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";
 import { JobLedger } from "./job_ledger.ts";
@@ -52,16 +53,34 @@ interface Found extends Partial<EncodedValue> {
 
 /** Most checks of one job in a transaction, that of its item included. */
 export const jobCheckCountMax = 3;
+const readCountMax = 1_000;
 
 /** Returns the job in an entry; undefined for any other key. */
 export function jobIn(key: string, value: EncodedValue): JobCopy | undefined {
-  const item = hasPlainType(value) ? undefined : parseItemKey(key);
+  const item = hasRoleType(value) ? undefined : parseItemKey(key);
   return item && jobCopyOf(item, decoded(value));
 }
 
 /** Returns the content of a record; undefined for any other value. */
 export function recordIn(value: EncodedValue): JobRecord | undefined {
   return parseRecord(decoded(value));
+}
+
+/** Returns the keys of copies that a worker has taken since. Each is then the old key of a job. */
+export async function takenAmong(
+  client: ServerCalls,
+  keys: readonly string[],
+): Promise<Set<string>> {
+  const pairs = keys.flatMap((key) => laterRecordKeysOf(key).map((record) => ({ key, record })));
+  const found: (Found | undefined)[] = [];
+  for (let at = 0; at < pairs.length; at += readCountMax) {
+    found.push(
+      ...await client.getMany<Found>(
+        pairs.slice(at, at + readCountMax).map(({ record }) => record),
+      ),
+    );
+  }
+  return new Set(pairs.filter((_, at) => found[at] !== undefined).map(({ key }) => key));
 }
 
 /** Its calls must not overlap. */
@@ -173,11 +192,11 @@ export class JobCopier {
         at,
         exact: "true",
       });
-      for await (const line of this.#client.lines(`/v1/kv${query}`, { withPlainTypes: true })) {
+      for await (const line of this.#client.lines(`/v1/kv${query}`, { withRoleTypes: true })) {
         const entry: EntryFields = JSON.parse(line);
         const { key, keyBase64 } = entry;
         const item = parseItemKey(prefixText(key ?? keyBase64, key === undefined));
-        if (item?.queue !== queue || hasPlainType(entry)) continue;
+        if (item?.queue !== queue || hasRoleType(entry)) continue;
         const value = { bytes: storedBytes(line, entry), contentType: entry.contentType ?? "" };
         this.#ledger.add("cluster", jobCopyOf(item, value));
       }

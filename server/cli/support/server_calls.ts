@@ -31,7 +31,7 @@ import { serverUrl } from "../../config/values.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { proxyNote } from "../../wire/proxy.ts";
 import { type Fetch, trustingFetch } from "../../wire/trusting_fetch.ts";
-import { plainTypesPreference } from "../../wire/preferences.ts";
+import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -227,11 +227,11 @@ export class ServerCalls {
    */
   lines(
     path: WithQuery<"/v1/kv">,
-    { withPlainTypes }: { readonly withPlainTypes?: boolean } = {},
+    { withRoleTypes }: { readonly withRoleTypes?: boolean } = {},
   ): AsyncGenerator<string> {
     const headers = {
       accept: "application/x-ndjson",
-      ...withPlainTypes && { prefer: plainTypesPreference },
+      ...withRoleTypes && { prefer: `${plainTypesPreference}, ${copyTypesPreference}` },
     };
     return listLines({
       urlCount: this.urls.length,

@@ -11,7 +11,7 @@ import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { givenMoment } from "../../wire/fields.ts";
-import { withPlainType } from "../../wire/plain_type.ts";
+import { withRoleType } from "../../wire/role_type.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { refusalError } from "./standby.ts";
@@ -98,7 +98,7 @@ export function fencingRoutes() {
 function lineOf(write: DivergedWrite): string {
   const { op, key, version } = write;
   const rest = write.op === "put"
-    ? storedJson(withPlainType({ ...write.value, key }), { isExact: true })
+    ? storedJson(withRoleType({ ...write.value, key }), { isExact: true })
     : `"versionstamp":"${versionstampText(version)}"`;
   return `{"op":"${op}",${keyJson(key)},${rest},"time":"${timeText(version)}"}`;
 }

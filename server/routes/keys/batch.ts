@@ -69,11 +69,11 @@ import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
   isOfQueue,
-  plainKeysOf,
   planQueueOperations,
   queueResultOf,
   refusingUnplanned,
   refusingUnread,
+  rolesOfBatch,
   settleQueueResults,
 } from "./queue_batch.ts";
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
@@ -160,8 +160,8 @@ export const batchRoutes = [workerRoute({
     if (linked !== undefined) await linked;
     const edits = refusingJobEdits(exchange, operations);
     const editRefusalOf = edits && await edits;
-    const finding = plainKeysOf(exchange, operations);
-    const plain = finding && await finding;
+    const finding = rolesOfBatch(exchange, operations);
+    const decided = finding && await finding;
     const count = operations.filter(({ op }) => op === "get").length;
     const freshness = exchange.freshness(query);
     exchange.hasOnlyRead = count > 0 && count === operations.length;
@@ -181,11 +181,11 @@ export const batchRoutes = [workerRoute({
       if (results !== undefined) return answerResults(exchange, asked, results, shape);
     }
     if (count > 0) await exchange.resources.reserveRead(count, batchAnswerSizeBytesMax);
-    const refusalOf = refusingUnread(plain, editRefusalOf ?? exchange.quotas.refusalOf);
+    const refusalOf = refusingUnread(decided, editRefusalOf ?? exchange.quotas.refusalOf);
     const results = await database.batch(operations, {
       deadlineMs,
       writer: caller.id,
-      plainKeys: plain?.keys,
+      roles: decided?.roles,
       request,
       freshness,
       refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,

@@ -18,7 +18,7 @@ import {
   type RequestIdentity,
 } from "../../node/mod.ts";
 import { finishSteps, latin1Bytes, readValidJson, type Steps } from "../../../storage/env/mod.ts";
-import { submit } from "../../access/gate.ts";
+import { submit, type SubmitOptions } from "../../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { requestedScope } from "../../middleware/retry_scope.ts";
@@ -50,8 +50,7 @@ const hashedBytesPerStep = 1_048_576;
 export function runCommand(
   exchange: Exchange,
   command: Command,
-  options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
-    {},
+  options: Pick<SubmitOptions, "request" | "label" | "roleOf"> & { readonly key?: string } = {},
 ): Promise<Committed> {
   return submit(exchange, command, options).then((result) =>
     committedOf(exchange, command, result, options.key)

@@ -55,7 +55,7 @@ import {
 } from "../../wire/schemas.ts";
 import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
 import { runCommand } from "./commands.ts";
-import { belongsToJob, revertJob, wasPlain } from "./job_revert.ts";
+import { belongsToJob, revertJob, roleAt } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
@@ -179,8 +179,9 @@ export const historyRoutes = tagged("Keys", [
         contentType: form,
         body: bytes,
       });
+      const role = old && await roleAt(exchange, key, toVersion);
       const version = old !== undefined && belongsToJob(key, old.contentType) &&
-          !await wasPlain(exchange, key, toVersion)
+          (role ?? "job") === "job"
         ? await revertJob(exchange, {
           key,
           value: attached || { bytes: old.bytes, contentType: old.contentType, ttlMicros },
@@ -190,7 +191,8 @@ export const historyRoutes = tagged("Keys", [
           command,
           oldValueOf: (other) => valueAt(exchange, other, { at: toVersion, isRequired: false }),
         })
-        : (await runCommand(exchange, command(condition), { key, request })).version;
+        : (await runCommand(exchange, command(condition), { key, request, roleOf: () => role }))
+          .version;
       if (old?.lease !== undefined && keepLease === undefined) {
         exchange.warn(
           "lease_detached",

@@ -7,6 +7,7 @@ import {
   type Check,
   type Command,
   type Condition,
+  type ItemRole,
   type Mutation,
   type NewValue,
   prefixRange,
@@ -24,13 +25,14 @@ import {
   itemRangesOf,
   type JobCopy,
   jobCopyOf,
+  laterRecordKeysOf,
   parseItemKey,
   recordKeyOf,
 } from "../../wire/job_copy.ts";
 import { parseRecord, recordType } from "../../wire/job_keys.ts";
 import { keyDetails, keyShown } from "../../wire/keys.ts";
 import { pageEntryCountMax } from "../../wire/limits.ts";
-import { isItem, isItemKey } from "../../wire/queue_item.ts";
+import { isItemKey, itemRoleOf } from "../../wire/queue_item.ts";
 import { versionNever } from "../../wire/times.ts";
 import { committedOf, runCommand } from "./commands.ts";
 
@@ -58,16 +60,20 @@ export function belongsToJob(key: string, contentType: string): boolean {
   return parseItemKey(key) !== undefined || isCompanion(key, contentType);
 }
 
-/** Tells whether a key with the name of an item held a program's own data at a version. */
-export async function wasPlain(
+/** Returns the role that a key had at a version; a copy that has been taken since counts as a job. */
+export async function roleAt(
   { context: { database }, deadlineMs }: Exchange,
   key: string,
   at: number,
-): Promise<boolean> {
-  if (!isItemKey(key)) return false;
+): Promise<ItemRole | undefined> {
+  if (!isItemKey(key)) return undefined;
   const options = { deadlineMs, at, limit: 1, keysOnly: true, withOwners: true };
   const { entries } = await database.scan({ start: key, end: `${key}\0` }, options);
-  return !entries.some(isItem);
+  const role = entries.map(itemRoleOf).at(0);
+  for (const record of role === "copy" ? laterRecordKeysOf(key) : []) {
+    if ((await database.get(record, { deadlineMs })).value !== undefined) return "job";
+  }
+  return role;
 }
 
 /**
@@ -90,7 +96,8 @@ export async function revertJob(
   const job = jobOf(rewrite);
   const condition = await conditionOfItem(exchange, rewrite);
   if (condition !== undefined) {
-    return (await runCommand(exchange, command(condition), { key, request })).version;
+    return (await runCommand(exchange, command(condition), { key, request, roleOf: () => "job" }))
+      .version;
   }
   const record = job.jobId === undefined ? undefined : await oldValueOf(recordKeyOf(job));
   const revival = await planRevival(exchange, job, record && parseRecord(record)?.reason);
@@ -104,7 +111,7 @@ export async function revertJob(
     mutations: [{ op: "set", key, value }, ...revival?.mutations ?? []],
     reads: [],
   };
-  const result = await submit(exchange, transaction, { request, createsJobs: true });
+  const result = await submit(exchange, transaction, { request, roleOf: () => "job" });
   if (result.outcome === "check_failed") throw jobExists(key);
   return committedOf(exchange, transaction, result, key).version;
 }

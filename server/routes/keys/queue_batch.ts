@@ -18,23 +18,23 @@ import {
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   acknowledgeChanged,
-  ambiguousKeysOf,
   anchorOf,
   clearStaleRecord,
   type Committed,
   dueAfter,
   type Enqueued,
   type EnqueuePlan,
-  findPlainKeys,
+  findRoles,
   firstSerialOf,
+  type FoundRoles,
   isAcknowledged,
-  type PlainKeys,
   planAcknowledgement,
   planEnqueue,
   presentVersion,
   type QueueStore,
   serialAt,
   serialStride,
+  unmarkedWritesOf,
 } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
@@ -67,8 +67,6 @@ const plans = new WeakMap<BatchOperation, Planned>();
 type Settled = Committed & { readonly enqueued: Enqueued };
 
 const readCountAtOnce = 256;
-/** The idempotency keys of `ankylo import` in every release. It writes unmarked jobs back as ordinary keys. */
-const importKeyPattern = /^import-[\da-f-]{36}-\d+-\d+$/;
 
 /** Returns whether an operation needs {@linkcode planQueueOperations}. */
 export function isOfQueue(given: Given): boolean {
@@ -140,25 +138,23 @@ export function refusingUnplanned(
   };
 }
 
-/** Finds the keys that a batch writes as plain data. Returns undefined at once if it has none to read. */
-export function plainKeysOf(
+/** Finds the roles of a batch's writes. Returns undefined at once if none needs one. */
+export function rolesOfBatch(
   exchange: Exchange,
   operations: readonly BatchOperation[],
-): Promise<PlainKeys> | undefined {
+): Promise<FoundRoles> | undefined {
   const { context } = exchange;
-  const ambiguous = ambiguousKeysOf(operations);
-  if (!ambiguous || importKeyPattern.test(exchange.header("idempotency-key") ?? "")) {
-    return undefined;
-  }
+  const unmarked = unmarkedWritesOf(operations);
+  if (unmarked === undefined) return undefined;
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (context.clock.monotonicMs() + exchange.deadlineMs) / 2;
-  return findPlainKeys(context, ambiguous, { deadlineMs });
+  return findRoles(exchange, unmarked, { deadlineMs });
 }
 
-/** Adds the refusal of writes whose keys {@linkcode plainKeysOf} could not read. */
-export function refusingUnread(plain: PlainKeys | undefined, refusalOf: Refusing): Refusing {
-  if (!plain?.failures.size) return refusalOf;
-  return (command) => plain.failures.get(footprint(command).writes[0]) ?? refusalOf?.(command);
+/** Adds the refusal of writes whose keys {@linkcode rolesOfBatch} could not read. */
+export function refusingUnread(found: FoundRoles | undefined, refusalOf: Refusing): Refusing {
+  if (!found?.failures.size) return refusalOf;
+  return (command) => found.failures.get(footprint(command).writes[0]) ?? refusalOf?.(command);
 }
 
 /** Returns the results, in which a duplicate job and an item that is gone are no failures. */

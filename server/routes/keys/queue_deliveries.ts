@@ -109,7 +109,7 @@ export function ackRoute(reclaimer: QueueReclaimer) {
       const { deadlineMs } = exchange;
       const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
         { kind: "delete", key } as const;
-      const submitting = submit(exchange, command, { request, createsJobs: true });
+      const submitting = submit(exchange, command, { request, roleOf: () => "job" });
       const isMove = command.kind === "transaction" && command.isMove;
       const first = await (isMove ? reclaimer.observe(queueOfKey(key), submitting) : submitting);
       const result = first.outcome === "check_failed"

@@ -155,6 +155,12 @@ export const queueJobRoutes = [
       exchange.resources.chargeOperations(purged.count);
       if (purged.count > 0) exchange.wroteKey(purged.version, prefix);
       else warnOfRemoteJobs(exchange, prefix, purged.remoteOwner);
+      if (purged.hasCopies) {
+        exchange.warn(
+          "copies_kept",
+          "the purge has kept values that were written by key and not enqueued; cancel them, or delete their keys",
+        );
+      }
       return exchange.answerObject({
         purged: purged.count,
         more: purged.hasMore,

@@ -12,7 +12,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, required, text, unreadable } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
-import { isItem, parseItemName } from "../../wire/queue_item.ts";
+import { itemRoleOf, parseItemName } from "../../wire/queue_item.ts";
 import { described, objectSchema } from "../../wire/schemas.ts";
 import { excerpt, type Write } from "../../wire/warnings.ts";
 import { explainOutage } from "./queue_outage.ts";
@@ -131,7 +131,7 @@ async function findRefusals(
   const check = async (key: string): Promise<void> => {
     try {
       const entry = await readWithOwner(store.database, key, { deadlineMs });
-      if (entry !== undefined && isItem(entry)) requireLocal(store, entry);
+      if (entry !== undefined && itemRoleOf(entry) === "job") requireLocal(store, entry);
     } catch (error) {
       if (!(error instanceof RequestError || error instanceof ShardError)) throw error;
       refusals.set(key, error);

@@ -11,7 +11,7 @@ import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../http/node_question.ts";
 import { prefixRange, type RetentionTerm } from "../../node/mod.ts";
 import { queueItemCountMax, timeoutMsDefault } from "../../wire/limits.ts";
-import { itemNameOf } from "../../wire/queue_item.ts";
+import { itemNameOf, itemRoleOf } from "../../wire/queue_item.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
 
 /** How the name of every item begins. With `term`, it identifies a rule that a stopped node has left behind. */
@@ -144,7 +144,7 @@ export class QueueReclaimer {
         keysOnly: true,
         withOwners: true,
       });
-      if (entries.some((entry) => itemNameOf(queue, entry) === undefined)) {
+      if (entries.some((entry) => !itemNameOf(queue, entry) || itemRoleOf(entry) !== "job")) {
         logger.log("warn", "queue_reclaim_failed", {
           prefix,
           error: "The prefix has keys that are not jobs",

@@ -40,9 +40,13 @@ export function storeOf(exchange: Exchange): QueueStore {
     enableJobIds: () => tryJobIds(context),
     mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
     mayWrite: (key) => caller.rights.has("write", key),
-    submit(command, { purpose, request, label, mayBePlain }) {
+    submit(command, { purpose, request, label, callerKeys }) {
       if (purpose === "write") {
-        return submit(exchange, command, { request, label, createsJobs: !mayBePlain });
+        return submit(exchange, command, {
+          request,
+          label,
+          roleOf: (key) => callerKeys?.has(key) ? undefined : "job",
+        });
       }
       const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
       const view = purpose === "move" ? exchange : unrestricted(exchange);
@@ -82,6 +86,7 @@ function unrestricted({ context, caller, quotas, deadlineMs }: Exchange): Reques
     deadlineMs,
     response: { isCut: false },
     touched: undefined,
+    header: () => null,
     failedChecks() {},
   };
 }

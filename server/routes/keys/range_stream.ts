@@ -27,8 +27,8 @@ import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/time
 import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
-import { withPlainType } from "../../wire/plain_type.ts";
-import { plainTypesPreference } from "../../wire/preferences.ts";
+import { withRoleType } from "../../wire/role_type.ts";
+import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -139,9 +139,10 @@ export class RangePieces implements Pieces {
   async next(deadlineMs?: number): Promise<readonly StoredEntry[]> {
     const { clock } = this.#exchange.context;
     const { isReverse, isKeysOnly } = this.#request;
-    const hasPlainTypes = this.#exchange.header("prefer")?.includes(plainTypesPreference);
+    const prefer = this.#exchange.header("prefer");
+    const hasRoleTypes = prefer?.includes(plainTypesPreference);
     const { entries, hasMore } = await readsOf(this.#exchange).scan(this.#rest, {
-      withOwners: hasPlainTypes,
+      withOwners: hasRoleTypes,
       deadlineMs: deadlineMs ?? clock.monotonicMs() + timeoutMsDefault,
       limit: Math.min(pieceEntryCountMax, this.#leftCount),
       sizeBytesMax: pieceSizeBytesMax,
@@ -157,7 +158,9 @@ export class RangePieces implements Pieces {
     this.#leftCount -= entries.length;
     this.isOver = !hasMore || last === undefined || this.#leftCount === 0;
     this.#rest = restOf(this.#rest, { last: last?.key, isReverse });
-    return hasPlainTypes ? entries.map(withPlainType) : entries;
+    if (!hasRoleTypes) return entries;
+    if (prefer?.includes(copyTypesPreference)) return entries.map(withRoleType);
+    return entries.map((entry) => withRoleType({ ...entry, isCopy: undefined }));
   }
 
   end(): void {

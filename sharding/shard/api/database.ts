@@ -24,6 +24,7 @@ import type { Query } from "../documents/language.ts";
 import type { RequestIdentity, RetryScope } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
 import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
+import type { ItemRoles, RoleFlags } from "../model/item_role.ts";
 import type { TotalsState } from "./totals_state.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
 import type { LeasePage, LeaseQuestion, LeaseRequest, LeaseResult } from "./leases.ts";
@@ -154,8 +155,8 @@ export interface WriteOptions {
   readonly writer?: string;
   /** One line that the history shows beside the writer. */
   readonly label?: string;
-  /** All values of a command that writes one of these keys get `isPlain`. */
-  readonly plainKeys?: Readonly<Record<string, true>>;
+  /** The roles of the values that are written under the names of queue items; `job` by default. */
+  readonly roles?: ItemRoles;
   /**
    * Returns the error for a command that must not be applied now; the same one each time. It fails with that, unless
    * it is the repeat of a request whose answer is remembered.
@@ -228,7 +229,7 @@ export interface ScanOptions extends ReadOptions {
   readonly reverse?: boolean;
   /** Leaves `bytes` empty. */
   readonly keysOnly?: boolean;
-  /** Sets `owner` and `isPlain` in the entries, on replicas from peer protocols 16 and 18 on, respectively. */
+  /** Sets `owner` and the `RoleFlags` in the entries. A replica before peer protocol 16 ignores it. */
   readonly withOwners?: boolean;
 }
 
@@ -286,14 +287,12 @@ export interface QueryResult extends ScanResult {
 }
 
 /** A value with its key. */
-export interface StoredEntry extends StoredValue {
+export interface StoredEntry extends StoredValue, RoleFlags {
   readonly key: string;
   /** Set if a query has established that the value is a document, so that nobody has to validate it again. */
   readonly isDocument?: boolean;
   /** With `withOwners`: the other cluster that wrote the value, unless the key has a home. */
   readonly owner?: string;
-  /** With `withOwners`: it was written with `plainKeys`, so its key alone does not make it a queue item. */
-  readonly isPlain?: true;
 }
 
 /** One operation of a batch. */

@@ -20,6 +20,7 @@ import {
 import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import type { Commit, Effects } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
+import type { ItemRoles } from "../model/item_role.ts";
 import { encodeUserKey, encodeVersion } from "../model/key_codec.ts";
 import type { RequestIdentity } from "../model/request_memory.ts";
 import { contentTypeLengthMax, type NewValue, valueExpiry } from "../model/value.ts";
@@ -31,6 +32,8 @@ export interface CommandContext {
   readonly request?: RequestIdentity;
   /** Node and token of the request, as `WriterTexts` has them; empty for the leader's own commands. */
   readonly writer?: string;
+  /** Set if the mutations of a transaction may have other roles than that in `writer`. */
+  readonly roles?: ItemRoles;
   /** Longest value that a mutation may leave behind. In the log, so that all replicas use the same. */
   readonly valueSizeBytesMax: number;
 }

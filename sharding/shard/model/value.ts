@@ -9,7 +9,7 @@
  *              command the time to live after the command's version, in microseconds
  *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
  *              A write that came over a link has the name of its cluster as a third line.
- *              A leading space flags a plain value; releases before 0.5.0 show it in the node's name
+ *              Leading spaces encode a role (`item_role.ts`)
  * ```
  *
  * With code 63, more fields follow the writer. Another first byte, or a code that is not known, is refused.
@@ -35,6 +35,7 @@ import {
   setU64,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
+import { writerWithRole } from "./item_role.ts";
 
 /** Longest content type, in characters. */
 export const contentTypeLengthMax = 255;
@@ -75,8 +76,6 @@ const flagWriter = 0x80;
 const expirySizeBytes = 8;
 const writerLengthMax = 512;
 const writersKeptMax = 64;
-/** On disk since release 0.5.0. No node name starts with it. */
-const plainFlag = " ";
 
 /** A value to be written. */
 export interface NewValue {
@@ -432,19 +431,9 @@ export class WriterTexts {
   }
 }
 
-/** Returns a writer whose values are plain: they are no queue items, whatever their keys. */
-export function plainWriter(writer: string): string {
-  return (plainFlag + writer).slice(0, writerLengthMax);
-}
-
-/** Tells whether a writer is a result of {@linkcode plainWriter}. */
-export function isPlainWriter(writer: string): boolean {
-  return writer.startsWith(plainFlag);
-}
-
 /** Returns the names in a writer. */
 export function writerNames(writer: string): WriterNames {
-  const text = isPlainWriter(writer) ? writer.slice(plainFlag.length) : writer;
+  const text = writerWithRole(writer, "job");
   const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(text)).split("\n");
   const slash = who.indexOf("/");
   const names = slash < 0

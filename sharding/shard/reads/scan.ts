@@ -9,11 +9,11 @@ import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/data
 import { ownerOf } from "../conflicts/owner.ts";
 import { linksOf } from "../conflicts/settings.ts";
 import { Heap } from "../model/heap.ts";
+import { roleFlagsOf } from "../model/item_role.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
 import {
   expiresAtOf,
-  isPlainWriter,
   valueBodyStart,
   valueContentType,
   valueWriter,
@@ -102,7 +102,8 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
     };
     const extended = withExtendedFields(value, source, valueStart, valueEnd);
     const writer = withOwners === true ? valueWriter(source, valueStart, valueEnd) : "";
-    const entry: StoredEntry = isPlainWriter(writer) ? { ...extended, isPlain: true } : extended;
+    const flags = roleFlagsOf(writer);
+    const entry: StoredEntry = flags === undefined ? extended : { ...extended, ...flags };
     const links = withOwners === true ? linksOf(context.replica.catalogOf?.(entry.key)) : undefined;
     const owner = links && ownerOf(entry.key, writer, links);
     entries.push(owner === undefined ? entry : { ...entry, owner });

@@ -42,13 +42,15 @@ import type { StoreValue } from "../model/replica_store.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
-import { plainWriter, WriterTexts } from "../model/value.ts";
+import { writerWithRole } from "../model/item_role.ts";
+import { WriterTexts } from "../model/value.ts";
 import type { KeyOrder } from "../replica/command_order.ts";
 import type { Leader } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import { commandOfOperation, runBatch } from "./batch.ts";
 import { enableFeatures, featureOf, isUpdate } from "./command_features.ts";
+import { sharedRolesOf, withOneSharedRole } from "./command_roles.ts";
 import { hasDerivable, withDerivedWrites } from "./derived_commands.ts";
 import {
   batchHasArithmetic,
@@ -249,10 +251,28 @@ export class CommandWriter {
     const command = hasDerivable(given) && (this.#features.isInUse("patches") || isUpdate(given))
       ? withDerivedWrites(given)
       : given;
+    const { roles } = options;
+    if (roles !== undefined && !this.#isStandby && sharedRolesOf(command, roles).length > 1) {
+      return this.#submitWithRoles(command, { ...options, roles });
+    }
     const isPlain = featureOf(command) === undefined && !involvesLease(command);
     return isPlain || this.#isStandby
       ? this.#submit(command, options, order)
       : this.#submitWhenReady(command, options, order);
+  }
+
+  /** Submits a transaction that computes values with different roles. No operation of a batch does. */
+  async #submitWithRoles(
+    command: Command,
+    options: WriteOptions & Required<Pick<WriteOptions, "roles">>,
+  ): Promise<CommandResult> {
+    if (!this.#features.isAvailable("itemRoles")) {
+      const roles = withOneSharedRole(command, options.roles);
+      return await this.#submitWhenReady(command, { ...options, roles });
+    }
+    await this.#features.enable("itemRoles", options.deadlineMs)
+      ?.catch((error) => Promise.reject(toShardError(error)));
+    return await this.#submitWhenReady(command, options);
   }
 
   /** Submits a command once its features are enabled, through the lease gateway if it concerns leases. */
@@ -325,12 +345,11 @@ export class CommandWriter {
     const { past } = touched;
     const { deadlineMs } = options;
     const request = options.request ?? this.#config.identify?.(touched);
-    const { plainKeys } = options;
+    const { roles } = options;
     const names = this.#writers.of(options.writer ?? "", options.label);
-    const isPlain = plainKeys !== undefined &&
-      touched.writes.some((key) => plainKeys[key] === true);
-    const writer = isPlain ? plainWriter(names) : names;
-    const context = { request, writer, valueSizeBytesMax };
+    const role = roles && sharedRolesOf(command, roles).at(0);
+    const writer = role === undefined ? names : writerWithRole(names, role);
+    const context = { request, writer, roles, valueSizeBytesMax };
     const encode = (out: ByteWriter) => encodeCommand(out, command, context);
     const offer = {
       encode,

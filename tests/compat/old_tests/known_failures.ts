@@ -16,6 +16,20 @@ export interface KnownFailure {
 
 export const knownFailures: readonly KnownFailure[] = [
   {
+    kind: "wrong_result",
+    reason:
+      "It expects a queue to ignore a value that was set under a job's name, which lost the jobs that programs moved by key.",
+    releases: ["0.5.0"],
+    tests: {
+      "tests/client/queue_test.ts": ["in memory", "on a node"].map((where) =>
+        `results under the IDs of a job are no jobs, ${where}`
+      ),
+      "tests/server/cli/support/job_copier_test.ts": [
+        "copies of old keys neither lose nor multiply a job, and spare a held lock",
+      ],
+    },
+  },
+  {
     kind: "internals",
     reason:
       "It reads the size of a body from an internal class, which now returns only the status.",

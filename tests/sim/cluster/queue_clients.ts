@@ -15,6 +15,7 @@ import type { Delivery } from "../shards/queue_history_types.ts";
 import { type ClusterStage, sleep, think } from "./cluster_clients.ts";
 import { QueueEdits } from "./queue_edits.ts";
 import { emptyQueue, type Queue, QueueLedger } from "./queue_ledger.ts";
+import { QueueMoves } from "./queue_moves.ts";
 import { QueueOperator } from "./queue_operator.ts";
 import { QueueProducers } from "./queue_producers.ts";
 import { effectPrefix, QueueWorkers } from "./queue_workers.ts";
@@ -36,6 +37,7 @@ export class QueueClients {
   readonly #operator: QueueOperator;
   readonly #workers: QueueWorkers;
   readonly #edits: QueueEdits;
+  readonly #moves: QueueMoves;
   #burstCount = 0;
 
   constructor(stage: ClusterStage) {
@@ -44,6 +46,7 @@ export class QueueClients {
     this.#operator = new QueueOperator(this.#ledger);
     this.#workers = new QueueWorkers(this.#ledger, this.#operator);
     this.#edits = new QueueEdits(this.#ledger);
+    this.#moves = new QueueMoves(this.#ledger);
   }
 
   /** Deliveries that are checked. */
@@ -61,6 +64,7 @@ export class QueueClients {
       this.#workers,
       this.#operator,
       this.#edits,
+      this.#moves,
       bursts,
     ];
     await Promise.all(clients.map(async (client) => {
@@ -83,6 +87,7 @@ export class QueueClients {
     ]);
     await this.#producers.judge();
     await this.#edits.judge();
+    await this.#moves.judge();
     // A job that was gone when its queue was counted has its effect by now, or never will.
     const effects = await requests.list<number>(effectPrefix);
     for (const commit of this.#deliveries().flatMap(({ commits }) => commits)) {

@@ -5,7 +5,8 @@ import {
 } from "../../../../server/backup/fencing/diverged_writes.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
-import { encodeHead, plainWriter } from "../../../../sharding/shard/model/value.ts";
+import { writerWithRole } from "../../../../sharding/shard/model/item_role.ts";
+import { encodeHead } from "../../../../sharding/shard/model/value.ts";
 import { FolderStore } from "../../../../storage/archive/folder_store.ts";
 import { ByteWriter, SystemClock } from "../../../../storage/env/mod.ts";
 import {
@@ -60,7 +61,7 @@ Deno.test("a large segment is exported in pages of whole commits", async () => {
 });
 
 Deno.test("an export of diverged writes never turns results into jobs", async () => {
-  const writes = ["node1/", plainWriter("node1/")].map((writer, at) => {
+  const writes = ["node1/", writerWithRole("node1/", "receipt")].map((writer, at) => {
     const out = new ByteWriter();
     encodeHead(out, { contentType: "text/plain", expiry: undefined, writer });
     const key = treeKeyOf(`q${at}/0000000000000001-0000abcd-00`);

@@ -119,6 +119,12 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
       for (const [at, value] of values.entries()) {
         await user.batch({ op: "set", key: `${queue.name}/paid${at}/${id}`, ...value });
       }
+      const receipt = `${queue.name}/${itemName({ due: 2, serial: "0000dcba", tryCount: 0 })}`;
+      const contentType = "text/plain;ankylo-plain";
+      await json(
+        ["import", "-"],
+        JSON.stringify({ key: receipt, valueBase64: "YQ==", contentType }),
+      );
       const stored = async (): Promise<unknown> =>
         (await user.http(`GET /v1/kv?prefix=${queue.name}/`)).entries.map((entry: Json) => ({
           ...entry,
@@ -130,10 +136,11 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
         await user.cli(args, file);
         const { queues } = await user.http(`GET /v1/queues?prefix=${queue.name}/`);
         deepEqual([queues.map(({ name }: Json) => name), await stored()], [[queue.name], before]);
+        for (const name of [queue.name, `${queue.name}/paid0`]) {
+          equal((await json(["queue", "list", name])).items.length, 1);
+        }
       }
       await user.cli(["import", "-", "--verify"], file);
-      equal((await json(["queue", "list", queue.name])).items.length, 1);
-      deepEqual((await json(["queue", "list", `${queue.name}/paid0`])).items, []);
     });
 
     await step("a job of an older release is found by its serial", async (queue) => {

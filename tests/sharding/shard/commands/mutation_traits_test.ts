@@ -4,7 +4,9 @@ import { freesRoom } from "../../../../sharding/shard/commands/command.ts";
 import {
   decodeMutation,
   encodeMutation,
+  encodeWithRole,
   featureFor,
+  isComputed,
 } from "../../../../sharding/shard/commands/mutation.ts";
 import {
   lifetimeAfter,
@@ -66,6 +68,18 @@ Deno.test("every mutation keeps its encoding, and decodes completely", () => {
     const reader = new ByteReader(out.copy());
     equal(decodeMutation(reader).op, mutation.op);
     reader.expectEnd();
+  }
+});
+
+Deno.test("only a computed value with another role than its command changes the encoding", () => {
+  for (const [mutation, hex] of Object.values(samples)) {
+    for (const writer of ["w", " w"]) {
+      const out = new ByteWriter();
+      encodeWithRole(out, mutation, { writer, role: "job" });
+      const hasRole = writer !== "w" && isComputed(mutation);
+      equal(out.copy().toHex(), hasRole ? `0d${hex}` : hex, mutation.op);
+      equal(decodeMutation(new ByteReader(out.copy())).role, hasRole ? "job" : undefined);
+    }
   }
 });
 

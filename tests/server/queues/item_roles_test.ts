@@ -1,9 +1,9 @@
 /**
- * A program's data under the IDs of jobs, beside the unmarked jobs of older releases.
+ * Moved jobs and results under the IDs of jobs, beside the unmarked jobs of older releases.
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { itemName } from "../../../server/wire/queue_item.ts";
 import { LeaseCluster } from "../../sim/cluster/leases/lease_cluster.ts";
 
@@ -33,7 +33,7 @@ async function listed(cluster: LeaseCluster): Promise<object> {
   );
 }
 
-Deno.test("no write of a key creates a job", async () => {
+Deno.test("no write of a key creates a queue that is listed or purged", async () => {
   using cluster = await LeaseCluster.open(alone);
   const writes = [
     { op: "set", value: "text" },
@@ -64,14 +64,10 @@ Deno.test("no write of a key creates a job", async () => {
 
   deepEqual(await listed(cluster), {});
   ok(!(await cluster.ok("GET ../metrics")).includes('queue="paid"'));
-  const { ready, dead, oldestAgeMs, items } = await cluster.ok("GET queue/paid?peek=2");
-  deepEqual([ready, dead, oldestAgeMs, items], [0, 0, null, []]);
-  equal((await cluster.call("POST queue/paid/take")).status, 204);
-  for (const action of ["purge", "purge?state=waiting", "redrive"]) {
-    await cluster.ok(`POST queues/paid/${action}`);
+  for (const action of ["purge", "purge?state=waiting"]) {
+    const { headers } = await cluster.call(`POST queues/paid/${action}`);
+    match(headers.get("ankylo-warning") ?? "", /^copies_kept/);
   }
-  equal(await cluster.refusal(`DELETE queues/paid/jobs/${idOf(0)}`), "404 not_found");
-  equal(await cluster.refusal("POST queues/paid/release", { id: idOf(1, 1) }), "404 not_found");
   deepEqual(await cluster.keys(), keys);
   const { versions: [{ node, label, contentType }] } = await cluster.ok(
     `GET history/a/b/${idOf(0)}`,
@@ -81,8 +77,9 @@ Deno.test("no write of a key creates a job", async () => {
 
 Deno.test("results under the queue's own prefix hide no job, and leave its ID free", async () => {
   using cluster = await LeaseCluster.open(alone);
-  await addUnmarked(cluster, `q/${idOf(0)}`);
-  const { id, jobId } = await cluster.ok("POST queue/q/take");
+  for (let at = 0; at < 150; at++) await addUnmarked(cluster, `q/${idOf(at)}`);
+  const { items: [{ id, jobId }, ...others] } = await cluster.ok("POST queue/q/take?limit=150");
+  for (const other of others) await cluster.ok(`DELETE queue/q/${other.id}`);
   const results = Array.from(
     { length: 150 },
     (_, at) => ({ op: "set", key: `q/${idOf(at)}`, value: 0 }),
@@ -113,12 +110,11 @@ Deno.test("an unmarked job stays one, however it is written", async () => {
   await cluster.ok(`DELETE kv/q/${idOf(0)}`);
   await cluster.ok(`POST history/q/${idOf(0)}`, { revertTo });
   await cluster.ok("POST batch", { operations: [result(0), { ...set(1), op: "merge" }] });
-  const headers = { "idempotency-key": `import-${crypto.randomUUID()}-1-0` };
+  const headers = { prefer: "role=primary, item-role=job" };
   await cluster.ok("POST batch", { operations: [set(4)] }, { headers });
-  await cluster.ok("POST txn", {
-    mutations: [set(5)],
-    label: "restore to 2026-01-01T00:00:00.000000Z",
-  });
+  await cluster.ok("POST txn", { mutations: [set(5)] }, { headers });
+  const mistyped = { headers: { prefer: "item-role=jobs" } };
+  equal(await cluster.refusal(`PUT kv/q/${idOf(6)}`, 1, mistyped), "400 invalid_request");
   deepEqual(await listed(cluster), { q: 6 });
 
   await cluster.ok("POST txn", { mutations: [result(1), set(2)] });
@@ -131,6 +127,7 @@ Deno.test("an unmarked job stays one, however it is written", async () => {
       contentType,
     }],
   });
+  deepEqual(await listed(cluster), { q: 7 });
   equal((await cluster.ok("POST queue/q/take?limit=9")).items.length, 7);
 });
 
@@ -153,4 +150,65 @@ Deno.test("a token for several prefixes lists only its queues, also through a ro
     equal(await cluster.refusal(`PUT kv/private/${jobId}`, 1, { via }), "403 forbidden");
   }
   deepEqual(await listed(cluster), { q: 2 });
+});
+
+Deno.test("a job is delivered however it was moved by key", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  const ways: ((writes: object[]) => Promise<unknown>)[] = [
+    (mutations) => cluster.ok("POST txn", { mutations }),
+    (operations) => cluster.ok("POST batch", { operations }),
+    async (writes) => {
+      for (const write of writes) await cluster.ok("POST txn", { mutations: [write] });
+    },
+  ];
+  for (const [value, way] of ways.entries()) {
+    const move = (from: string, key: string): Promise<unknown> =>
+      way([{ op: "delete", key: from }, { op: "set", key, value }]);
+    const add = async (query: string = ""): Promise<string> =>
+      (await cluster.ok(`POST queue/slow${query}`, "old")).id;
+    const [moved, parked, delayed] = [await add(), await add(), await add("?delay=1h")];
+    await move(`slow/${moved}`, `fast/${moved}`);
+    await move(`slow/${parked}`, `parked/${parked}`);
+    await move(`parked/${parked}`, `slow/${parked}`);
+    await move(`slow/${delayed}`, `slow/${idOf(value)}`);
+    for (const [queue, values] of [["fast", [value]], ["slow", [value, value]]] as const) {
+      const { items } = await cluster.ok(`POST queue/${queue}/take?limit=9&for=1h`);
+      deepEqual(items.map((item: { value: unknown }) => item.value), values);
+    }
+  }
+});
+
+/** Writes a job, a receipt and a new key in one transaction, and returns their exported content types. */
+async function typesAfter(cluster: LeaseCluster, queue: string, write: object): Promise<string[]> {
+  const keys = [0, 1, 2].map((at) => `${queue}/${idOf(at)}`);
+  await addUnmarked(cluster, keys[0]);
+  await cluster.ok(`PUT kv/${keys[1]}`, {}, { headers: { prefer: "item-role=receipt" } });
+  const mutations = [...keys, "constructor"].map((key) => ({ ...write, key }));
+  await cluster.ok("POST txn", { mutations });
+  const headers = { accept: "application/x-ndjson", prefer: "plain-types, copy-types" };
+  const types: string[] = [];
+  for (const key of keys) {
+    const { contentType } = await cluster.ok(`GET kv?prefix=${key}&exact=true`, undefined, {
+      headers,
+    });
+    types.push(contentType.replace("application/json", ""));
+  }
+  return types;
+}
+
+const ownRoles = ["", ";ankylo-plain", ";ankylo-copy"];
+const upsert = { op: "merge", value: { n: 1 }, upsert: true };
+
+Deno.test("each key of a transaction gets its own role", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  const writes = [{ op: "set", value: {} }, { op: "set", value: {}, keepTtl: true }, upsert];
+  for (const [at, write] of writes.entries()) {
+    deepEqual(await typesAfter(cluster, `q${at}`, write), ownRoles);
+  }
+});
+
+Deno.test("under protocol 18, computed values with different roles become copies", async () => {
+  using cluster = await LeaseCluster.open({ ...alone, protocolVersion: 18, isPinned: true });
+  deepEqual(await typesAfter(cluster, "a", { op: "set", value: {} }), ownRoles);
+  deepEqual(await typesAfter(cluster, "b", upsert), Array(3).fill(";ankylo-copy"));
 });
