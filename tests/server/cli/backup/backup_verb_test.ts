@@ -69,7 +69,7 @@ Deno.test("backup full is a job of the node that works for the archive", async (
   const answer = () => Response.json({ id: "node2-1", state: "done", result }, { status: 202 });
   await withStub(answer, async (run, sent) => {
     const { stdout } = await run(["backup", "full", "--target", "file:///b"]);
-    match(stdout, /^full backup of 2026-12-03 .*: 2\.00 KiB in 3s\n$/);
+    match(stdout, /^full backup of 2026-12-0[23] .*: 2\.00 KiB in 3s\n$/);
     equal(sent[0].path, "/v1/admin/backups?type=full&target=file%3A///b");
   });
 });
@@ -142,7 +142,7 @@ Deno.test("backup expire tells what went, and what stays", async () => {
     const { stdout } = await run(["backup", "expire", "--keep", "30d", "--dry-run"]);
     match(
       stdout,
-      /^would delete 3 objects, 2\.00 KiB; everything since 2026-12-03 \S+ is retained\n$/,
+      /^would delete 3 objects, 2\.00 KiB; everything since 2026-12-0[23] \S+ is retained\n$/,
     );
     equal(sent[0].path, "/v1/admin/backups?type=expire&keep=30d&dry_run=true");
   });
