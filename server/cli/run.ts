@@ -76,6 +76,10 @@ const advices: readonly (readonly [RegExp, string])[] = [
   [/^unreachable: .*UnknownIssuer/, "provide the CA certificate with --tls-ca or ANKYLO_TLS_CA"],
   [/^unreachable: .*invalid HTTP version/, "the server may require https://"],
   [/^unreachable: .*InvalidContentType/, "the server may require http://"],
+  [
+    /^cannot_start: Cannot (open|lock|create|list) .*permission denied/i,
+    "the data directory and its contents must belong to the node's user (chown -R)",
+  ],
 ];
 
 /** Verbs of other programs. By its letters alone, `delete` is nearest to `undelete`. */

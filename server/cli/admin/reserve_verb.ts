@@ -76,7 +76,8 @@ async function resize(
     const found = `that is more than half of the ${sizeText(roomBytes)} available`;
     throw new CliError("disk_full", `Cannot reserve ${sizeText(sizeBytes)}: ${found}`);
   }
-  using file = Deno.openSync(path, { create: true, append: true, mode: 0o600 });
+  if (keptBytes === 0) disk.open(path, "create").close();
+  using file = Deno.openSync(path, { append: true });
   for (let leftBytes = sizeBytes - keptBytes; leftBytes > 0;) {
     // Zeros would take no room on a disk that compresses.
     leftBytes -= await file.write(randomBytes(Math.min(leftBytes, chunkSizeBytes)));

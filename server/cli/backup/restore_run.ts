@@ -116,6 +116,7 @@ async function restoreInto(
     onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
   });
   progress.stop();
+  warnOfOwner(io, givenPath(io, options.dataDir));
   for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
   if (report.leasedCount > 0) io.writeError(`${leasedText(report.leasedCount)}\n`);
   for (const rule of report.paused) io.writeError(`${pausedRuleWarning(rule)}\n`);
@@ -139,5 +140,15 @@ async function restoreInto(
   await io.write(
     `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
       `ankylo serve${shellOptions(flags)}\n`,
+  );
+}
+
+/** Only root can give the files to the directory's owner. This is no error, because the caller may run the node. */
+function warnOfOwner(io: CliIo, directory: string): void {
+  const { uid } = Deno.statSync(directory);
+  if (uid === 0 || uid === Deno.statSync(`${directory}/NODE`).uid) return;
+  io.writeError(
+    `warning: the owner of ${directory} cannot read the restored files; ` +
+      `if that user runs the node, first run chown -R ${uid} on the directory\n`,
   );
 }
