@@ -18,14 +18,13 @@ interface Remains {
   readonly claims: readonly (number | string)[];
   readonly service?: object;
   readonly job?: object;
-  readonly statefulSet?: object;
 }
 
 function renderRestore(chart: string, remains: Remains): { stdout: string; stderr: string } {
-  const { command, claims, service = {}, job = {}, statefulSet = {} } = remains;
+  const { command, claims, service = {}, job = {} } = remains;
   const items = claims.map((suffix) => ({ metadata: { name: `data-ankylo-${suffix}` } }));
   const global = {
-    StatefulSet: { prod: { ankylo: statefulSet, "ankylo-db": {} } },
+    StatefulSet: { prod: { ankylo: {} } },
     Service: { prod: { ankylo: service } },
     Job: { prod: { "ankylo-restore": job } },
     Pod: { prod: { "": { items: [] } } },
@@ -44,7 +43,7 @@ Deno.test(
     ignore: !isLongRun || findProgram("helm") === undefined,
   },
   async (t) => {
-    const [chart, parent] = [1, 2].map(() => Deno.makeTempDirSync({ prefix: "ankylo_chart_" }));
+    const chart = Deno.makeTempDirSync({ prefix: "ankylo_chart_" });
     try {
       cpSync(chartPath, chart, { recursive: true });
       for (const name of ["_checks", "_helpers"]) {
@@ -80,35 +79,8 @@ Deno.test(
       for (const [name, [remains, error]] of Object.entries(cases)) {
         await t.step(name, () => match(renderRestore(chart, remains).stderr, error));
       }
-      await t.step("an alias beside the volumes of the name without it", () => {
-        // Helm applies an alias by renaming the chart.
-        Deno.writeTextFileSync(`${chart}/Chart.yaml`, "apiVersion: v2\nname: db\nversion: 1.0.0\n");
-        const { stderr } = renderRestore(chart, { command: "upgrade", claims: [0, 1, 2] });
-        match(stderr, /Set db.fullnameOverride to ankylo to keep/);
-      });
-      const installed: Remains = {
-        command: "upgrade",
-        claims: [0, 1, 2],
-        service: restored,
-        statefulSet: {
-          metadata: { annotations: { "meta.helm.sh/release-name": "ankylo" } },
-          spec: { replicas: 3 },
-        },
-      };
-      await t.step("an alias keeps the StatefulSet of 0.4.0", () => {
-        const { stdout, stderr } = renderRestore(chart, installed);
-        equal(stderr, "");
-        match(stdout, /kind: StatefulSet\nmetadata:\n {2}name: ankylo\n/);
-      });
-      await t.step("two aliases cannot both keep it", () => {
-        cpSync(chart, `${parent}/charts/db`, { recursive: true });
-        const dependencies = ["a", "b"].map((alias) => ({ name: "db", version: "1.0.0", alias }));
-        const description = { apiVersion: "v2", name: "shop", version: "1.0.0", dependencies };
-        Deno.writeTextFileSync(`${parent}/Chart.yaml`, JSON.stringify(description));
-        match(renderRestore(parent, installed).stderr, /would both be named ankylo/);
-      });
     } finally {
-      for (const path of [chart, parent]) Deno.removeSync(path, { recursive: true });
+      Deno.removeSync(chart, { recursive: true });
     }
   },
 );

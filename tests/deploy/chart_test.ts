@@ -221,7 +221,8 @@ Deno.test("aliases in a parent chart are separate clusters", withHelm, () => {
       JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies }),
     );
     const objects = render({
-      jobQueue: { replicas: 5 },
+      shop: { fullnameOverride: "shop-shop" },
+      jobQueue: { replicas: 5, fullnameOverride: "shop-jobqueue" },
       old: { replicas: 1, fullnameOverride: "shop-ankylo" },
     }, parent);
     deepEqual(

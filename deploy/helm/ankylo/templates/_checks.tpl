@@ -71,17 +71,12 @@
   {{- end }}
 
   {{- $lastClaim := -1 }}
-  {{- $formerName := "" }}
   {{- range (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "").items }}
     {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
       {{- $lastClaim = splitList "-" .metadata.name | last | atoi | max $lastClaim }}
-    {{- else if eq .metadata.name (printf "data-%s-0" (include "ankylo.unaliasedName" $)) }}
-      {{- $formerName = include "ankylo.unaliasedName" $ }}
     {{- end }}
   {{- end }}
-  {{- if and $formerName (lt $lastClaim 0) (not .Values.fullnameOverride) }}
-    {{- fail (printf "Set %s.fullnameOverride to %s to keep that cluster's data, or to %s for a new cluster" .Chart.Name $formerName $name) }}
-  {{- else if and $replicas (not $live) (ge $lastClaim $replicas) }}
+  {{- if and $replicas (not $live) (ge $lastClaim $replicas) }}
     {{- fail (printf "The claim data-%s-%d shows that the cluster had more than %d members. Raise replicas, or delete the claim if its member was removed" $name $lastClaim $replicas) }}
   {{- end }}
   {{- $storage := dig "metadata" "annotations" "ankylo/storage" "" $live }}

@@ -1,16 +1,39 @@
-{{/* 0.4.0 ignored aliases, so an alias keeps the StatefulSet that it installed without its name. */}}
 {{- define "ankylo.name" -}}
-{{- if not (hasKey . "defaultName") }}
-  {{- $plain := include "ankylo.unaliasedName" . }}
-  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $plain | dig "metadata" "annotations" dict }}
-  {{- $isOwn := and (eq (get $live "meta.helm.sh/release-name") .Release.Name) (has (get $live "ankylo/alias") (list "" .Chart.Name)) }}
-  {{- $_ := set . "defaultName" (or $isOwn (eq .Chart.Name "ankylo") | ternary $plain (print .Release.Name "-" (lower .Chart.Name | replace "_" "-"))) }}
+{{- if not (hasKey . "fullName") }}
+  {{- $_ := set . "fullName" (or .Values.fullnameOverride (include "ankylo.defaultName" .)) }}
 {{- end }}
-{{- .Values.fullnameOverride | default .defaultName }}
+{{- .fullName }}
 {{- end }}
 
-{{- define "ankylo.unaliasedName" -}}
-{{ .Release.Name }}{{ if not (contains "ankylo" .Release.Name) }}-ankylo{{ end }}
+{{/*
+0.4.0 ignored aliases, and later releases name a new installation after its alias. The wrong name would start an empty
+cluster, so an alias gets a name only if the objects in the namespace leave no doubt.
+*/}}
+{{- define "ankylo.defaultName" -}}
+{{- $plain := print .Release.Name (contains "ankylo" .Release.Name | ternary "" "-ankylo") }}
+{{- $aliased := print .Release.Name "-" (lower .Chart.Name | replace "_" "-") }}
+{{- if or (eq .Chart.Name "ankylo") (eq $plain $aliased) }}
+  {{- $plain }}
+{{- else }}
+  {{- $plainSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $plain }}
+  {{- $aliasedSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $aliased }}
+  {{- $annotations := dig "metadata" "annotations" dict $plainSet }}
+  {{- $ownsPlain := and (eq (get $annotations "meta.helm.sh/release-name") .Release.Name) (has (get $annotations "ankylo/alias") (list "" .Chart.Name)) }}
+  {{- /* A cluster returns a list even if it has no items, but `helm template` gets nothing. */}}
+  {{- $claims := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}
+  {{- $mayHavePlain := or $plainSet (not $claims) }}
+  {{- range $claims.items }}
+    {{- if regexMatch (printf "^data-%s-[0-9]+$" $plain) .metadata.name }}{{ $mayHavePlain = true }}{{ end }}
+  {{- end }}
+  {{- if and $ownsPlain (not $aliasedSet) }}
+    {{- $plain }}
+  {{- else }}
+    {{- if or $ownsPlain (and $mayHavePlain (not $aliasedSet)) }}
+      {{- fail (printf "Cannot tell which volumes belong to the alias %s. Set %s.fullnameOverride to %s to keep a cluster first installed with 0.4.0 or without the alias, or to %s for a later or new one. `kubectl get statefulset,pvc` shows the names in use" .Chart.Name .Chart.Name $plain $aliased) }}
+    {{- end }}
+    {{- $aliased }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
 {{/* A selector is immutable, and the first manifest had only this label. So its value identifies the release. */}}
