@@ -67,6 +67,18 @@ niceness=$((mebibytes / 50 - 10))
     ;;
 esac
 
+# Extends Deno's permission lists with what a unit cannot know: systemd's socket, and the operator's directories.
+paths=${NOTIFY_SOCKET:+,$NOTIFY_SOCKET}${ANKYLO_ALLOW_DIRS:+,$ANKYLO_ALLOW_DIRS}
+[ -n "$paths" ] && for word; do
+  case $word in
+    --allow-read=* | --allow-write=*) word=$word$paths ;;
+    --allow-env=*) word=$word,NOTIFY_SOCKET ;;
+    --allow-net=*) case ${NOTIFY_SOCKET:-} in /*) word=$word,unix:$NOTIFY_SOCKET ;; esac ;;
+  esac
+  shift
+  set -- "$@" "$word"
+done
+
 export ANKYLO_CGROUP_LIMITS="$limits"
 export ANKYLO_CGROUP_CPU="$quotas"
 exec "$@"

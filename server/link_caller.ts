@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { serveCommand } from "./config/permission_advice.ts";
 import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "./node/mod.ts";
 import { type Clock, type Logger, requestGate, silentLogger } from "../storage/env/mod.ts";
 import { bundleEndMs } from "./config/certificate_chain.ts";
@@ -204,8 +205,7 @@ function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined)
 function failureOf(peer: LinkPeer, error: unknown): LinkError {
   const lead = `Cannot reach ${peer.url}${proxyNote(peer.url)}`;
   if (error instanceof Deno.errors.NotCapable) {
-    const advice =
-      `start its nodes with \`deno task ankylo serve\`, or add ${new URL(peer.url).host} ` +
+    const advice = `start its nodes with \`${serveCommand}\`, or add ${new URL(peer.url).host} ` +
       "to --allow-net of deno";
     return new LinkError(
       "denied",

@@ -63,6 +63,8 @@ export interface ServerOptions {
    * A broken invariant is reported to all running servers of the thread, and they stop.
    */
   onFatal?(error: unknown): void;
+  /** Called, perhaps repeatedly, while the start waits for other nodes. */
+  onWaiting?(reason: string): void;
 }
 
 /** A node that can be started once and stopped once. */
@@ -216,6 +218,7 @@ class NodeServer implements Server {
         etcdUrl: this.#etcd?.url,
         onWaiting: (why) => {
           this.#waiting = why;
+          this.#options.onWaiting?.(why);
         },
         onFatal: (error) => this.#fail(error),
       });

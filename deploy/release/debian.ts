@@ -36,6 +36,10 @@ export async function packDebian(
     Deno.copyFileSync(source("with_cgroup_limits.sh"), place(`${home}/with_cgroup_limits.sh`));
     Deno.symlinkSync("../lib/ankylo/bin/ankylo", place("/usr/bin/ankylo"));
     Deno.writeTextFileSync(place(unitPath), packagedUnit());
+    Deno.copyFileSync(
+      source("systemd/ankylo-generator"),
+      place("/usr/lib/systemd/system-generators/ankylo-generator"),
+    );
     Deno.writeTextFileSync(
       place("/usr/share/doc/ankylo/copyright"),
       `# Deno ${deno}\n\nCopyright the Deno authors. MIT License, as below.\n\n` +

@@ -4,15 +4,28 @@
  * @module
  */
 
-/** Returns what to do about a missing permission, given its flag, such as `--allow-read=/srv`. */
+/** The command that runs a node with broad permissions. Only a checkout has tasks. */
+export const serveCommand: string = import.meta.url.endsWith(".ts")
+  ? "deno task ankylo serve"
+  : "ankylo serve";
+
+/** Returns what to do about a missing Deno permission, given its flag, such as `--allow-read=/srv`. */
 export function permissionAdvice(flag: string): string {
-  // The image and the systemd unit have fixed permissions, and no tasks.
+  // The image and the systemd unit have fixed permissions.
   const isPackaged = /^--allow-(read|write)/.test(flag) &&
     ["/etc/ankylo", "/backup"].every(canRead) && !canRead("/");
-  return isPackaged
-    ? "this installation reads secrets and certificates from /etc/ankylo, and keeps archives in " +
-      "/backup; mount or move the files there"
-    : `use \`deno task ankylo serve\`, or run deno with ${flag}`;
+  if (!isPackaged) return `use \`${serveCommand}\`, or run deno with ${flag}`;
+  return isSet("ANKYLO_DEFAULT_DATA_DIR")
+    ? "the systemd unit reads secrets from /etc/ankylo, and writes below /var/lib/ankylo, " +
+      "/backup, /data, /mnt and /srv; to allow another directory, run `systemctl edit ankylo`, " +
+      "and add Environment=ANKYLO_ALLOW_DIRS=DIR and ReadWritePaths=DIR under [Service]"
+    : "this installation reads secrets and certificates from /etc/ankylo, and keeps archives in " +
+      "/backup; mount or move the files there";
+}
+
+function isSet(variable: string): boolean {
+  return Deno.permissions.querySync({ name: "env", variable }).state === "granted" &&
+    Deno.env.has(variable);
 }
 
 function canRead(path: string): boolean {

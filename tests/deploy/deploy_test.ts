@@ -54,11 +54,13 @@ const yamlFiles = [...files].filter(([path]) =>
 
 /** True where Prometheus is installed. */
 
-/** Variables that no field has: those of the verbs, and one that `ankylo serve` reads first. */
+/** Variables that no field has: those of the verbs, of the launchers, and one that `ankylo serve` reads first. */
 const otherVariables = [
+  "ANKYLO_ALLOW_DIRS",
   "ANKYLO_CGROUP_CPU",
   "ANKYLO_CGROUP_LIMITS",
   "ANKYLO_CONFIG",
+  "ANKYLO_DEFAULT_DATA_DIR",
   "ANKYLO_TLS_CA",
   "ANKYLO_TOKEN",
   "ANKYLO_URL",
@@ -90,8 +92,8 @@ Deno.test("commands in deploy/ have verbs and flags that exist", () => {
 });
 
 Deno.test("each command of a runbook stands in a trial, unless it needs systemd or Kubernetes", () => {
-  const trials = ["runbooks", "docker"]
-    .map((name) => Deno.readTextFileSync(`${root}tests/deploy/${name}_trial.ts`)).join("");
+  const trials = ["runbooks_trial", "docker_trial", "debian/package_test"]
+    .map((name) => Deno.readTextFileSync(`${root}tests/deploy/${name}.ts`)).join("");
   const commands = [...files].filter(([path]) => path.includes("/runbooks/")).flatMap(([, text]) =>
     text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>
       index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
@@ -265,25 +267,25 @@ const services = [
     path: "deploy/systemd/ankylo.service",
     home: "/opt/ankylo/",
     data: "/var/lib/ankylo",
-    forVerbs: "",
+    morePaths: ",/data,/mnt,/srv",
   },
   {
     path: "deploy/ankylo",
     home: "/ankylo/",
     data: "/data",
-    forVerbs: ",/tmp",
+    morePaths: ",/tmp",
     forImports: ",REDISCLI_AUTH,ETCDCTL_*",
     roleTokens: ",/var/run/secrets/eks.amazonaws.com,/var/run/secrets/pods.eks.amazonaws.com",
   },
 ];
 Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
-  for (const { path, home, data, forVerbs, forImports = "", roleTokens = "" } of services) {
+  for (const { path, home, data, morePaths, forImports = "", roleTokens = "" } of services) {
     const { command } = await printed(
       `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
       { AWS_PROFILE: "shop", HTTPS_PROXY: "http://proxy.invalid" },
     );
     const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
-      .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${forVerbs}`)
+      .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${morePaths}`)
       // The image runs the bundle.
       .replace(/,\/ankylo\/\S+deno\.json/, ",/ankylo/lib")
       .replace(",no_proxy", `$&${forImports}`);

@@ -3,7 +3,7 @@
  *
  * 1. Reads the configuration. An error exits with 2.
  * 2. Starts the node. An error, such as a locked folder or a used port, exits with 1.
- * 3. Prints the line `ready URL` to stdout.
+ * 3. Prints the line `ready URL` to stdout, and notifies systemd.
  * 4. The first SIGTERM or SIGINT stops the node and exits with 0, also before it is ready. One that comes
  *    more than a second later exits at once. An incomplete archive is logged and does not change the exit code:
  *    a supervisor that restarts on failure would bring a primary back while its standby is promoted.
@@ -14,7 +14,7 @@
  */
 import { type Clock, SystemClock, trimAllocator } from "../../../storage/env/mod.ts";
 import { memoryPlan } from "../../config/memory_plan.ts";
-import { ConfigError, formatValue, readConfig, type ServerConfig } from "../../config/config.ts";
+import { ConfigError, formatValue, type ServerConfig } from "../../config/config.ts";
 import { type ConfigField, namesOf } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
 import { memoryLimitOf, tuneAllocator } from "../../config/memory_settings.ts";
@@ -22,6 +22,8 @@ import { lowerHelperPriority } from "../../config/thread_priority.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { servedPath } from "../support/caller_paths.ts";
 import { narrowestCommand } from "./permissions.ts";
+import { SystemdNotifier } from "./systemd_notifier.ts";
+import { readUnitConfig } from "./unit_data_directory.ts";
 import { createServer, type HostParts, type Server } from "../../mod.ts";
 import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -82,7 +84,7 @@ export function readServeConfig(options: Readonly<Record<string, unknown>>, io: 
   const file = path === undefined ? undefined : { path, text: readFile(path) };
   const resolvePath = (given: string, { shape }: ConfigField) =>
     servedPath(io, given, { isDataDirectory: shape === "DIR" });
-  const config = readConfig({ flags, environment: io.environment, file, resolvePath });
+  const config = readUnitConfig({ flags, environment: io.environment, file, resolvePath });
   if (config.source("dataDir") === "default" && io.environment("ANKYLO_DATA_DIR") === "") {
     io.writeError(
       `note: ANKYLO_DATA_DIR is empty, so the data directory is ${config.word("dataDir")}\n`,
@@ -127,7 +129,10 @@ export async function runServer(options: RunOptions): Promise<number> {
     if (!patience.lasts(performance.now())) Deno.exit(exitCodes.interrupted);
     stopAsked.resolve();
   };
-  const server = createServer({ config, parts, onFatal });
+  const systemd = new SystemdNotifier(io);
+  // The operator may start the other nodes only after `systemctl start` has returned for this one.
+  const onWaiting = (reason: string) => systemd.started(`Not ready: ${reason}`);
+  const server = createServer({ config, parts, onFatal, onWaiting });
   const hasTerminal = io.isInputTerminal;
   const onHangUp = () => {
     if (hasTerminal && !io.isInputTerminal) onSignal();
@@ -144,6 +149,7 @@ export async function runServer(options: RunOptions): Promise<number> {
     ]);
     if (isStarted) {
       await io.write(`ready ${server.url}\n`);
+      await systemd.started(`Listening on ${server.url}`);
       // Loading the program leaves free pages in the allocator, above all without a code cache.
       const timer = trim?.clock.setTimer(trimDelayMs, trim.run);
       await stopAsked.promise;
