@@ -3,6 +3,7 @@
  *
  * @module
  */
+export { type ElectionSetting, electionWaitMs } from "./group/election_wait.ts";
 export { raftGroupOptionsDefault } from "./group/options.ts";
 export { nodeLogOptionsDefault, segmentSizeBytesCeiling } from "./log/options.ts";
 export { protocolVersionMax, protocolVersionMin } from "./peers/protocol.ts";

@@ -215,6 +215,10 @@ export class RaftGroup<Result> implements Ticked {
     return this.#group.node.role;
   }
 
+  get electionTimeoutMs(): number {
+    return this.#group.options.electionTimeoutMs;
+  }
+
   get term(): number {
     return this.#group.node.term;
   }

@@ -26,13 +26,13 @@ import { Rights } from "./rights.ts";
 import { derivedIdPrefix } from "./token_ids.ts";
 import { TokenUses } from "./token_uses.ts";
 import type { AccessToken } from "../config/credentials.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
 const headerLengthMax = 4_096;
 /** The time of the cluster is asked this often. In between the monotonic clock stands in. */
 const lookMs = 1_000;
-/** Enough for an election. */
-const waitMsMax = 3_000;
+const waitMsMin = 3_000;
 
 /** Dependencies of an {@linkcode Authenticator}. */
 export type AuthenticatorContext = Pick<WorkerContext, "cluster" | "clock" | "closing" | "config">;
@@ -147,7 +147,7 @@ export class Authenticator {
     if (closing.aborted || cluster.removal !== undefined || !isUnknown) return undefined;
     this.#waiting ??= {
       ...Promise.withResolvers<void>(),
-      timer: clock.setTimer(waitMsMax, () => this.#endWait()),
+      timer: clock.setTimer(electionWaitMs(this.#context.config, waitMsMin), () => this.#endWait()),
     };
     return this.#waiting.promise;
   }

@@ -20,10 +20,11 @@ import {
 } from "../../storage/env/mod.ts";
 import type { AccessToken } from "../config/credentials.ts";
 import { isNamingKey, type Node, writeText } from "../node/mod.ts";
+import { type ElectionSetting, electionWaitMs } from "../node/defaults.ts";
 import { namingKeyOf, withNames } from "./token_ids.ts";
 
 /** Dependencies of {@linkcode TokenNaming}. */
-export interface TokenNamingConfig {
+export interface TokenNamingConfig extends ElectionSetting {
   readonly node: Pick<Node, "cluster" | "jobs">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -38,8 +39,7 @@ export interface TokenNamingConfig {
 /** On disk: the naming key in use, then those of the previous and the current secret, one per line. */
 const fileName = "NAMING";
 const retryMs = 1_000;
-/** Enough for an election. */
-const callMsMax = 3_000;
+const callMsMin = 3_000;
 /** Attempts that a node leaves to each earlier member, which may have seen a secret that this node has not. */
 const yieldCountPerMember = 5;
 
@@ -137,7 +137,7 @@ export class TokenNaming {
   /** Returns why no member can record a key yet. @throws {ShardError} */
   async #record(): Promise<string | undefined> {
     const { node: { cluster }, clock } = this.#config;
-    const options = { deadlineMs: clock.monotonicMs() + callMsMax };
+    const options = { deadlineMs: clock.monotonicMs() + electionWaitMs(this.#config, callMsMin) };
     const isAvailable = (): boolean => cluster.features.isAvailable("tokenNaming");
     if (!this.#isConfirmed || isAvailable()) await cluster.refreshAccess(options);
     if (!this.#isDue) return undefined;

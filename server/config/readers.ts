@@ -36,6 +36,8 @@ export const apiSettings = {
   isAccessLogged: "accessLog",
   /** True if every response names its node, shards, consistency level and request ID. */
   hasDiagnosticHeaders: "diagnosticHeaders",
+  /** Waits for a leader derive from it (`electionWaitMs`). */
+  electionTimeoutMs: "electionTimeout",
   queryPlus: "queryPlus",
   auditLevel: "audit",
   /** Size of the audit's files, beyond which the oldest go. */
@@ -69,7 +71,6 @@ export const startupSettings = {
     "dataDir",
     "advertise",
     "heartbeat",
-    "electionTimeout",
     "clockOffsetMax",
     "leaseReads",
     "peerProtocol",

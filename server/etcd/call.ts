@@ -11,6 +11,7 @@ import type { HeaderList } from "../wire/deno_internals.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { RequestHeaders } from "../wire/fast_request.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { isTooComplex } from "./complexity.ts";
 import { etcdError, gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
 import {
@@ -117,8 +118,9 @@ export class Call {
     this.isJson = isGatewayPath(exchange.path);
     const [, digits, unit] = /^(\d{1,8})([HMSmun])$/.exec(exchange.header("grpc-timeout") ?? "") ??
       [];
-    const givenMs = digits === undefined ? callMsDefault : Number(digits) * msByUnit[unit];
-    const limitMs = exchange.isRead ? timeoutMsMax : callMsDefault;
+    const callMs = electionWaitMs(exchange.context.config, callMsDefault);
+    const givenMs = digits === undefined ? callMs : Number(digits) * msByUnit[unit];
+    const limitMs = exchange.isRead ? timeoutMsMax : callMs;
     exchange.deadlineMs = exchange.startedAtMs + Math.min(givenMs, limitMs);
     this.clientDeadlineMs = digits === undefined ? Infinity : exchange.startedAtMs + givenMs;
     exchange.hasDefaultTimeout = digits === undefined;

@@ -9,6 +9,7 @@
 import { submit } from "../access/gate.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
 import { writeCountersOf } from "../node/mod.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { callMsDefault } from "./call.ts";
 import { etcdError } from "./errors.ts";
 import { sharedStateOf } from "./request_store.ts";
@@ -36,7 +37,7 @@ export function spanOfKey(key: string): Span {
 /** Returns a snapshot for one step of a call, with a deadline of its own. It is the current one by default. */
 export async function snapshotFor(exchange: MainExchange, version?: number): Promise<Snapshot> {
   const { context: { database, clock }, owner } = exchange;
-  const deadlineMs = clock.monotonicMs() + callMsDefault;
+  const deadlineMs = clock.monotonicMs() + electionWaitMs(exchange.context.config, callMsDefault);
   const store: Store = {
     database,
     clock,

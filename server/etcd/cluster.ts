@@ -10,6 +10,7 @@ import type { RequestServer } from "../pipeline/serve.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { outcomeOf, pause, roleRefusal } from "../node/mod.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { type Method, unimplemented } from "./call.ts";
 import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
 import { currentRevision } from "./snapshot.ts";
@@ -155,7 +156,7 @@ export async function probe(
 ): Promise<{ revision?: number; failure?: string }> {
   try {
     const { database } = context;
-    const deadlineMs = startedAtMs + probeMs;
+    const deadlineMs = startedAtMs + electionWaitMs(context.config, probeMs);
     const revision = await currentRevision({ database, deadlineMs });
     let { role } = database;
     if (outcomeOf(role, "etcdHealth") === "confirm") {

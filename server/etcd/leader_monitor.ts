@@ -11,12 +11,15 @@ import { ignore, PeriodicTask } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { roleRefusal, ShardError } from "../node/mod.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { type Call, callMsDefault, type LeaderNeed } from "./call.ts";
 import { noLeaderError } from "./errors.ts";
 
 const checkMs = 100;
 const probeMs = 300;
-const electionMs = 1_050;
+/** Covers one round of an election. Clients should try another node instead of waiting for a second one. */
+const electionTimeoutCount = 2.625;
+const electionMsMin = 1_050;
 /** Go's client repeats a read 100 times, almost without a pause. This wait lets it outlast an outage of all nodes. */
 const readWaitMs = 500;
 
@@ -66,7 +69,10 @@ export class LeaderMonitor {
     if (call.requiresLeader) throw noLeaderError();
     const { exchange } = call;
     // The database keeps a read that `limit` has abandoned until its deadline.
-    exchange.deadlineMs = Math.min(exchange.deadlineMs, exchange.startedAtMs + callMsDefault);
+    exchange.deadlineMs = Math.min(
+      exchange.deadlineMs,
+      exchange.startedAtMs + electionWaitMs(this.#context.config, callMsDefault),
+    );
   }
 
   /** Stops waiting for the response of a unary call when its leaders are lost. A write without `hasleader` waits on. */
@@ -99,7 +105,8 @@ export class LeaderMonitor {
   }
 
   async #check(): Promise<void> {
-    const { clock, cluster } = this.#context;
+    const { clock, cluster, config } = this.#context;
+    const electionMs = Math.max(electionMsMin, electionTimeoutCount * config.electionTimeoutMs);
     const startMs = clock.monotonicMs();
     const wasLeaderless = this.#isLeaderless;
     const isFailing = cluster.leaderless !== undefined && !await this.#canRead();

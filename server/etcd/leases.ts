@@ -9,6 +9,7 @@ import { traits } from "../middleware/route_traits.ts";
 import { type Database, etcdIdOf, isEtcdLease, leaseIdOfEtcd, leaseLimits } from "../node/mod.ts";
 import { checkMayAttach, grantLease, runOnLease } from "../routes/keys/leases.ts";
 import { RequestError } from "../wire/errors.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { callMsDefault, type Method } from "./call.ts";
 import { etcdError } from "./errors.ts";
 import type { LeaderMonitor } from "./leader_monitor.ts";
@@ -112,7 +113,7 @@ export function keepAliveMethod(monitor: LeaderMonitor, limits: StreamLimits): M
       const running = new Set<Promise<void>>();
       const renew = async (ID: bigint): Promise<void> => {
         const deadlineMs = context.clock.monotonicMs() +
-          (call.requiresLeader ? impatientMs : callMsDefault);
+          electionWaitMs(context.config, call.requiresLeader ? impatientMs : callMsDefault);
         const lease = await runOnLease({ context, caller, deadlineMs }, "renew", leaseIdOfEtcd(ID))
           // An error for another token's lease would cost the client its other renewals.
           .catch(ignore(RequestError, "lease_not_found", "forbidden"));

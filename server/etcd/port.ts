@@ -10,6 +10,7 @@ import type { AppContext } from "../http/context.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { ShardError } from "../node/mod.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
 
@@ -78,9 +79,10 @@ export async function listenForEtcd(
 /** Waits while the node lags behind its leaders. Without leaders it must still serve serializable reads. */
 export async function whenCaughtUp(context: AppContext): Promise<void> {
   const { database, cluster, clock, closing } = context;
+  const waitMs = electionWaitMs(context.config, catchUpMs);
   for (; !closing.aborted; await clock.sleep(catchUpMs / 20)) {
     try {
-      return void await database.fresh({ deadlineMs: clock.monotonicMs() + catchUpMs, range: {} });
+      return void await database.fresh({ deadlineMs: clock.monotonicMs() + waitMs, range: {} });
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
       const isLate = error.code === "no_leader" || error.code === "deadline_exceeded";

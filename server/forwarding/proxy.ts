@@ -35,6 +35,7 @@ import { percentDecode } from "../wire/url.ts";
 import { DataNodes } from "./data_nodes.ts";
 import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
 import { errorText } from "../../storage/env/mod.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 
 /** Dependencies of a {@linkcode Proxy}. */
 export interface ProxyConfig {
@@ -50,8 +51,8 @@ export interface ProxyCounts {
   readonly failedCount: number;
 }
 
-/** Time for which a long poll is retried. Less than a data node takes to report a missing leader. */
-const longPollRetryMsMax = 4_000;
+/** Time for which a long poll is retried. No more than a data node takes to report a missing leader. */
+const longPollRetryMsMin = 4_000;
 const spreadPattern = /(?:^|&)consistency=(?:bounded|eventual)(?:&|$)/;
 
 interface Passed {
@@ -185,7 +186,8 @@ export class Proxy {
   async #attemptLongPoll(passed: Passed): Promise<Response | undefined> {
     const { clock } = this.#config.context;
     const startMs = clock.monotonicMs();
-    if (startMs - (passed.failingSinceMs ?? startMs) >= longPollRetryMsMax) {
+    const retryMs = electionWaitMs(this.#config.context.config, longPollRetryMsMin);
+    if (startMs - (passed.failingSinceMs ?? startMs) >= retryMs) {
       const found = [...passed.troubles].join("; ") || "none is reachable";
       throw new RequestError("no_leader", `Cannot wait: no node has current data (${found})`);
     }
@@ -195,7 +197,7 @@ export class Proxy {
     } catch (error) {
       const nowMs = clock.monotonicMs();
       // A node that held the request until it stopped or was lost has served it until now.
-      const wasServed = !passed.isLeaderless && nowMs - startMs >= longPollRetryMsMax / 2;
+      const wasServed = !passed.isLeaderless && nowMs - startMs >= longPollRetryMsMin / 2;
       passed.failingSinceMs = wasServed ? nowMs : passed.failingSinceMs ?? startMs;
       throw error;
     }

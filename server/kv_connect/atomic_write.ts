@@ -44,6 +44,7 @@ import {
   writeSizeBytesMax,
   WriteStatus,
 } from "../wire/kv_messages.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 
 type Transaction = Extract<Command, { readonly kind: "transaction" }>;
 
@@ -62,7 +63,7 @@ const totalSizeBytesMax = 819_200;
 const totalKeySizeBytesMax = 81_920;
 
 /** Time after its deadline for which a node tries to find out if a commit has happened. */
-const findOutMsMax = 30_000;
+const findOutMsMin = 30_000;
 const pauseMs = 100;
 const identitySizeBytes = 16;
 const noFingerprint = new Uint8Array(identitySizeBytes);
@@ -123,7 +124,7 @@ async function commit(
   request: RequestIdentity,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const { clock, config } = exchange.context;
-  const endMs = exchange.deadlineMs + findOutMsMax;
+  const endMs = exchange.deadlineMs + electionWaitMs(config, findOutMsMin);
   let { deadlineMs } = exchange;
   let isInDoubt = false;
   for (;;) {

@@ -19,13 +19,14 @@ import { orderSizeBytesMax, timeoutMsDefault } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import { readMessage, refuse } from "./message_body.ts";
 import { pingFrame, readWatchedKeys, watchFrame } from "../wire/kv_messages.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 
 const keyCountMax = 10;
 /** Time between two frames while nothing changes, after which a client can tell that the node is there. */
 const pingMs = 5_000;
 const pauseMs = 100;
 /** Time for which a failing read is retried before the stream ends. */
-const retryMsMax = 8_000;
+const retryMsMin = 8_000;
 /** After these, the client has to reconnect to another node or cluster. */
 const finalCodes: ReadonlySet<string> = new Set(["stopped", "read_only", "standby"]);
 
@@ -161,7 +162,8 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     this.#isStale = false;
     // Without watches this node may have missed something.
     const kind = this.#watches.length === 0 ? "linearizable" : "eventual";
-    const retryEndMs = this.#retryEndMs ??= clock.monotonicMs() + retryMsMax;
+    const retryEndMs = this.#retryEndMs ??= clock.monotonicMs() +
+      electionWaitMs(this.#exchange.context.config, retryMsMin);
     try {
       const deadlineMs = Math.min(clock.monotonicMs() + timeoutMsDefault, retryEndMs);
       this.#frame = await this.#look({ kind, sessionVersion: this.#version }, deadlineMs);

@@ -8,6 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../storage/env/mod.ts";
+import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
 import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
 import { exactIdentities, identitiesAmong } from "./exact_writes.ts";
@@ -28,7 +29,7 @@ import { type Definition, pairOf, type Status } from "./states.ts";
 import { Taker, type TakerConfig, withMets } from "./taker.ts";
 
 /** Dependencies of a {@linkcode Peer}. */
-export interface PeerConfig extends GiverConfig, TakerConfig {
+export interface PeerConfig extends GiverConfig, TakerConfig, ElectionSetting {
   readonly clock: Clock;
   readonly setbacks: Setbacks;
   /** Brings the book, the directory and the settings up to date. */
@@ -42,7 +43,7 @@ export const holdMs = 3_000;
 
 /** A peer that calls is down if it has been silent for so long. */
 const silentMs = 10_000;
-/** A failure shows after this time: an election on either side takes less. */
+/** A failure shows after this time, or after that of an election. The peer is assumed to have the same timeout. */
 const graceMs = 2_000;
 /** Pages that fail for so long show in the state, until one passes or none has been tried for `forgetMs`. */
 const stuckMs = 5_000;
@@ -288,7 +289,10 @@ export class Peer {
     const isCalled = nowMs - this.askedAtMs < silentMs;
     if (failure !== undefined && !isCalled) {
       const { sinceMs, ...status } = failure;
-      if (status.state !== "down" || link.peer.id === 0 || nowMs - sinceMs >= graceMs) {
+      if (
+        status.state !== "down" || link.peer.id === 0 ||
+        nowMs - sinceMs >= electionWaitMs(this.#config, graceMs)
+      ) {
         return status;
       }
     }
@@ -395,7 +399,7 @@ export class Peer {
   get #stuck(): string | undefined {
     const nowMs = this.#config.clock.monotonicMs();
     return [...this.#failing.values()].find(({ sinceMs, atMs }) =>
-      atMs - sinceMs >= stuckMs && nowMs - atMs < forgetMs
+      atMs - sinceMs >= electionWaitMs(this.#config, stuckMs) && nowMs - atMs < forgetMs
     )?.detail;
   }
 

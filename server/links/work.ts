@@ -10,6 +10,7 @@ import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
+import type { ElectionSetting } from "../../consensus/definitions.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
 import { metByAll, middleClock } from "./directory.ts";
 import { wantedExactness } from "./exact_writes.ts";
@@ -23,7 +24,7 @@ import { type Definition, States, type StatesConfig } from "./states.ts";
 import { Sweep } from "./sweep.ts";
 
 /** Dependencies of {@linkcode Work}. */
-export interface WorkConfig extends StatesConfig, HoldLimits {
+export interface WorkConfig extends StatesConfig, HoldLimits, ElectionSetting {
   readonly database: Pick<Database, "run" | "catalog">;
   readonly holds: LinkHolds;
   readonly caller: LinkCaller;

@@ -51,6 +51,7 @@ import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../telemetry/request_counts.ts";
 import type { Exact, Json } from "../wire/schema_types.ts";
+import { electionWaitMs } from "../node/defaults.ts";
 
 /** Parts of the application that its exchanges share. */
 export interface ExchangeHost<Context extends WorkerContext = WorkerContext> extends ResourcePools {
@@ -160,7 +161,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
     this.query = query;
     this.method = request.method;
     this.startedAtMs = host.context.clock.monotonicMs();
-    this.deadlineMs = this.startedAtMs + timeoutMsDefault;
+    this.deadlineMs = this.startedAtMs + electionWaitMs(host.context.config, timeoutMsDefault);
     this.#host = host;
     this.headers = new RequestHeaders(request);
     this.resources = new RequestResources(host, this);

@@ -45,6 +45,7 @@ import {
   readIdentityFile,
   writeIdentity,
 } from "../../sharding/cluster/directory/identity.ts";
+import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
 
 /** A data folder that may hold damaged data. */
 export interface DamagedFolder {
@@ -54,7 +55,7 @@ export interface DamagedFolder {
 }
 
 /** A node with damaged data, and its way to the other members. */
-export interface DamagedNode extends DamagedFolder {
+export interface DamagedNode extends DamagedFolder, ElectionSetting {
   readonly nodeName: string;
   readonly clock: Clock;
   readonly channel: PeerChannel;
@@ -69,7 +70,7 @@ export interface DamagedNode extends DamagedFolder {
 }
 
 /** Time for the other members to elect a leader after all of them were started. */
-const spareMsMax = 30_000;
+const spareMsMin = 30_000;
 const askMsMax = 1_000;
 const pauseMs = 150;
 const noteName = "DAMAGED";
@@ -130,7 +131,7 @@ export async function giveDataUp(
   const addresses = withCallers(node.channel, { known, clusterId: own?.clusterId });
   if (addresses.length === 0) throw withAdvice(damage);
   logger.log("error", "data_damaged", { dataDirectory, reason: damage.message });
-  const options = { addresses, deadlineMs: clock.monotonicMs() + spareMsMax };
+  const options = { addresses, deadlineMs: clock.monotonicMs() + electionWaitMs(node, spareMsMin) };
   const identity = own ?? await askWhoThisIs(node, options);
   // A copy of the folder of a running member is no reason to replace that member.
   if (identity !== undefined) await checkReturn(node, identity);

@@ -4,6 +4,8 @@
  * @module
  */
 export {
+  type ElectionSetting,
+  electionWaitMs,
   nodeLogOptionsDefault,
   protocolVersionMax,
   protocolVersionMin,

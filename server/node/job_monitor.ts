@@ -7,6 +7,7 @@
  * @module
  */
 import { type Clock, type JobState, PeriodicTask } from "../../storage/env/mod.ts";
+import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
 import { backgroundJobs, jobFailureMs, type JobName } from "./background_jobs.ts";
 
 /** A job, its state, and what it works on if the node runs several: `shard 3`, or the URL of an archive. */
@@ -44,13 +45,15 @@ interface Observed extends JobState {
 /** Watches jobs from its creation until `stop`. */
 export class JobMonitor extends PeriodicTask {
   readonly #clock: Clock;
+  readonly #failureMs: number;
   readonly #sources: JobSource[] = [];
   #observed = new Map<string, Observed>();
   #troubles: readonly JobTrouble[] = [];
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, election: ElectionSetting = {}) {
     super({ clock, periodMs: jobSampleMs, run: () => this.#sample() });
     this.#clock = clock;
+    this.#failureMs = electionWaitMs(election, jobFailureMs);
     this.start();
   }
 
@@ -81,18 +84,23 @@ export class JobMonitor extends PeriodicTask {
       }
     }
     this.#observed = observed;
-    const troubles = [...observed.values()].flatMap((one) => troubleOf(one, nowMs) ?? [])
+    const troubles = [...observed.values()].flatMap((one) =>
+      troubleOf(one, { nowMs, failureMs: this.#failureMs }) ?? []
+    )
       .sort((left, right) => right.durationMs - left.durationMs);
     const groups = Map.groupBy(troubles, ({ job, state }) => `${job} ${state}`);
     this.#troubles = [...groups.values()].map((all) => ({ ...all[0], otherCount: all.length - 1 }));
   }
 }
 
-function troubleOf(observed: Observed, nowMs: number): JobTrouble | undefined {
+function troubleOf(
+  observed: Observed,
+  { nowMs, failureMs }: { readonly nowMs: number; readonly failureMs: number },
+): JobTrouble | undefined {
   const { job, subject, failure, position } = observed;
   const common = { job, subject, otherCount: 0, reason: failure?.slice(0, reasonLengthMax) };
   const failingMs = Math.round(nowMs - observed.failingSinceMs);
-  if (failure !== undefined && (failingMs >= jobFailureMs || observed.needsOperator)) {
+  if (failure !== undefined && (failingMs >= failureMs || observed.needsOperator)) {
     return { ...common, state: "failing", durationMs: failingMs };
   }
   const unchangedMs = Math.round(nowMs - observed.unchangedSinceMs);

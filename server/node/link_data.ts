@@ -73,6 +73,7 @@ export function openLinks(
       parts.machine.state.members.length > 0 && control.features.isAvailable("exactJson"),
     acceptsDerived: () => control.features.isAvailable("patches"),
     clusterId: identity.clusterId,
+    electionTimeoutMs: options?.raft?.electionTimeoutMs,
     startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.
     recoveries: () => [

@@ -186,6 +186,7 @@ export async function openParts(
   );
   const resharder = new Resharder({
     ...config,
+    electionTimeoutMs: options.raft.electionTimeoutMs,
     identity,
     machine,
     control,

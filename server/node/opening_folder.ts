@@ -77,7 +77,16 @@ export async function openSound(given: NodeConfig, setting: Setting): Promise<He
     const { closing } = cluster;
     const addresses = configuredAddresses(cluster);
     const { peerAddress, machine } = cluster.introduction();
-    const node = { ...config, channel, addresses, peerAddress, machine, closing };
+    const { electionTimeoutMs } = setting.options.raft;
+    const node = {
+      ...config,
+      channel,
+      addresses,
+      peerAddress,
+      machine,
+      closing,
+      electionTimeoutMs,
+    };
     const damage = await giveDataUp(node, error);
     return { ...await openHeld(config, setting, channel), damage };
   }

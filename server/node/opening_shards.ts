@@ -154,6 +154,7 @@ function openRouter(config: NodeConfig, given: Given): Router {
   const held = heldShards(identity);
   const router = new Router({
     ...given,
+    electionTimeoutMs: options.raft.electionTimeoutMs,
     map: mapOf(held.placed ?? serving.map(({ record }) => record), identity),
     replicas: held.placed === undefined ? serving.map(({ replica }) => replica) : [],
     placed: held.placed,

@@ -27,6 +27,7 @@ export const clusterExamples: Examples = {
       nodeId: 1,
       role: "data",
       removed: null,
+      electionTimeoutMs: 400,
       metaLeader: "node1",
       dataLeader: "node1",
       shardLeaders: ["node1"],

@@ -4,7 +4,7 @@
  * @module
  */
 import type { NewValue, RequestIdentity } from "../node/mod.ts";
-import { queueReasonLengthMax, timeoutMsDefault } from "../wire/limits.ts";
+import { queueReasonLengthMax } from "../wire/limits.ts";
 import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "../wire/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
 import { readJobToMove } from "./job_memory.ts";
@@ -241,8 +241,8 @@ async function recall(
 }
 
 /** Returns the deadline of a read that belongs to a move. */
-export function readingOf({ clock }: QueueStore): Reading {
-  return { deadlineMs: clock.monotonicMs() + timeoutMsDefault };
+export function readingOf({ clock, stepMs }: QueueStore): Reading {
+  return { deadlineMs: clock.monotonicMs() + stepMs };
 }
 
 /** Returns the span of versions within which `inOwnShard` shifts a due time. */

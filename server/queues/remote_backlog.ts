@@ -4,7 +4,6 @@
  * @module
  */
 import { Slices } from "../../storage/env/mod.ts";
-import { timeoutMsDefault } from "../wire/limits.ts";
 import { itemNameOf } from "../wire/queue_item.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
@@ -79,7 +78,7 @@ export class RemoteBacklog {
   }
 }
 
-function optionsOf({ clock }: QueueStore, limit: number) {
-  const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+function optionsOf({ clock, stepMs }: QueueStore, limit: number) {
+  const deadlineMs = clock.monotonicMs() + stepMs;
   return { deadlineMs, limit, keysOnly: true, withOwners: true };
 }

@@ -66,6 +66,8 @@ export interface QueueStore {
   readonly movedSizeBytesMax: number;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
+  /** The time for a read or a move that has a deadline of its own. It outlasts an election. */
+  readonly stepMs: number;
   /** The same object for all stores that have the same permissions and write under the same name. */
   readonly caller: object;
   /** Names the caller in the list of snapshots. */

@@ -28,6 +28,7 @@ export type AdminGroup = Pick<
   | "membership"
   | "appliedIndex"
   | "syncMs"
+  | "electionTimeoutMs"
   | "followers"
   | "changeMembership"
   | "transfer"

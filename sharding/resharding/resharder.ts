@@ -48,10 +48,12 @@ import {
   runReshardStep,
 } from "./shard_copy.ts";
 import type { MetaProposer } from "../cluster/parts.ts";
+import { type ElectionSetting, electionWaitMs } from "../../consensus/definitions.ts";
 import { type CopyProgress, CopyThrottle } from "./copy_throttle.ts";
 
 /** Dependencies of a {@linkcode Resharder}. */
-export interface ResharderConfig extends Pick<CopyConfig, "gate" | "oracle" | "pieceSizeBytes"> {
+export interface ResharderConfig
+  extends ElectionSetting, Pick<CopyConfig, "gate" | "oracle" | "pieceSizeBytes"> {
   readonly identity: NodeIdentity;
   readonly machine: Pick<MetaMachine, "state" | "observe">;
   readonly control: MetaProposer;
@@ -76,7 +78,7 @@ const burstPieceCount = 8;
 const againMs = 500;
 const attemptCountMax = 8;
 /** Time for which a source that has ceded waits for the first source to have a leader. */
-const workerlessMsMax = 5_000;
+const workerlessMsMin = 5_000;
 /** Failures that another attempt would meet too. */
 const lastingCodes: ReadonlySet<string> = new Set(["disk_full", "request_too_large", "overloaded"]);
 
@@ -202,7 +204,9 @@ export class Resharder {
       others.some((one) => one?.group.isLeader === true && one.replica.tenure.cededAt > 0);
     const nowMs = clock.monotonicMs();
     this.#workerlessSinceMs = isWorkerless ? this.#workerlessSinceMs ?? nowMs : undefined;
-    if (nowMs - (this.#workerlessSinceMs ?? nowMs) < workerlessMsMax) return;
+    if (
+      nowMs - (this.#workerlessSinceMs ?? nowMs) < electionWaitMs(this.#config, workerlessMsMin)
+    ) return;
     try {
       await this.#propose({ step: "cancel", epoch, reason: "one of the shards has no leader" });
     } catch (error) {

@@ -49,6 +49,7 @@ export interface RouterConfig
   /** All shards, if they are placed from the start. Then there are no `replicas`. */
   readonly placed?: readonly ShardRecord[];
   readonly random: Random;
+  readonly electionTimeoutMs?: number;
   readonly watchOptions: Partial<WatchOptions>;
 }
 
@@ -123,7 +124,11 @@ export class Router {
       },
       clock,
       options: watchOptions,
-      probes: { shardsOf: (scope) => this.#watchedShards(scope), onFatal: config.onFatal },
+      probes: {
+        shardsOf: (scope) => this.#watchedShards(scope),
+        onFatal: config.onFatal,
+        electionTimeoutMs: config.electionTimeoutMs,
+      },
       refusal: () =>
         this.#replicas.values().map(({ tenure }) => watchRefusal(tenure)).find(Boolean),
       onLive: () => {

@@ -93,8 +93,8 @@ export const lockExpiryBugs: readonly PlantedBug[] = [
   {
     name: "read locks: a merge without a worker stays ceded",
     file: "sharding/resharding/resharder.ts",
-    find: "const workerlessMsMax = 5_000;",
-    replace: "const workerlessMsMax = Infinity;",
+    find: "const workerlessMsMin = 5_000;",
+    replace: "const workerlessMsMin = Infinity;",
     tests: [outage],
     filter: "a merge",
   },

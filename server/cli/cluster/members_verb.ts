@@ -22,6 +22,7 @@ import {
 } from "../support/verb_options.ts";
 import type { ClusterEvent, ClusterStatus, MemberRow } from "../support/responses.ts";
 import type { ClusterVerb } from "../support/api_paths.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
 
 interface EventsOptions extends ServerVerbOptions {
   readonly limit: number;
@@ -49,7 +50,7 @@ interface PreviewOptions extends ServerVerbOptions {
 }
 
 const dryRunHelp = "only show which nodes and zones the cluster could no longer lose";
-const leaderMsMax = 3_000;
+const leaderMsMin = 3_000;
 const leaderLookMs = 100;
 const followMs = 500;
 const followedCountMax = 1_000;
@@ -399,10 +400,11 @@ async function leaderAfter(
   if (mayLead === undefined) return "";
   const isTarget = verb === "transfer" || verb === "failover";
   let names: string[] = [];
-  for (let waitedMs = 0; waitedMs < leaderMsMax; waitedMs += leaderLookMs) {
+  for (let waitedMs = 0, waitMs = leaderMsMin; waitedMs < waitMs; waitedMs += leaderLookMs) {
     const cluster = await client.json<ClusterStatus>("/v1/cluster").catch(() => undefined);
     // The order was carried out, so no failure to look counts. A removed node knows no leader.
     if (cluster === undefined || typeof cluster.removed === "string") return "";
+    waitMs = electionWaitMs(cluster, leaderMsMin);
     const machines = cluster.members;
     const members = machines.flatMap(threadsOf);
     // An order may name a thread, or its machine.

@@ -14,6 +14,7 @@ import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import { type AdminGroup, type ClusterParts, shardsOf } from "../../../sharding/cluster/parts.ts";
 import { dataMembers, keeps } from "../../../sharding/cluster/state/placement_state.ts";
 import type { ShardRecord } from "../../../sharding/cluster/state/shards_state.ts";
+import { electionWaitMs } from "../../../consensus/definitions.ts";
 import { reservesOf } from "./voter_choice.ts";
 
 type Parts = Pick<
@@ -23,7 +24,7 @@ type Parts = Pick<
 
 const lagMsMax = 1_000;
 /** Time for which a voter waits to hear from the leader of a shard. The shard may have none. */
-const leaderWaitMsMax = 10_000;
+const leaderWaitMsMin = 10_000;
 /** Time for which a voter waits to catch up. Under overload it may never do so. */
 const catchUpMsMax = 300_000;
 
@@ -93,14 +94,16 @@ export class JoinProgress {
       const lack = "no leader is known yet";
       // A node that is cut off cannot tell whether a shard has a leader.
       if (group === metaGroup) return this.#restartWait(lack);
-      return Math.min(waitedMs, nowMs - this.#busyAtMs) < leaderWaitMsMax ? lack : undefined;
+      return Math.min(waitedMs, nowMs - this.#busyAtMs) < electionWaitMs(metaGroup, leaderWaitMsMin)
+        ? lack
+        : undefined;
     }
     // Until then a quorum may still need the vote of the node that this one replaces.
     const isSettling = group.isChanging || votersOutgoing.length > 0 ||
       voters.some((voter) => state.removedIds.includes(voter));
     const isBehind = holdsData && group !== metaGroup &&
       (this.#lagMsOf(group) ?? Infinity) > lagMsMax;
-    const lack = isSettling && (isNewest || waitedMs < leaderWaitMsMax)
+    const lack = isSettling && (isNewest || waitedMs < electionWaitMs(metaGroup, leaderWaitMsMin))
       ? "its membership is changing"
       : isBehind && waitedMs < catchUpMsMax
       ? "this node's replica is catching up"

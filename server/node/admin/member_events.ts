@@ -10,6 +10,7 @@ import { PeriodicTask } from "../../../storage/env/mod.ts";
 import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
 import type { ClusterEvent, Member } from "../../../sharding/cluster/state/member.ts";
 import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
+import { electionWaitMs } from "../../../consensus/definitions.ts";
 import { isReachable } from "./voter_choice.ts";
 
 /** The part of a node that is used. */
@@ -118,7 +119,7 @@ export class MemberEvents extends PeriodicTask {
   #recordPast(name: string, { outage, rank }: { outage: Outage; rank: number }): void {
     const { clock, identity: { nodeName }, machine, metaGroup } = this.#parts;
     const { startMs, endMs = startMs, sequence, leaderlessMs } = outage;
-    if (leaderlessMs >= quorumLossMsMin) {
+    if (leaderlessMs >= electionWaitMs(metaGroup, quorumLossMsMin)) {
       if (metaGroup.leaderId === undefined) return;
       const nowMs = clock.monotonicMs();
       if (nowMs - (outage.ledAtMs ??= nowMs) < turnMs * (1 + rank)) return;

@@ -16,6 +16,7 @@ import { timeText } from "../../wire/times.ts";
 import { archiveTarget } from "./backups.ts";
 import { shellWord } from "../keys/query_plans.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
 
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
@@ -49,7 +50,7 @@ const archiveSchema = objectSchema("Archive", {
 /** Time that is left for the answer once the log has not come into the archive. */
 const graceMs = 1_000;
 /** Time for a first archiver to take its place. A cluster without a leader gets none. */
-const claimMsMax = 3_000;
+const claimMsMin = 3_000;
 
 /** An archive in an answer. */
 type ArchiveObject = TypeOf<typeof archiveSchema>;
@@ -80,7 +81,10 @@ export function archiveRoutes(archivers: Archivers) {
         const { database, clock, node: { archives } } = context;
         if (archives.states().length === 0) {
           // After a first start the cluster does not know of its archives yet.
-          const soonMs = Math.min(deadlineMs - graceMs, clock.monotonicMs() + claimMsMax);
+          const soonMs = Math.min(
+            deadlineMs - graceMs,
+            clock.monotonicMs() + electionWaitMs(context.config, claimMsMin),
+          );
           await archives.claimed({ deadlineMs: soonMs });
         }
         if (isUpToNow) {

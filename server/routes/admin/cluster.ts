@@ -197,6 +197,7 @@ export const clusterSchema = objectSchema("Cluster", {
   nodeId: "integer",
   role: wordSchema(role),
   removed: described("string|null", "Why the responding node was removed from the cluster"),
+  electionTimeoutMs: described("number", "The election timeout of this node"),
   metaLeader: described("string|null", "Leader of the meta group; null where unknown"),
   dataLeader: described(
     "string|null",
@@ -267,7 +268,8 @@ export const clusterRoutes = tagged("Cluster", [
         context.cluster.view({ deadlineMs }),
         fetchMemberVersions(context, deadlineMs),
       ]);
-      return exchange.answerObject(clusterObject(view, versionOf));
+      const { electionTimeoutMs } = context.config;
+      return exchange.answerObject({ ...clusterObject(view, versionOf), electionTimeoutMs });
     },
   }),
   route({

@@ -24,6 +24,7 @@ import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { TimeLimited } from "../../middleware/timeouts.ts";
 import { timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
 
 /** A read that waits. */
 export interface WaitingRead {
@@ -45,8 +46,9 @@ export async function whenNewer(
   { after = 0, waitMs, freshness }: WaitingRead,
 ): Promise<{ readonly found: GetResult; readonly isNews: boolean }> {
   const { context: { clock, database }, startedAtMs, owner } = exchange;
+  const stepMs = electionWaitMs(exchange.context.config, timeoutMsDefault);
   // The deadline of a forwarded request includes its wait. A missing leader must be reported sooner.
-  const readMsMax = waitMs === 0 ? Infinity : timeoutMsDefault;
+  const readMsMax = waitMs === 0 ? Infinity : stepMs;
   const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + readMsMax);
   const range = { start: key, end: `${key}\0` };
   // A node that is behind catches up. A version in the future, or one that a restore has undone, is refused.
@@ -73,7 +75,7 @@ export async function whenNewer(
       watch.close();
     }
   };
-  const soon = () => ({ deadlineMs: clock.monotonicMs() + timeoutMsDefault });
+  const soon = () => ({ deadlineMs: clock.monotonicMs() + stepMs });
   return await exchange.resources.wait(async () => {
     let batch = await watchFrom(found.version);
     while (batch !== "over" && isHeldUp(batch)) {

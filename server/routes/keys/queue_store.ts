@@ -13,6 +13,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { LeaseGrace, type QueueStore } from "../../queues/mod.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
 import { timeoutMsDefault } from "../../wire/limits.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
 import { refusalOf } from "./commands.ts";
 
 /** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
@@ -25,7 +26,9 @@ export function storeOf(exchange: Exchange): QueueStore {
   const { context, caller } = exchange;
   const { database, clock, cluster, config: { valueSizeBytesMax } } = context;
   const grace = graces.getOrInsertComputed(context, () => new LeaseGrace(context));
+  const stepMs = electionWaitMs(context.config, timeoutMsDefault);
   return {
+    stepMs,
     grace,
     database,
     clock,
@@ -48,7 +51,7 @@ export function storeOf(exchange: Exchange): QueueStore {
           roleOf: (key) => callerKeys?.has(key) ? undefined : "job",
         });
       }
-      const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+      const deadlineMs = clock.monotonicMs() + stepMs;
       const view = purpose === "move" ? exchange : unrestricted(exchange);
       return submit(view, command, { deadlineMs, request, isMove: true });
     },

@@ -29,6 +29,7 @@ import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
 import { withRoleType } from "../../wire/role_type.ts";
 import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -143,7 +144,8 @@ export class RangePieces implements Pieces {
     const hasRoleTypes = prefer?.includes(plainTypesPreference);
     const { entries, hasMore } = await readsOf(this.#exchange).scan(this.#rest, {
       withOwners: hasRoleTypes,
-      deadlineMs: deadlineMs ?? clock.monotonicMs() + timeoutMsDefault,
+      deadlineMs: deadlineMs ??
+        clock.monotonicMs() + electionWaitMs(this.#exchange.context.config, timeoutMsDefault),
       limit: Math.min(pieceEntryCountMax, this.#leftCount),
       sizeBytesMax: pieceSizeBytesMax,
       reverse: isReverse,

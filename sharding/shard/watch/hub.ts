@@ -94,7 +94,7 @@ export interface WatchHubConfig {
   readonly clock: Clock;
   readonly options?: Partial<WatchOptions>;
   /** Enables the detection of stale watches. */
-  readonly probes?: Pick<StalenessMonitorConfig, "shardsOf" | "onFatal">;
+  readonly probes?: Pick<StalenessMonitorConfig, "shardsOf" | "onFatal" | "electionTimeoutMs">;
   /** Returns the error for a new watch, if the replica serves none now. */
   refusal?(): ShardError | undefined;
   /** Called when a watch begins to wait for entries. */

@@ -4,7 +4,7 @@
  * An idle shard and an unreachable one look the same to a watch. So each watched shard is probed with a
  * linearizable read, which succeeds once the replica has applied all that was committed when the probe began.
  * A shard is stale if no probe of the last 9 s has succeeded. Probes overlap, so a lost one delays no other,
- * and any interruption under 7.5 s is tolerated.
+ * and any interruption under 7.5 s is tolerated. Both times grow if an election can take longer.
  *
  * Time is counted in ticks: a process that was suspended gets to probe before it ends any watch.
  *
@@ -16,6 +16,7 @@
 import { type Clock, PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import type { WatchRequest } from "../api/database.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
+import { type ElectionSetting, electionWaitMs } from "../../../consensus/definitions.ts";
 
 /** A shard, on this node or on another. */
 export type ProbedShard = Pick<ReadGate, "version">;
@@ -24,7 +25,7 @@ export type ProbedShard = Pick<ReadGate, "version">;
 export type WatchScope = Pick<WatchRequest, "range" | "isImpatient">;
 
 /** Dependencies of a {@linkcode StalenessMonitor}. */
-export interface StalenessMonitorConfig {
+export interface StalenessMonitorConfig extends ElectionSetting {
   readonly clock: Clock;
   /** Returns the shards without which a watch cannot deliver its events. */
   shardsOf(scope: WatchScope): readonly ProbedShard[];
@@ -42,9 +43,8 @@ interface ProbeState {
   isStale: boolean;
 }
 
-const tickMs = 1_500;
 const staleTickCount = 6;
-const probeTimeoutMs = (staleTickCount - 1) * tickMs;
+const probeTimeoutMsMin = 7_500;
 /** Two probes of a stale shard overlap, so its recovery is noticed at once. */
 const stalePendingCountMax = 2;
 /** A read of one key waits for neither the timestamp oracle nor the locks of other keys. */
@@ -54,14 +54,16 @@ const probeKey = "\0";
 export class StalenessMonitor {
   readonly #config: StalenessMonitorConfig;
   readonly #states = new Map<ProbedShard, ProbeState>();
+  readonly #probeTimeoutMs: number;
   #tick = 0;
   readonly #task: PeriodicTask;
 
   constructor(config: StalenessMonitorConfig) {
     this.#config = config;
+    this.#probeTimeoutMs = electionWaitMs(config, probeTimeoutMsMin);
     this.#task = new PeriodicTask({
       clock: config.clock,
-      periodMs: tickMs,
+      periodMs: this.#probeTimeoutMs / (staleTickCount - 1),
       run: () => this.#onTick(),
     });
   }
@@ -108,7 +110,7 @@ export class StalenessMonitor {
 
   async #probe(shard: ProbedShard, state: ProbeState): Promise<void> {
     const startTick = this.#tick;
-    const deadlineMs = this.#config.clock.monotonicMs() + probeTimeoutMs;
+    const deadlineMs = this.#config.clock.monotonicMs() + this.#probeTimeoutMs;
     state.pendingCount++;
     try {
       await shard.version({ deadlineMs }, probeKey);

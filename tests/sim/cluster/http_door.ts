@@ -25,6 +25,7 @@ export interface DoorParts {
   readonly random?: Random;
   readonly logger: Logger;
   readonly readPolicy: AppConfig["readPolicy"];
+  readonly electionTimeoutMs?: number;
   readonly tokens?: readonly AccessToken[];
   /** The drawn limit. It sizes the pool for work, whose estimates assume values of a mebibyte. */
   readonly memoryLimitBytes?: number;
@@ -79,6 +80,7 @@ export function openDoor(
       nodeName,
       readPolicy,
       tokens,
+      ...parts.electionTimeoutMs && { electionTimeoutMs: parts.electionTimeoutMs },
       slowRequestMs: Infinity,
       workSizeBytesInFlightMax: 64 * memoryLimitBytes,
     }),

@@ -390,7 +390,17 @@ export class SimMember {
       followTokens,
     };
     const random = this.#random.fork(`requests ${this.startCount}`);
-    const door = openDoor({ node, ...settings, clock, random, logger, closing, onFatal });
+    const { electionTimeoutMs } = this.options.raft ?? {};
+    const door = openDoor({
+      node,
+      ...settings,
+      electionTimeoutMs,
+      clock,
+      random,
+      logger,
+      closing,
+      onFatal,
+    });
     if (naming !== undefined) await naming.settle();
     const whenRunning = () => new Promise<void>((resolve) => clock.whenRunning(resolve));
     process.door = async (request) => {
