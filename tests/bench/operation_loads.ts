@@ -121,7 +121,7 @@ export async function fillForOperations(api: Api): Promise<void> {
 }
 
 /** @param request A Lua expression for the next request. */
-function load(name: string, request: string, { clientCount = 32 } = {}): OperationLoad {
+function load(name: string, request: string, { clientCount = 16 } = {}): OperationLoad {
   const isBatch = request.includes("/v1/batch");
   const script = `${helpers}isBatch = ${isBatch}\nfunction request() return ${request} end`;
   return { name, script, clientCount };
