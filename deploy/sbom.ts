@@ -28,6 +28,7 @@ const lockFile = new URL("../deno.lock", import.meta.url);
 const nodePackages = [
   "@aws-sdk/credential-provider-node",
   "@bufbuild/protobuf",
+  "@peculiar/x509",
   "@redis/client",
   "@rgrove/parse-xml",
   "aws4fetch",
@@ -39,6 +40,7 @@ const nodePackages = [
   "hono",
   "htm",
   "msgpackr",
+  "reflect-metadata",
   "uplot",
 ];
 

@@ -333,7 +333,8 @@ export const commandGroups: Readonly<Record<string, Commands>> = {
       load: async () => (await import("./tools/bench_verb.ts")).defineBench,
     },
     "gen": {
-      description: "generate configuration for HAProxy, keepalived, DNS, Prometheus or Compose",
+      description:
+        "generate a secure cluster, or configuration for other programs. These are HAProxy, keepalived, DNS, Prometheus and Compose",
       load: async () => (await import("./tools/gen_verb.ts")).defineGen,
     },
     "completions": {

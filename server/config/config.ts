@@ -13,6 +13,7 @@
  *
  * @module
  */
+import { dirname } from "node:path";
 import { frameAlignmentBytes } from "../node/defaults.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
@@ -49,6 +50,9 @@ const listenNames = ["listen", "peerListen", "etcdListen"] as const;
 const secretNames: readonly SettingName[] = ["accessToken", "accessTokenFile", "clusterSecretFile"];
 
 export { ConfigError, type ConfigErrorCode } from "./config_error.ts";
+
+/** At the start of a path, this stands for the directory of the configuration file. */
+export const configDirectoryPrefix = "${configDir}/";
 
 /** A field with its value. */
 export interface Setting {
@@ -135,7 +139,7 @@ export class ServerConfig {
  */
 export function readConfig(sources: ConfigSources): ServerConfig {
   const flags = sources.flags ?? {};
-  const file = sources.file === undefined ? {} : parseFile(sources.file);
+  const file = sources.file === undefined ? {} : parseConfigFile(sources.file);
   refuseUnknown(flags, () => "flags");
   refuseUnknown(file, () => `file ${sources.file?.path}`);
   const settings = new Map<string, Setting>();
@@ -214,7 +218,10 @@ function completeMemory(settings: Map<string, Setting>): void {
   }
 }
 
-function parseFile(file: { path: string; text: string }): Readonly<Record<string, unknown>> {
+/** Returns the fields of a configuration file by setting name, with unchecked values. @throws {ConfigError} */
+export function parseConfigFile(
+  file: { path: string; text: string },
+): Readonly<Record<string, unknown>> {
   let parsed: unknown;
   try {
     parsed = JSON.parse(file.text);
@@ -295,7 +302,12 @@ function readField(
     );
   }
   if (typeof value !== "string") return { field, value, source };
-  const resolvePath = (path: string) => sources.resolvePath?.(path, field) ?? path;
+  const resolvePath = (given: string): string => {
+    const path = sources.file !== undefined && given.startsWith(configDirectoryPrefix)
+      ? `${dirname(sources.file.path)}/${given.slice(configDirectoryPrefix.length)}`
+      : given;
+    return sources.resolvePath?.(path, field) ?? path;
+  };
   if (isSetting(field, "archive", "follow")) {
     return { field, value: archiveUrls(value, resolvePath), source };
   }

@@ -27,7 +27,7 @@ trial(
   "three nodes with TLS, restarted as in a rolling upgrade",
   ["bash", "curl", "openssl"],
   async ({ folder }) => {
-    const setup = blocksOf("operations.md", "Set up three nodes with TLS");
+    const setup = blocksOf("reference/cluster-setup.md", "Manual setup");
     const output = await paste(folder, [
       ...setup.slice(0, -1),
       // Installing the previous release needs the network, so that section is left out.

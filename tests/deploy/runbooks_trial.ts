@@ -386,6 +386,23 @@ trial("certificates are made and renewed", ["openssl"], async (given) => {
   await eventually(async () => notEqual(await end(), before));
 });
 
+trial("a generated node gets a new CA without a restart", [], async (given) => {
+  const { run, serve } = operator(given, {});
+  const generate = () => run(["ankylo gen cluster", "127.0.0.1"].join(" "));
+  await generate();
+  const node = await serve("ankylo serve --config ankylo-cluster/node1/ankylo.json");
+  await run("ankylo gen cluster --dir new localhost");
+  await run("cp new/ca/ca.key ankylo-cluster/ca; cp new/ca.pem ankylo-cluster");
+  await run("cat new/ca.pem >> ankylo-cluster/node1/ca.pem");
+  await eventually(() => Promise.try(() => match(node.lines.join("\n"), /"reloaded"/)));
+  await run("rm ankylo-cluster/node1/node.pem");
+  await generate();
+  await eventually(async () => {
+    const status = await run(`. ./ankylo-cluster/client.env; ${ankylo} status --tls-ca new/ca.pem`);
+    doesNotMatch(status, /certificate/i);
+  });
+});
+
 trial("a link is mended, compared and removed", ["openssl"], async (given) => {
   const { cert, key, ca } = await certificates("west", "IP:127.0.0.1");
   const files = { "west.pem": cert, "west.key": key, "ca.pem": ca, "west.token": "secret" };

@@ -9,7 +9,14 @@ const lockText = Deno.readTextFileSync(`${root}deno.lock`);
 const lock = JSON.parse(lockText);
 const bill: {
   serialNumber: string;
-  components: { "bom-ref": string; name: string; purl: string; scope: string; hashes?: unknown }[];
+  components: {
+    "bom-ref": string;
+    name: string;
+    version: string;
+    purl: string;
+    scope: string;
+    hashes?: unknown;
+  }[];
   dependencies: { ref: string; dependsOn: string[] }[];
 } = JSON.parse(billOfMaterials());
 const component = (name: string) => bill.components.find((one) => one.name === name);
@@ -59,7 +66,9 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
     ) => specifier);
   const imported = new Set([...mapped, ...source.match(/(?<=")npm:.[^@"]*@[^/"]+/g) ?? []]);
   for (const specifier of new Set([...imported, ...Object.keys(lock.specifiers)])) {
-    const { scope } = bill.components.find((one) => `npm:${one["bom-ref"]}` === specifier) ?? {};
+    const { scope } = bill.components.find((one) =>
+      `npm:${one.name}@${one.version}` === specifier
+    ) ?? {};
     equal(scope === "required", imported.has(specifier), specifier);
   }
   deepEqual(

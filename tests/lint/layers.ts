@@ -103,6 +103,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/cli/import"],
   ["server/cli/keys"],
   ["server/cli/admin"],
+  ["server/cli/setup"],
   ["server/cli/cluster"],
   ["server/cli/backup"],
   ["server/cli/tools"],

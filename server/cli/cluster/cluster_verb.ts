@@ -11,6 +11,8 @@ import { fileURLToPath } from "node:url";
 import { ignoring, SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import type { LocalSetup } from "../setup/local_cluster.ts";
+import { shellWord } from "../support/output.ts";
 import { onSignals } from "../support/signals.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
 import { settingBounds, settingDefault } from "../../config/settings.ts";
@@ -22,6 +24,7 @@ interface ClusterOptions {
   readonly dataThreads: number;
   readonly basePort: number;
   readonly dataDir: string;
+  readonly secure?: boolean;
 }
 
 /** Distance between the ports of two nodes. */
@@ -61,14 +64,25 @@ export function defineCluster(command: Command, io: CliIo): void {
       ),
       defaultPort,
     )
-    .option("--data-dir <dir>", "parent of the nodes' data directories", "./data-cluster");
-  withExamples(command, ["cluster", "cluster --nodes 5 --shards 4 --base-port 5000"]);
+    .option("--data-dir <dir>", "parent of the nodes' data directories", "./data-cluster")
+    .option("--secure", "use TLS, an access token and a cluster secret, as `gen cluster` does");
+  withExamples(command, [
+    "cluster",
+    "cluster --secure",
+    "cluster --nodes 5 --shards 4 --base-port 5000",
+  ]);
   command.action((options: ClusterOptions) => runCluster(io, options));
 }
 
 async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
   checkPorts(options);
-  const nodes = Array.from({ length: options.nodes }, (_, index) => startNode(io, options, index));
+  const ports = apiPorts(options);
+  let setup: LocalSetup | undefined;
+  if (options.secure) {
+    const { setUpLocalCluster } = await import("../setup/local_cluster.ts");
+    setup = await setUpLocalCluster(givenPath(io, options.dataDir), ports);
+  }
+  const nodes = ports.map((_, index) => startNode(io, options, { index, setup }));
   const stopped = stopOnSignal(nodes);
   const ended = Promise.all(nodes.map(({ child }) => child.status));
   try {
@@ -76,7 +90,7 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
       Promise.all(nodes.map(({ ready }) => ready)).then(() => true),
       stopped.asked.then(() => false),
     ]);
-    if (isReady) await io.write(`ready\n\n${hints(io, nodes)}`);
+    if (isReady) await io.write(`ready\n\n${hints(io, nodes, { setup })}`);
     await Promise.all(nodes.map((node) => tellEnd(io, node, stopped)));
     if (!stopped.isAsked()) {
       throw new CliError("node_failed", "All nodes have exited");
@@ -90,14 +104,18 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
   }
 }
 
+function apiPorts({ nodes, basePort }: ClusterOptions): number[] {
+  return Array.from({ length: nodes }, (_, index) => basePort + index * portStep);
+}
+
 /**
  * Checks that all ports are free. The new nodes would take another node on one of them for a first member, and
  * join its cluster for good.
  */
-function checkPorts({ nodes, basePort, dataThreads }: ClusterOptions): void {
-  const ports = Array.from({ length: nodes }, (_, index) => basePort + index * portStep);
+function checkPorts(options: ClusterOptions): void {
+  const { dataThreads } = options;
   const portsFrom = (port: number) => Array.from({ length: 1 + dataThreads }, (_, at) => port + at);
-  for (const port of ports.flatMap(portsFrom)) {
+  for (const port of apiPorts(options).flatMap(portsFrom)) {
     try {
       Deno.listen({ hostname: "127.0.0.1", port }).close();
     } catch (error) {
@@ -108,7 +126,11 @@ function checkPorts({ nodes, basePort, dataThreads }: ClusterOptions): void {
   }
 }
 
-function startNode(io: CliIo, options: ClusterOptions, index: number): LocalNode {
+function startNode(
+  io: CliIo,
+  options: ClusterOptions,
+  { index, setup }: { readonly index: number; readonly setup?: LocalSetup },
+): LocalNode {
   const name = `node${index + 1}`;
   const port = options.basePort + index * portStep;
   const peers = Array.from(
@@ -127,7 +149,8 @@ function startNode(io: CliIo, options: ClusterOptions, index: number): LocalNode
       ],
       ...["--name", name, "--listen", `127.0.0.1:${port}`, "--log-level", "warn"],
       ...["--data-dir", `${givenPath(io, options.dataDir)}/${name}`],
-      ...["--cluster", peers.join(","), "--data-threads", String(options.dataThreads)],
+      ...(setup ? ["--config", setup.configPaths[index]] : ["--cluster", peers.join(",")]),
+      ...["--data-threads", String(options.dataThreads)],
       // A cluster that exists keeps its own.
       ...(options.shards === undefined ? [] : ["--shards", String(options.shards)]),
     ],
@@ -135,7 +158,8 @@ function startNode(io: CliIo, options: ClusterOptions, index: number): LocalNode
     stdout: "piped",
     stderr: "inherit",
   }).spawn();
-  return { name, url: `http://127.0.0.1:${port}`, child, ready: whenReady(name, child) };
+  const url = `${setup ? "https" : "http"}://127.0.0.1:${port}`;
+  return { name, url, child, ready: whenReady(name, child) };
 }
 
 async function whenReady(name: string, child: Deno.ChildProcess): Promise<void> {
@@ -193,11 +217,16 @@ function stopAll(nodes: readonly LocalNode[]): void {
   }
 }
 
-function hints(io: CliIo, nodes: readonly LocalNode[]): string {
+function hints(
+  io: CliIo,
+  nodes: readonly LocalNode[],
+  { setup }: { readonly setup?: LocalSetup },
+): string {
   // Only the tasks set it.
   const ankylo = io.environment("ANKYLO_CALLER_FOLDER") === undefined
     ? "ankylo"
     : "deno task ankylo";
+  const curl = setup ? 'curl --cacert "$ANKYLO_TLS_CA" --oauth2-bearer "$ANKYLO_TOKEN"' : "curl";
   const first = nodes[0].url;
   const last = nodes[nodes.length - 1].url;
   return [
@@ -205,8 +234,9 @@ function hints(io: CliIo, nodes: readonly LocalNode[]): string {
     "",
     "Any node accepts any request:",
     "",
-    `  curl -X PUT ${first}/v1/kv/greeting -d hello`,
-    `  curl ${last}/v1/kv/greeting`,
+    ...(setup ? [`  . ${shellWord(setup.clientPath)}`] : []),
+    `  ${curl} -X PUT ${first}/v1/kv/greeting -d hello`,
+    `  ${curl} ${last}/v1/kv/greeting`,
     `  ${ankylo} members --url ${first}`,
     `  ${ankylo} transfer --url ${first}`,
     `  ${ankylo} events --url ${first}`,

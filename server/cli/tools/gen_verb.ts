@@ -1,5 +1,5 @@
 /**
- * `ankylo gen`: prints files for other programs, from the members of a running cluster.
+ * `ankylo gen`: writes the files of a new cluster, or prints files for other programs from a running one.
  *
  * @module
  */
@@ -11,6 +11,7 @@ import { type CliIo, givenPath } from "../cli_io.ts";
 import { composeFile, dnsFile, keepalivedFile, prometheusFile } from "./gen_files.ts";
 import { haproxyFile } from "./gen_haproxy.ts";
 import type { ClusterShape } from "./gen_shape.ts";
+import type { GenClusterOptions } from "../setup/gen_cluster_run.ts";
 import type { ClusterStatus } from "../support/responses.ts";
 import { printJson } from "../support/output.ts";
 import {
@@ -19,16 +20,19 @@ import {
   type ServerVerbOptions,
   wholeNumber,
   withExamples,
+  withOutput,
   withServer,
 } from "../support/verb_options.ts";
 
 export function defineGen(command: Command, io: CliIo): void {
   withExamples(command, [
+    "gen cluster 10.0.0.1 10.0.0.2 10.0.0.3 --archive s3://bucket/shop",
     "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
     "gen haproxy --url http://primary:4512,http://standby:4512",
     "gen keepalived --node node1 --address 10.0.0.100 > /etc/keepalived/keepalived.conf",
     "gen prometheus > /etc/prometheus/prometheus.yml",
   ]);
+  defineGenCluster(command.command("cluster"), io);
   const part = <Options>(
     name: string,
     fileOf: (shape: ClusterShape, options: Options) => string,
@@ -80,6 +84,34 @@ export function defineGen(command: Command, io: CliIo): void {
   );
   part("compose", composeFile)
     .description("print a Compose file for an empty test cluster with the same topology");
+}
+
+function defineGenCluster(command: Command, io: CliIo): void {
+  command
+    .description(
+      "write the settings, certificates and secrets of a secure cluster. Run it again to add " +
+        "the hosts that are new, and to renew the certificates of the others",
+    )
+    .argument("<hosts...>", "name or IP address of each node, with an optional :PORT for its API")
+    .option(
+      "--archive <url>",
+      "destination for backups: file:///PATH or s3://BUCKET/PREFIX; repeatable",
+      (url: string, earlier?: string) => earlier === undefined ? url : `${earlier},${url}`,
+    )
+    .option(
+      "--san <host>",
+      "further name or IP address for the certificates, such as a load balancer's; repeatable",
+      (host: string, earlier: string[] = []) => [...earlier, host],
+    )
+    .option("--dir <dir>", "directory for the cluster's files", "./ankylo-cluster");
+  withExamples(withOutput(command), [
+    "gen cluster db1.example db2.example db3.example --archive s3://bucket/shop",
+    "gen cluster db4.example",
+    "gen cluster 127.0.0.1:4512 127.0.0.1:4522 127.0.0.1:4532 --dir trial",
+  ]).action(async (hosts: string[], options: GenClusterOptions) => {
+    const { runGenCluster } = await import("../setup/gen_cluster_run.ts");
+    await runGenCluster(io, hosts, options);
+  });
 }
 
 /** Combines the clusters behind all URLs. */

@@ -47,7 +47,8 @@ Deno.test("import loads no server, and a node loads no optional part", () => {
   deepEqual(serverFiles.flatMap((path) => importing.get(path) ?? []), []);
   const serving = loadedBy(entry, "server/cli/cluster/serve_run.ts");
   deepEqual(serverFiles.filter((path) => serving.has(path)), serverFiles);
-  const optional = /^(cli-|server\/cli\/(admin|backup|import|keys|tools)\/)|protobuf|@aws-sdk/;
+  const optional =
+    /^(cli-|server\/cli\/(admin|backup|import|keys|setup|tools)\/)|x509|protobuf|@aws-sdk/;
   deepEqual([...serving].filter(([path]) => optional.test(path)), []);
 });
 

@@ -1,0 +1,126 @@
+/**
+ * Pastes the commands that `gen cluster` and `cluster --secure` print.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
+import { fileURLToPath } from "node:url";
+import { shellWord } from "../../../../server/cli/support/output.ts";
+import project from "../../../../deno.json" with { type: "json" };
+import { commandFlags, launcherFlags } from "../../../support/command_process.ts";
+import { freePorts } from "../../../support/free_ports.ts";
+import { findProgram, sh } from "../../../support/programs.ts";
+import { RunningProcess } from "../../../support/running_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
+import { runExamples } from "../../../deploy/shell_examples.ts";
+import { commandsBelow, filesIn, generate } from "./generated.ts";
+
+const main = fileURLToPath(new URL("../../../../server/main.ts", import.meta.url));
+const program = [Deno.execPath(), "run", ...commandFlags, "-A", main].map(shellWord).join(" ");
+const ignore = !["bash", "curl", "openssl"].every(findProgram);
+
+/** Writes shell scripts, and returns the variables with which they are commands. */
+function withCommands(folder: string, scripts: Record<string, string>): Record<string, string> {
+  for (const [name, script] of Object.entries({ ankylo: `exec ${program} "$@"`, ...scripts })) {
+    Deno.writeTextFileSync(`${folder}/${name}`, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
+  // Hides the user's own curl configuration.
+  Deno.writeTextFileSync(`${folder}/.curlrc`, "");
+  return { PATH: `${folder}:${Deno.env.get("PATH")}`, CURL_HOME: folder, no_proxy: "127.0.0.1" };
+}
+
+Deno.test(
+  "the printed steps start a cluster, add a node and renew certificates",
+  { ignore },
+  () =>
+    withFolder(async (folder) => {
+      const directory = `${folder}/it's a $cluster`;
+      const [port] = freePorts(8);
+      const hosts = [0, 2, 4, 6].map((offset) => `127.0.0.1:${port + offset}`);
+      const first = await generate(directory, hosts.slice(0, 3));
+      const second = await generate(directory, hosts.slice(3));
+      const served = `openssl s_client -connect ${
+        hosts[0]
+      } < /dev/null 2> /dev/null | openssl x509`;
+      await runExamples([
+        { commands: commandsBelow(first, "Start") },
+        { commands: commandsBelow(first, "connect"), output: "...node1...node2...node3..." },
+        {
+          commands: `ankylo put greeting hello
+        OLD=$(${served})
+        ankylo gen cluster --dir ${shellWord(directory)} ${hosts.join(" ")}
+        until NEW=$(${served}) && [ "$NEW" != "$OLD" ]; do sleep 0.2; done`,
+        },
+        { commands: commandsBelow(second, "Start") },
+        { commands: commandsBelow(second, "connect"), output: "...node4..." },
+        { commands: `ankylo get greeting --url https://${hosts[3]}`, output: "hello" },
+        {
+          commands: `curl -s --cacert "$ANKYLO_TLS_CA" https://${hosts[3]}/v1/kv/greeting`,
+          output: "...unauthorized...",
+        },
+      ], { cwd: folder, env: withCommands(folder, {}) });
+    }),
+);
+
+Deno.test("the printed steps put a node's files where each kind of installation reads them", () =>
+  withFolder(async (folder) => {
+    for (const name of ["home", "etc"]) Deno.mkdirSync(`${folder}/${name}`);
+    const env = withCommands(folder, {
+      ssh: 'cd home && sh -ec "$3\nwait"',
+      scp:
+        'for last; do :; done; shift; while [ $# -gt 1 ]; do cp -p "$1" "home/${last#*:}"; shift; done',
+      sudo: 'exec $(echo "$@" | sed "s|-g ankylo||; s|/etc/ankylo|../etc|")',
+      systemctl: 'echo "$@"',
+      nohup: 'exec "$@" --print-config',
+    });
+    const paste = (commands: string): Promise<string> =>
+      sh(commands.replace("$HOME", "."), { cwd: folder, env });
+    const directory = `${folder}/my cluster`;
+    const created = await generate(directory, ["db1.invalid"]);
+    await paste(commandsBelow(created, "Copy") + commandsBelow(created, "npm"));
+    match(filesIn(`${folder}/home`)["ankylo-node1.log"], /tlsKey\W+ankylo-node1\/node\.key/);
+    equal(await paste(commandsBelow(created, "Debian")), "enable --now ankylo\n");
+    const installed = filesIn(`${folder}/etc`);
+    deepEqual(installed, filesIn(`${directory}/node1`));
+    equal(installed.environment, "ANKYLO_CONFIG=/etc/ankylo/ankylo.json\n");
+
+    Deno.writeTextFileSync(`${folder}/etc/secret`, "rotated");
+    const renewed = await generate(directory, ["db1.invalid"]);
+    await paste(commandsBelow(renewed, "Copy"));
+    equal(await paste(commandsBelow(renewed, "Debian")), "reload ankylo\n");
+    notEqual(filesIn(`${folder}/etc`)["node.pem"], installed["node.pem"]);
+    deepEqual(filesIn(`${folder}/etc`), { ...filesIn(`${directory}/node1`), secret: "rotated" });
+    deepEqual(filesIn(`${folder}/home/ankylo-node1`), {});
+  }));
+
+Deno.test(
+  "cluster --secure runs with the task's permissions, and its hints work",
+  { ignore },
+  () =>
+    withFolder(async (folder) => {
+      const [port] = freePorts(22);
+      await using cluster = new RunningProcess([
+        ...[
+          "run",
+          launcherFlags,
+          "--no-prompt",
+          ...project.tasks.cluster.match(/--allow-\S+/g) ?? [],
+        ],
+        ...[
+          main,
+          "cluster",
+          "--secure",
+          "--base-port",
+          String(port),
+          "--data-dir",
+          `${folder}/a b`,
+        ],
+      ]);
+      ok(await cluster.ready, cluster.lines.join("\n"));
+      const hints = cluster.lines.filter((line) => /^ {2}(\.|curl) /.test(line));
+      await runExamples([
+        { commands: hints.join("\n"), output: "...hello" },
+        { commands: `ANKYLO_TOKEN=wrong\n${hints.at(-1)}`, output: "...unauthorized..." },
+      ], { env: withCommands(folder, {}) });
+    }),
+);
