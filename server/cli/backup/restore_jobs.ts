@@ -47,6 +47,7 @@ export class JobRestore {
       return undefined;
     }
     if (present !== undefined && isCompanion(key, present.contentType)) return undefined;
+    if (roleInType(value ?? {}) === "receipt") this.#open().noteReceipt(key);
     const copy = copyIn(difference);
     if (copy !== undefined) this.#open().noteJob(copy);
     const stored = value ?? present;
@@ -99,7 +100,8 @@ export class JobRestore {
       if (difference.kind !== "new") {
         const writes = copies.next().value;
         // The key may have been taken when it was compared, by a job that has finished since.
-        const isAbsent = writes !== undefined && difference.now === null;
+        const isAbsent = writes !== undefined &&
+          (difference.now === null || copier.hasReceipt(atob(difference.keyBase64)));
         return isAbsent ? { ...difference, writes } : { ...difference, skipped: "existingJobs" };
       }
       const writes = deletions.next().value;

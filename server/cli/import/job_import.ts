@@ -72,6 +72,11 @@ export class JobImport {
     return applied;
   }
 
+  /** Must precede the write of a receipt. */
+  noteReceipt(key: string): void {
+    this.#copier.noteReceipt(key);
+  }
+
   close(): void {
     this.#copier[Symbol.dispose]();
   }

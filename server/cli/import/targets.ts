@@ -6,6 +6,7 @@
 import { Buffer } from "node:buffer";
 import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/values.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
+import { roleInType } from "../../wire/role_type.ts";
 import type { CliError } from "../support/cli_error.ts";
 import { grouped, shorten, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -59,16 +60,19 @@ export function writingTarget(
       else count(change, result);
     }
   };
+  const openJobs = (): JobImport => jobImport ??= new JobImport(client, sender);
   const writeJobs = async (changes: readonly JobChange[]): Promise<void> => {
     if (changes.length === 0) return;
-    jobImport ??= new JobImport(client, sender);
-    for (const [change, result] of await jobImport.apply(changes)) {
+    for (const [change, result] of await openJobs().apply(changes)) {
       if (result !== undefined) count(change, result);
       else if (isItemKey(change.id)) skipped.existingJobs++;
     }
   };
   return {
     async apply(changes) {
+      for (const { id, operation } of changes) {
+        if (roleInType(operation) === "receipt") openJobs().noteReceipt(id);
+      }
       const [ordinary, locks, jobs]: [Change[], Change[], JobChange[]] = [[], [], []];
       for (const change of await withTakenAsJobs(client, changes)) {
         if (isJobChange(change)) jobs.push(change);

@@ -21,7 +21,7 @@ import {
   recordKeyOf,
 } from "../../wire/job_copy.ts";
 import { type JobRecord, parseRecord } from "../../wire/job_keys.ts";
-import { hasRoleType } from "../../wire/role_type.ts";
+import { hasRoleType, roleInType } from "../../wire/role_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";
 import { JobLedger } from "./job_ledger.ts";
@@ -102,6 +102,16 @@ export class JobCopier {
     this.#ledger.add("source", job);
   }
 
+  /** Remembers a receipt of the source. It may have the first key of a job, and does not show that the job exists. */
+  noteReceipt(key: string): void {
+    this.#ledger.setNote(["receipt", key], "");
+  }
+
+  /** Tells whether a key has a receipt in the source, or in a queue that `planCopies` has read. */
+  hasReceipt(key: string): boolean {
+    return this.#ledger.note(["receipt", key]) !== undefined;
+  }
+
   /** Tells whether a job of the cluster is one that was given to `noteJob`. */
   isInSource(job: JobCopy): boolean {
     return this.#ledger.has("source", job);
@@ -158,7 +168,9 @@ export class JobCopier {
     return {
       checks: [
         { keyBase64: btoa(key), versionstamp: stale?.versionstamp ?? null },
-        ...firstKey === undefined ? [] : [{ keyBase64: btoa(firstKey), versionstamp: null }],
+        ...firstKey === undefined || this.hasReceipt(firstKey)
+          ? []
+          : [{ keyBase64: btoa(firstKey), versionstamp: null }],
       ],
       mutations: companionsOf(job, reason).map(({ key, value: { bytes, contentType } }) => (
         { op: "set", keyBase64: btoa(key), valueBase64: bytes.toBase64(), contentType }
@@ -196,7 +208,9 @@ export class JobCopier {
         const entry: EntryFields = JSON.parse(line);
         const { key, keyBase64 } = entry;
         const item = parseItemKey(prefixText(key ?? keyBase64, key === undefined));
-        if (item?.queue !== queue || hasRoleType(entry)) continue;
+        if (item?.queue !== queue) continue;
+        if (roleInType(entry) === "receipt") this.noteReceipt(item.prefix + item.id);
+        if (hasRoleType(entry)) continue;
         const value = { bytes: storedBytes(line, entry), contentType: entry.contentType ?? "" };
         this.#ledger.add("cluster", jobCopyOf(item, value));
       }

@@ -15,6 +15,7 @@ import {
 } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { readWithOwner } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
   companionsOf,
@@ -32,7 +33,7 @@ import {
 import { parseRecord, recordType } from "../../wire/job_keys.ts";
 import { keyDetails, keyShown } from "../../wire/keys.ts";
 import { pageEntryCountMax } from "../../wire/limits.ts";
-import { isItemKey, itemRoleOf } from "../../wire/queue_item.ts";
+import { isItem, isItemKey, itemRoleOf } from "../../wire/queue_item.ts";
 import { versionNever } from "../../wire/times.ts";
 import { committedOf, runCommand } from "./commands.ts";
 
@@ -178,10 +179,12 @@ async function planRevival(
   const holder = id && (await database.get(job.prefix + id, { deadlineMs })).value;
   if (holder || await isInQueue(exchange, job)) return undefined;
   const firstKey = firstKeyOf(job);
+  const first = firstKey && await readWithOwner(database, firstKey, { deadlineMs });
+  const receiptVersion = first && !isItem(first) ? first.version : null;
   return {
     checks: [
       { key: recordKey, version: record?.version ?? null },
-      ...firstKey === undefined ? [] : [{ key: firstKey, version: null }],
+      ...firstKey === undefined ? [] : [{ key: firstKey, version: receiptVersion }],
     ],
     mutations: companionsOf(job, reason).map((companion) => ({ op: "set", ...companion })),
   };
@@ -193,11 +196,11 @@ async function isInQueue(
   job: JobCopy,
 ): Promise<boolean> {
   const at = await database.fresh({ deadlineMs, range: prefixRange(job.queue) });
-  const options = { deadlineMs, at, limit: pageEntryCountMax, keysOnly: true };
+  const options = { deadlineMs, at, limit: pageEntryCountMax, keysOnly: true, withOwners: true };
   for (const range of itemRangesOf(job.queue)) {
     for (let start = range.start;;) {
       const { entries, hasMore } = await database.scan({ ...range, start }, options);
-      for (const { key } of entries) {
+      for (const { key } of entries.filter(isItem)) {
         const item = key.includes(job.serial) ? parseItemKey(key) : undefined;
         if (item?.queue !== job.queue) continue;
         const { value } = await database.get(key, { deadlineMs, at });

@@ -143,6 +143,35 @@ Deno.test("copies of old keys neither lose nor multiply a job, and spare a held 
       await user.cli(["import", "-", "--verify"], file);
     });
 
+    for (const way of ["import", "restore", "undelete"]) {
+      await step(`${way} brings back a job that has a receipt under its ID`, async (queue) => {
+        await queue.add();
+        const { id, jobId } = await queue.take();
+        const [item, receipt] = [id, jobId].map((name) => `${queue.name}/${name}`);
+        await user.batch({ op: "set", key: receipt, value: "half done" });
+        const [keys, file, to] = [await queue.keys(), await queue.export(), await now()];
+        for (const remove of [() => queue.ack({ id }), () => queue.drop()]) {
+          await remove();
+          if (way === "import") await user.cli([way, "-"], file);
+          else if (way === "restore") await user.cli([way, "--to", to, `--prefix=${queue.name}/`]);
+          else {
+            if (!(await queue.keys()).includes(receipt)) await user.cli([way, receipt]);
+            await user.cli([way, item]);
+          }
+          deepEqual(await queue.keys(), keys);
+        }
+      });
+    }
+
+    await step("a restore replaces a receipt with the job that had its key", async (queue) => {
+      const { jobId } = await queue.add();
+      const to = await now();
+      await queue.ack(await queue.take());
+      await user.batch({ op: "set", key: `${queue.name}/${jobId}`, value: "done" });
+      await user.cli(["restore", "--to", to, `--prefix=${queue.name}/`]);
+      deepEqual((await queue.job(jobId)).value, { n: 1 });
+    });
+
     await step("a job of an older release is found by its serial", async (queue) => {
       const keyOf = (due: number, tryCount: number): string =>
         `${queue.name}/${itemName({ due, serial: "0000abcd", tryCount })}`;
