@@ -323,7 +323,7 @@ export class MemoryQueues {
       const shown = this.#shown(item);
       const pauseMs = this.#pausesOf(prefix, item)[item.tries] ?? 0;
       const id = idOf({ ...item, due: until + pauseMs * 1_000, tries });
-      const terms = this.#move(item, prefix + id);
+      const terms = this.#lease(item, prefix + id);
       // A run whose lease has expired was not refused, and ends the series.
       if (terms.isLeased) terms.refusals = 0;
       terms.isLeased = true;
@@ -337,7 +337,7 @@ export class MemoryQueues {
     const until = this.#now() + msOf(query.for ?? "30s") * 1_000;
     const due = until + (this.#pausesOf(prefix, item)[item.tries - 1] ?? 0) * 1_000;
     const id = idOf({ ...item, due });
-    this.#move(item, prefix + id);
+    this.#lease(item, prefix + id);
     return { id, until: timeOf(until) };
   }
 
@@ -472,6 +472,12 @@ export class MemoryQueues {
   #pausesOf(prefix: string, item: Item): readonly number[] {
     const terms = this.#termsOf(item);
     return terms?.prefix === prefix ? terms.pausesMs : pausesMsDefault;
+  }
+
+  /** As `#move`, to the key of a delivery. */
+  #lease(item: Item, key: string): Partial<Terms> {
+    this.#roles.noteDelivery(key, this.#store.values.get(item.key) as Stored);
+    return this.#move(item, key);
   }
 
   /** Renames an item, and returns its terms. */

@@ -12,8 +12,8 @@ export class MemoryRoles {
   readonly #byKey = new Map<string, Role>();
   /** For reverts. */
   readonly #byValue = new WeakMap<Stored, Role>();
-  /** The payload of each delivered job, by the key that it had first. */
-  readonly #delivered = new Map<string, string>();
+  /** The payload of each delivered job, by its first key and by those of its deliveries. Null once a receipt had the key. */
+  readonly #delivered = new Map<string, string | null>();
 
   of(key: string): Role | undefined {
     return this.#byKey.get(key);
@@ -43,10 +43,11 @@ export class MemoryRoles {
     if (value === undefined || role === undefined) return void this.#byKey.delete(key);
     this.#byKey.set(key, role);
     this.#byValue.set(value, role);
+    if (role === "receipt") this.#delivered.set(key, null);
   }
 
-  noteDelivery(firstKey: string, value: Stored): void {
-    this.#delivered.set(firstKey, payloadOf(value));
+  noteDelivery(key: string, value: Stored): void {
+    this.#delivered.set(key, payloadOf(value));
   }
 }
 

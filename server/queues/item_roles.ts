@@ -2,13 +2,13 @@
  * Decides the role of each value that a program writes under the name of an item, without a job's content type.
  *
  * A key that exists keeps its role. A new key may be a moved job or a result under a job's ID, which look alike. So it
- * is a `copy`: a take delivers it, but nothing lists or purges it. Only under the ID of a job that the same queue has
+ * is a `copy`: a take delivers it, but nothing lists or purges it. Only under an ID of a job that the same queue has
  * delivered is it a `receipt`, because a worker would otherwise get its own result as the next job.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { Clock } from "../../storage/env/mod.ts";
+import { type Clock, ignore } from "../../storage/env/mod.ts";
 import {
   type Command,
   type Database,
@@ -23,7 +23,14 @@ import {
 import { RequestError } from "../wire/errors.ts";
 import { recordedPrefixLengthMax, recordKey } from "../wire/job_keys.ts";
 import { rolePreference } from "../wire/preferences.ts";
-import { isItemKey, isMarked, itemRoleOf, openItem, parseItemName } from "../wire/queue_item.ts";
+import {
+  isItemKey,
+  isMarked,
+  itemRoleOf,
+  openItem,
+  parseDeliveryId,
+  parseItemName,
+} from "../wire/queue_item.ts";
 import { readWithOwner } from "./ownership.ts";
 
 /** A mutation, or an operation of a batch. */
@@ -125,16 +132,41 @@ async function readRole(
   if (entry !== undefined) return itemRoleOf(entry);
   const prefix = key.slice(0, key.lastIndexOf("/") + 1);
   if (prefix.length > recordedPrefixLengthMax) return "copy";
-  const jobId = key.slice(prefix.length);
+  const id = key.slice(prefix.length);
   // A job gets its record when it is first delivered, and loses it when it ends.
   const { versions: [record] } = await database.history(
-    recordKey(prefix, jobId, parseItemName(jobId)?.serial),
+    recordKey(prefix, id, parseItemName(id)?.serial),
     { deadlineMs, limit: 1, withoutValues: true },
   );
-  if (record === undefined) return "copy";
-  if (record.kind === "set" || value === undefined) return "receipt";
+  if (record?.kind === "set") return "receipt";
+  if (record === undefined && parseDeliveryId(id) === undefined) return "copy";
+  const former = await readFormer(database, key, deadlineMs);
+  if (former?.role === "receipt") return "receipt";
+  // The ID of a delivery has no record, but the running job was stored under it.
+  if (record === undefined && former?.role !== "job") return "copy";
   // Writing the payload of a finished job back restores that job.
+  const isRestored = former && value && Buffer.compare(former.payload, value.bytes) === 0;
+  return isRestored ? "copy" : "receipt";
+}
+
+/** Returns the last retained value of a key that was deleted or has expired, and its role if that can still be read. */
+async function readFormer(
+  database: Reads,
+  key: string,
+  deadlineMs: number,
+): Promise<{ readonly payload: Uint8Array; readonly role: ItemRole | undefined } | undefined> {
   const { versions } = await database.history(key, { deadlineMs, limit: 2 });
-  const last = versions.at(1)?.value;
-  return last && Buffer.compare(openItem(last).value.bytes, value.bytes) === 0 ? "copy" : "receipt";
+  const value = versions.find(({ kind }) => kind === "set")?.value;
+  if (value === undefined) return undefined;
+  const payload = openItem(value).value.bytes;
+  if (isMarked(value)) return { payload, role: "job" };
+  // The last version at which the key had that value.
+  const at = Math.max(
+    value.version,
+    Math.min(versions[0].version, value.expiresAt ?? Infinity) - 1,
+  );
+  const options = { deadlineMs, at, limit: 1, keysOnly: true, withOwners: true };
+  const page = await database.scan({ start: key, end: `${key}\0` }, options)
+    .catch(ignore(ShardError, "version_vacuumed", "version_abandoned"));
+  return { payload, role: page?.entries.map(itemRoleOf).at(0) };
 }

@@ -61,6 +61,20 @@ testBoth("results under the IDs of a job are no jobs", async (db) => {
   deepEqual([await db.count({}), await db.get(`jobs/${item.jobId}`)], [3, "edited"]);
 });
 
+testBoth("a result under either ID of a finished job is never delivered", async (db) => {
+  const queue = db.queue("jobs");
+  await queue.add("work");
+  const [item] = await queue.take({ limit: 1 });
+  await queue.ack(item);
+  for (const key of [`jobs/${item.jobId}`, `jobs/${item.id}`]) {
+    for (const _ of ["first", "again"]) {
+      await db.set(key, "done");
+      deepEqual(await depthOf(queue), [0, 0, 0, 0]);
+      await db.delete(key);
+    }
+  }
+});
+
 testBoth("a job is due at a date, or after months", async (db) => {
   const queue = db.queue("jobs");
   const due = new Date(Date.now() + 400 * 86_400_000);

@@ -12,10 +12,14 @@ export function sharedRolesOf(command: Command, roles: ItemRoles): ItemRole[] {
   return [...new Set(sharingKeysOf(command).flatMap((key) => roleIn(roles, key) ?? []))];
 }
 
-/** Makes all those values copies, for a cluster without that feature. A copy is delivered, and is never purged. */
+/**
+ * Gives all those values one role, for a cluster without that feature. They become receipts, as on release 0.5.0, so
+ * that no take consumes a result. If one is a job, they become copies, which are delivered but never purged.
+ */
 export function withOneSharedRole(command: Command, roles: ItemRoles): ItemRoles {
+  const role = sharedRolesOf(command, roles).includes("job") ? "copy" : "receipt";
   const result = { ...roles };
-  for (const key of sharingKeysOf(command)) if (roleIn(roles, key)) result[key] = "copy";
+  for (const key of sharingKeysOf(command)) if (roleIn(roles, key)) result[key] = role;
   return result;
 }
 

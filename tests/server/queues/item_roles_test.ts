@@ -212,3 +212,29 @@ Deno.test("under protocol 18, computed values with different roles become copies
   deepEqual(await typesAfter(cluster, "a", { op: "set", value: {} }), ownRoles);
   deepEqual(await typesAfter(cluster, "b", upsert), Array(3).fill(";ankylo-copy"));
 });
+
+Deno.test("under protocol 18, a receipt that is computed beside another result stays one", async () => {
+  using cluster = await LeaseCluster.open({ ...alone, protocolVersion: 18, isPinned: true });
+  await cluster.ok("POST queue/q", 1);
+  const { jobId } = await cluster.ok("POST queue/q/take?for=1h");
+  const mutations = ["q", "paid"].map((prefix) => ({ ...upsert, key: `${prefix}/${jobId}` }));
+  await cluster.ok("POST txn", { mutations });
+  deepEqual(await listed(cluster), { q: 0 });
+});
+
+Deno.test("an expired receipt is written as one again, but a parked delivery runs", async () => {
+  using cluster = await LeaseCluster.open(alone);
+  for (const value of ["finished", "parked"]) await cluster.ok("POST queue/q", value);
+  const { items: [finished, parked] } = await cluster.ok("POST queue/q/take?limit=2&for=1s");
+  await cluster.ok(`DELETE queue/q/${finished.id}`);
+  await cluster.ok(`DELETE kv/q/${parked.id}`);
+  await cluster.ok(`PUT kv/q/${parked.id}`, parked.value);
+  for (const ttl of ["1s", "1h"]) {
+    for (const id of [finished.id, finished.jobId]) {
+      await cluster.ok(`PUT kv/q/${id}?ttl=${ttl}`, 1);
+    }
+    await cluster.scheduler.run(5_000);
+  }
+  const { items } = await cluster.ok("POST queue/q/take?limit=9");
+  deepEqual(items.map((item: { value: unknown }) => item.value), [parked.value]);
+});
