@@ -19,14 +19,9 @@ export const expansions = {
   stored: 8,
   /** A body that is forwarded, or consumed in bounded parts. */
   passed: 2,
-  /** The largest result that a read could have, while no large values have been seen. */
-  unread: 3,
   /** An etcd result: its entries, their encoding, and the garbage of both. */
   etcdResult: 6,
 } as const;
-
-/** The parts of its largest possible result that a read tries first, and the use below which `work` counts as idle. */
-export const readBudgets = { ratios: [1 / 64, 1 / 8], idleRatio: 1 / 4 } as const;
 
 /** The percentage of the pooled memory that each pool is guaranteed. It may borrow what the others leave unused. */
 const guaranteedPercents = {
@@ -66,11 +61,9 @@ export interface MemoryPlan {
   readonly windowBytes: number;
   /** Large writes in such a window. Replication copies them several times. */
   readonly writeBytes: number;
-  /** A tenant's uploads over HTTP/2. They arrive side by side, so with more of them none might finish in time. */
-  readonly multiplexedBytes: number;
   /** The largest body that is parsed without counting its elements. Sixteen may grow 128-fold at once. */
   readonly unscannedBytes: number;
-  /** The largest response that is left to the runtime uncounted. That saves a page a third of its cost. */
+  /** The largest read that reserves nothing, and response that is left to the runtime. That saves a page a third of its cost. */
   readonly uncountedBytes: number;
   /** Unacknowledged entries for each shard and follower. */
   readonly replicationBytes: number;
@@ -127,7 +120,6 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
     resultBytes: part(expansions.stored),
     windowBytes: part(16),
     writeBytes: part(48),
-    multiplexedBytes: Math.min(part(4), 64 * mebibyte),
     unscannedBytes: clamp(part(16 * 128), 32 * kibibyte, 512 * kibibyte),
     uncountedBytes: clamp(total / 8_192, 64 * kibibyte, 512 * kibibyte),
     replicationBytes: clamp(part(128), mebibyte / 2, 16 * mebibyte),

@@ -28,7 +28,7 @@ export class DeletedKeys {
   keep(text: string): KeyChunk {
     const chunk = this.#chunks.get(text) ?? { text, userCount: 0 };
     if (chunk.userCount === 0) {
-      if (!this.#memory.pool.reserved.hasRoom("", text.length)) return chunk;
+      if (!this.#memory.pool.hasRoom("", text.length)) return chunk;
       this.#memory.resize(this.#memory.sizeBytes + text.length);
       this.#chunks.set(text, chunk);
     }

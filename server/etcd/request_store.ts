@@ -117,7 +117,10 @@ export class RequestStore implements Store {
     const neededBytes = expansions.etcdResult * this.#keptBytes;
     // Doubling bounds the number of attempts.
     const nextBytes = Math.min(2 * neededBytes, expansions.etcdResult * this.#sizeBytesMax);
-    if (this.committedAt === undefined) return memory.needForRead(neededBytes, nextBytes);
+    if (this.committedAt === undefined) {
+      memory.need(work, memory.bodyBytes + neededBytes, memory.bodyBytes + nextBytes);
+      return memory.needForResponse(this.#keptBytes);
+    }
     const isFull = (pool: MemoryPool): boolean =>
       pool.usedBytes > committedOverdraft * pool.capacityBytes;
     const totalBytes = Math.max(work.sizeBytes, memory.bodyBytes + neededBytes);

@@ -38,7 +38,7 @@ const roundSizeBytesMax = 16_777_216;
 /** The part of a round that stalled connections may take. */
 const stalledRatio = 1 / 128;
 
-/** Bytes of which a tenant and a connection may each hold only as many as are still free. */
+/** Bytes of which a tenant has its share, and a connection may hold only as many as are still free. */
 export class StreamBudget {
   readonly #pool: MemoryPool;
   readonly #connections: Shares;
@@ -50,7 +50,7 @@ export class StreamBudget {
 
   /** Reserves memory until the returned function is called; undefined if it does not fit. */
   reserve({ tenant, connection }: StreamClient, sizeBytes: number): (() => void) | undefined {
-    if (!this.#pool.reserved.hasRoom(tenant, sizeBytes)) return undefined;
+    if (!this.#pool.hasRoom(tenant, sizeBytes)) return undefined;
     if (!this.#connections.hasRoom(connection, sizeBytes)) return undefined;
     const reservation = new Reservation(this.#pool, tenant);
     reservation.resize(sizeBytes);

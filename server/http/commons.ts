@@ -18,8 +18,8 @@ import { poolNames } from "../config/memory_plan.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
-/** Requests, streams and watches, and three for each memory pool. */
-const supplyCount = 3 + 3 * poolNames.length;
+/** Requests, streams and watches, and four for each memory pool. */
+const supplyCount = 3 + 4 * poolNames.length;
 const threadLength = supplyCount * cellCount;
 /** Leases that an operator has ended last. */
 const endedCount = 256;

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { Slices } from "../../storage/env/mod.ts";
+import { Slices, sumBy } from "../../storage/env/mod.ts";
 import type { KeyRange, SnapshotHold, StoredEntry } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -16,6 +16,7 @@ import { KvDatabase } from "./database.ts";
 import type { Call } from "./early_answer.ts";
 import { readMessage, refuse } from "./message_body.ts";
 import { type KvEntry, rangesAnswer, type ReadRange, readRanges } from "../wire/kv_messages.ts";
+import { readReserved } from "./key_values.ts";
 
 const rangeCountMax = 10;
 const entryCountMax = 1_000;
@@ -39,18 +40,16 @@ export const readCall: Call = async (exchange) => {
   exchange.resources.isPostedRead = true;
   return async () => {
     exchange.resources.countOperations(ranges.length);
-    const count = ranges.reduce((sum, { limit }) => sum + limit, 0);
-    const { resources } = exchange;
     if (ranges.every(({ start, end }) => end === `${start}\0`)) {
-      await resources.reserveRead(count, answerSizeBytesMax);
       return rangesAnswer(await readKeys(exchange, kv, ranges));
     }
-    const read = (sizeBytes: number): Promise<KvEntry[][] | undefined> =>
-      scanAll(exchange, kv, { ranges, sizeBytes });
-    const found = await resources.tryRead(count, read);
-    if (found !== undefined) return rangesAnswer(found);
-    await resources.reserveRead(count, answerSizeBytesMax);
-    return rangesAnswer(await read(sizeBytesMaxOf(exchange)) ?? refuseSize(exchange));
+    const found = await exchange.resources.memory.read({
+      sizeBytesMax: sizeBytesMaxOf(exchange),
+      read: (sizeBytes: number) => scanAll(exchange, kv, { ranges, sizeBytes }),
+      isCut: (lists) => lists === undefined,
+      sizeOf: (lists) => sumBy(lists?.flat() ?? [], ({ key, value }) => key.length + value.length),
+    });
+    return rangesAnswer(found ?? refuseSize(exchange));
   };
 };
 
@@ -75,12 +74,15 @@ async function readKeys(
 ): Promise<KvEntry[][]> {
   const { context: { database }, deadlineMs } = exchange;
   const keys = ranges.map(({ start }) => kv.storedKey(start));
-  const only = keys.length === 1
-    ? database.getNow(keys[0]) ?? await database.get(keys[0], { deadlineMs })
-    : undefined;
-  const { values, version } = only === undefined
-    ? await database.getMany(keys, { deadlineMs })
-    : { values: [only.value], version: only.version };
+  const { values, version } = await readReserved(exchange, keys, {
+    memory: exchange.resources.memory,
+    deadlineMs,
+    async read() {
+      if (keys.length !== 1) return await database.getMany(keys, { deadlineMs });
+      const only = database.getNow(keys[0]) ?? await database.get(keys[0], { deadlineMs });
+      return { values: [only.value], version: only.version };
+    },
+  });
   return values.map((value, place) => {
     exchange.sawVersion(version, keys[place]);
     const entry = value && kv.entryOf({ ...value, key: keys[place] });
@@ -103,6 +105,7 @@ async function scanAll(
     const found: KvEntry[][] = [];
     const room = { sizeBytes };
     for (const range of ranges) {
+      if (room.sizeBytes < 0 && sizeBytes < sizeBytesMaxOf(exchange)) return undefined;
       const entries = await scan(exchange, kv, { ...range, snapshot, room });
       if (entries === undefined) return undefined;
       found.push(entries);

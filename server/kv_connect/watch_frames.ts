@@ -20,6 +20,8 @@ import { KvDatabase } from "./database.ts";
 import { readMessage, refuse } from "./message_body.ts";
 import { pingFrame, readWatchedKeys, watchFrame } from "../wire/kv_messages.ts";
 import { electionWaitMs } from "../node/defaults.ts";
+import { piecesOf } from "../middleware/compression.ts";
+import { readReserved } from "./key_values.ts";
 
 const keyCountMax = 10;
 /** Time between two frames while nothing changes, after which a client can tell that the node is there. */
@@ -58,6 +60,9 @@ export async function answerWatch(
   return new ReadableStream(stream, { highWaterMark: 0 });
 }
 
+/** A large frame is read in pieces, and counts as an unread response until the last one. */
+type Frame = Uint8Array<ArrayBuffer> | ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>>;
+
 interface FrameParts extends WatchParts {
   readonly kv: KvDatabase;
   readonly keys: readonly string[];
@@ -78,7 +83,9 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   /** The newest version that was seen. No later read looks below it. */
   #version = 0;
   /** Frame that the client gets next. */
-  #frame: Uint8Array<ArrayBuffer> | undefined;
+  #frame: Frame | undefined;
+  /** Returns the memory that the last large frame has in an HTTP/2 connection. */
+  #onSent = () => {};
   #isStale = false;
   /** Time at which the stream ends unless a read succeeds. */
   #retryEndMs: number | undefined;
@@ -98,6 +105,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   /** Reads the first frame. @throws {ShardError} */
   async begin(): Promise<void> {
     this.#countedOut = this.#exchange.resources.countStream("watches", this.#keys.length);
+    this.#exchange.resources.http2?.completed?.catch(() => {}).then(() => this.#onSent());
     try {
       this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
     } catch (error) {
@@ -117,7 +125,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     const { clock, config } = this.#exchange.context;
     this.endsAtMs = Infinity;
     // What changes quickly gathers meanwhile.
-    if (this.#hasWritten) await this.#turn();
+    if (this.#hasWritten && this.#frame === undefined) await this.#turn();
     const frame = await this.#next();
     if (frame === undefined || this.#isEnded) return;
     this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
@@ -141,9 +149,17 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   async #next(): Promise<Uint8Array<ArrayBuffer> | undefined> {
     while (!this.#isEnded) {
       const frame = this.#frame;
-      this.#frame = undefined;
-      if (frame !== undefined) return frame;
-      if (this.#isStale) {
+      if (frame instanceof Uint8Array) {
+        this.#frame = undefined;
+        return frame;
+      } else if (frame !== undefined) {
+        // It fails if the client has stalled while others needed the memory.
+        const piece = await frame.read().catch(() => this.#finish());
+        if (piece?.value !== undefined) return piece.value;
+        this.#frame = undefined;
+        this.#onSent();
+        await this.#turn();
+      } else if (this.#isStale) {
         // Many others may have been woken by the same commit.
         if (!this.#parts.pacer.isFree()) await this.#turn();
         await this.#lookAgain();
@@ -169,9 +185,12 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       this.#frame = await this.#look({ kind, sessionVersion: this.#version }, deadlineMs);
       this.#retryEndMs = undefined;
     } catch (error) {
-      const { isOurs } = problemOf(error);
+      const { isOurs, problem } = problemOf(error);
       if (isOurs) logger.log("error", "watch_failed", { error: String(error) });
-      if (!(error instanceof ShardError) || finalCodes.has(error.code)) return this.#finish();
+      const mayPass = error instanceof ShardError
+        ? !finalCodes.has(error.code)
+        : problem.code === "overloaded";
+      if (!mayPass) return this.#finish();
       if (clock.monotonicMs() >= retryEndMs) return this.#finish();
       this.#isStale = true;
       await clock.sleep(pauseMs);
@@ -182,9 +201,15 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   async #look(
     freshness: Freshness,
     deadlineMs: number,
-  ): Promise<Uint8Array<ArrayBuffer> | undefined> {
-    const { context: { database } } = this.#exchange;
-    const { values, version } = await database.getMany(this.#keys, { freshness, deadlineMs });
+  ): Promise<Frame | undefined> {
+    const { resources, context: { database } } = this.#exchange;
+    const sent = Promise.withResolvers<void>();
+    using memory = resources.separateMemory(deadlineMs, sent.promise);
+    const { values, version } = await readReserved(this.#exchange, this.#keys, {
+      memory,
+      deadlineMs,
+      read: () => database.getMany(this.#keys, { freshness, deadlineMs }),
+    });
     const isOpen = this.#watches.length > 0;
     // A watch begins at a version that all shards have closed.
     if (!isOpen) await database.reach(version, { deadlineMs });
@@ -198,7 +223,12 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       this.#known[place] = found;
       return value && this.#parts.kv.entryOf({ ...value, key: this.#keys[place] });
     });
-    return hasChanges ? watchFrame(entries) : undefined;
+    if (!hasChanges || this.#isEnded) return undefined;
+    const frame = watchFrame(entries);
+    if (!memory.mustHold(frame.length)) return frame;
+    resources.countChunk(frame.length);
+    this.#onSent = sent.resolve;
+    return memory.stream(piecesOf(frame, memory.uncountedBytes), frame.length).getReader();
   }
 
   /** Watches the keys from a version on. @throws {ShardError} */
@@ -262,6 +292,8 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   #end(): boolean {
     if (this.#isEnded) return false;
     this.#isEnded = true;
+    // It rejects if the frame has been cut off already.
+    if (!(this.#frame instanceof Uint8Array)) this.#frame?.cancel().catch(() => {});
     this.#closeWatches();
     this.#parts.timeouts.remove(this);
     this.#countedOut();

@@ -1,13 +1,17 @@
 /**
  * The reservations of one request: for its body as it arrives, for its work, and for its response until that is read.
  *
- * Work reserves its memory beforehand if it can estimate it. Otherwise it reserves as it goes, and on a shortage drops
- * what it has, waits, and runs again. A small request reserves nothing, because admission control bounds their number.
+ * Work reserves memory for the bytes that it has found. On a shortage it drops what it has, waits, and runs again. A
+ * small request reserves nothing and so never waits, because admission control bounds their number.
  *
  * @module
  */
 import { countBuffer, coverageMark, Reservation } from "../../storage/env/mod.ts";
-import type { AdmissionController, Applicant, Workload } from "../admission/controller.ts";
+import {
+  type AdmissionController,
+  type Applicant,
+  smallBodyBytes,
+} from "../admission/controller.ts";
 import { expansions } from "../config/memory_plan.ts";
 import type { WorkerContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -31,10 +35,20 @@ export interface MemoryHost {
 
 /** The request that is charged. `RequestResources` describes these members. */
 interface MemoryUser extends Applicant {
-  readonly workload: Workload | undefined;
   readonly isRefusable: boolean;
   readonly http2: Delivery | undefined;
   checkToken(): void;
+}
+
+/** A repeatable read of unknown size. */
+export interface GrowingRead<Result> {
+  /** The last budget. */
+  readonly sizeBytesMax: number;
+  /** Reads about so many bytes at most. @param part What the previous budget allowed, unless a wait has dropped it. */
+  read(budgetBytes: number, part?: Result): Promise<Result>;
+  /** Tells whether a larger budget would yield more. */
+  isCut(result: Result): boolean;
+  sizeOf(result: Result): number;
 }
 
 type Piece = Uint8Array<ArrayBuffer>;
@@ -43,6 +57,10 @@ type Piece = Uint8Array<ArrayBuffer>;
 export const unreservedBytesMax = 65_536;
 /** A response that has not been read for this long is cut off if others wait for its memory. */
 const stalledMs = 5_000;
+/** The factor between two budgets of a read. */
+const budgetGrowth = 4;
+/** The most that the runtime holds of an unread HTTP/2 response: its send buffer, and two pieces. */
+const streamBufferBytes = 1_048_576;
 
 /** A reservation cannot grow without waiting. The client gets this error if the request cannot wait, or waits too long. */
 export class ShortageError extends RequestError {
@@ -72,6 +90,8 @@ export class RequestMemory implements Disposable {
   /** For the response: of its HTTP/2 connection if it has one, and then of its tenant. */
   #unsent: Reservation[] | undefined;
   #isResponseAdmitted = false;
+  /** The budget that a read has reached. It continues there after a wait. */
+  #budgetBytes = 0;
 
   constructor(host: MemoryHost, request: MemoryUser) {
     this.#host = host;
@@ -87,7 +107,7 @@ export class RequestMemory implements Disposable {
 
   /** Grows a reservation, or throws a shortage. @param nextBytes What to wait for before the next attempt. */
   need(reservation: Reservation, totalBytes: number, nextBytes: number = totalBytes): void {
-    if (!reservation.tryGrow(totalBytes)) throw new ShortageError(reservation, nextBytes);
+    if (!tryReserve(reservation, totalBytes)) throw new ShortageError(reservation, nextBytes);
   }
 
   /** Runs work, and again after each shortage. It must have no effect before its last reservation. */
@@ -107,13 +127,13 @@ export class RequestMemory implements Disposable {
     coverageMark("request waits for memory");
     const { admission, context: { clock, closing } } = this.#host;
     const resources = this.#request;
-    const { request, deadlineMs, workload } = resources;
+    const { request, deadlineMs, slot } = resources;
     const sinceMs = clock.monotonicMs();
     this.#isResponseAdmitted = false;
     this.work.resize(this.bodyBytes);
     for (const one of this.#unsent ?? []) one.resize(0);
-    // Reads of small values share these admission windows.
-    if (workload === "read" || workload === "kvRead") admission.release(resources, sinceMs);
+    // Small requests share this admission window. That of large bodies bounds their memory.
+    if (slot?.flow.isLarge === false) admission.release(resources, sinceMs);
     const isCancelled = (): boolean => closing.aborted || request.signal.aborted;
     const isGranted = sinceMs < deadlineMs &&
       await shortage.reservation.grow(shortage.wantedBytes, { deadlineMs, isCancelled });
@@ -139,16 +159,63 @@ export class RequestMemory implements Disposable {
     this.bodyBytes = totalBytes;
   }
 
-  /** Reserves memory for reading, if the client is also reading its responses. The response is then not refused. */
-  needForRead(sizeBytes: number, nextBytes: number = sizeBytes): void {
-    this.need(this.work, this.bodyBytes + sizeBytes, this.bodyBytes + nextBytes);
-    const { responses, http2_responses: connections } = this.#host.memory;
-    if (!this.#isResponseAdmitted && responses.usedBytes + connections.usedBytes > 0) {
-      // The size is unknown, so any free memory will do. `work` bounds the excess.
-      for (const one of this.#responseReservations()) this.need(one, 1);
-      for (const one of this.#responseReservations()) one.resize(0);
+  /** Runs a read within growing budgets. The first needs no reservation, so a wait for a leader holds none. */
+  read<Result>(growing: GrowingRead<Result>): Promise<Result> {
+    return this.retrying(() => this.attemptRead(growing));
+  }
+
+  /** As `read`, for a caller that has more to repeat after a shortage. */
+  async attemptRead<Result>(growing: GrowingRead<Result>): Promise<Result> {
+    const { sizeBytesMax, read, isCut, sizeOf } = growing;
+    let result: Result | undefined;
+    for (;;) {
+      const budgetBytes = Math.min(this.#budgetBytes || this.uncountedBytes, sizeBytesMax);
+      if (this.#budgetBytes > 0) this.needForValues(budgetBytes);
+      result = await read(budgetBytes, result);
+      const sizeBytes = Math.min(sizeOf(result), sizeBytesMax);
+      if (budgetBytes === sizeBytesMax || !isCut(result)) {
+        // One value may exceed the budget. The next attempt must keep the memory that it has waited for.
+        if (sizeBytes > budgetBytes) this.#budgetBytes = sizeBytes;
+        this.needForValues(sizeBytes);
+        return result;
+      }
+      countBuffer(sizeBytes);
+      this.#budgetBytes = budgetGrowth * Math.max(budgetBytes, sizeBytes);
     }
+  }
+
+  /** Reserves memory for values that are read, and returns any excess. */
+  needForValues(sizeBytes: number, { isReturned } = { isReturned: true }): void {
+    const valuesBytes = sizeBytes > this.uncountedBytes ? expansions.stored * sizeBytes : 0;
+    const totalBytes = this.bodyBytes + valuesBytes;
+    if (totalBytes < this.work.sizeBytes) this.work.resize(totalBytes);
+    else this.need(this.work, totalBytes);
+    if (isReturned) this.needForResponse(sizeBytes);
+  }
+
+  /** Checks that the client may have a response with so many bytes of values. That is then not refused. */
+  needForResponse(valuesBytes: number): void {
+    // Base64 and escapes enlarge the values.
+    if (!this.mustHold(2 * valuesBytes)) return;
+    const reservations = this.#responseReservations();
+    for (const one of reservations) {
+      // Any free memory will do, or requests could take turns at this pool and `work` forever. That bounds the excess.
+      const isFree = !one.hasPassed && (this.#isResponseAdmitted || one.tryGrow(1));
+      if (!isFree && !one.tryPass(this.#unsentBytes(one, valuesBytes))) {
+        throw new ShortageError(one, 1);
+      }
+    }
+    for (const one of reservations) if (!one.hasPassed) one.resize(0);
     this.#isResponseAdmitted = true;
+  }
+
+  /** Tells whether a response of this size must be sent with `stream`. */
+  mustHold(sizeBytes: number): boolean {
+    if (sizeBytes <= smallBodyBytes) return false;
+    const { plan, isReclaiming } = this.#host.admission.memory;
+    const bytesMax = isReclaiming ? unreservedBytesMax : plan.uncountedBytes;
+    // An HTTP/2 connection has many responses at once.
+    return sizeBytes > (this.#request.http2 === undefined ? bytesMax : bytesMax / 4);
   }
 
   get uncountedBytes(): number {
@@ -158,8 +225,8 @@ export class RequestMemory implements Disposable {
   /** Reserves memory for values that are read and written again, and returns any excess. The body must have none. */
   needForMove(sizeBytes: number, { isReturned } = { isReturned: false }): void {
     const neededBytes = sizeBytes > unreservedBytesMax ? expansions.stored * sizeBytes : 0;
-    if (neededBytes > 0 && isReturned) this.needForRead(neededBytes);
-    else this.need(this.work, neededBytes);
+    this.need(this.work, neededBytes);
+    if (isReturned) this.needForResponse(sizeBytes);
     this.work.resize(neededBytes);
   }
 
@@ -179,13 +246,18 @@ export class RequestMemory implements Disposable {
     // Without a memory limit, nothing else bounds the responses that were admitted together.
     const isExcessive = responses.reserved.usedBy(tenant) > 2 * config.answerSizeBytesInFlightMax;
     if (isRefusable && (isExcessive || !this.#isResponseAdmitted)) {
-      for (const one of reservations) this.need(one, sizeBytes);
+      for (const one of reservations) this.need(one, this.#unsentBytes(one, sizeBytes));
     } else if (isExcessive) {
       const error = new Error("Too many responses are waiting to be read");
       return new ReadableStream({ start: (controller) => controller.error(error) });
     }
     this.#unsent = undefined;
-    for (const one of reservations) one.resize(sizeBytes);
+    for (const one of reservations) {
+      const unsentBytes = this.#unsentBytes(one, sizeBytes);
+      // The response exists, so it counts even if neither the pool nor its margin has room.
+      tryReserve(one, unsentBytes);
+      one.resize(unsentBytes);
+    }
     const [ofTenant, ofConnection] = reservations.reverse();
     // The runtime frees the buffers of an HTTP/2 stream only if its client reads or leaves.
     http2?.completed?.catch(() => {}).then(() => ofConnection?.resize(0));
@@ -226,6 +298,12 @@ export class RequestMemory implements Disposable {
     }, { highWaterMark: 0 });
   }
 
+  #unsentBytes({ pool }: Reservation, sizeBytes: number): number {
+    return pool === this.#host.memory.responses
+      ? sizeBytes
+      : Math.min(sizeBytes, streamBufferBytes);
+  }
+
   #responseReservations(): Reservation[] {
     if (this.#unsent !== undefined) return this.#unsent;
     const { responses, http2_responses: connections } = this.#host.memory;
@@ -241,4 +319,9 @@ export class RequestMemory implements Disposable {
     }
     return this.#unsent;
   }
+}
+
+/** Grows a reservation in its turn or ahead of it, if that needs no wait. */
+export function tryReserve(reservation: Reservation, totalBytes: number): boolean {
+  return reservation.tryGrow(totalBytes) || reservation.tryPass(totalBytes);
 }

@@ -127,14 +127,21 @@ export async function oldestAgeMs(
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
 }
 
-/** Returns the first jobs of a queue, with their reasons. */
-export async function peek(store: QueueStore, prefix: string, limit: number): Promise<Job[]> {
+/** Returns the first jobs of a queue, with their reasons, and whether the size of a page has left some out. */
+export async function peek(
+  store: QueueStore,
+  prefix: string,
+  limit: number,
+): Promise<{ readonly jobs: Job[]; readonly isCut: boolean }> {
   const { deadlineMs, database } = store;
-  const { entries, version } = await firstItems(store, prefix, { limit });
+  const { entries, hasMore, version } = await firstItems(store, prefix, { limit });
   const now = Math.max(version, database.versionNow);
   const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
     .filter((job) => !isOnLastAttempt(prefix, job, now));
-  return await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs })));
+  return {
+    jobs: await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs }))),
+    isCut: hasMore && entries.length < limit,
+  };
 }
 
 /** Reads the first items of a queue, up to the size of one page, and skips the other keys among them. */
@@ -142,7 +149,7 @@ async function firstItems(
   { deadlineMs, clock, database, pageSizeBytesMax }: QueueStore,
   prefix: string,
   { limit, keysOnly }: { readonly limit: number; readonly keysOnly?: boolean },
-): Promise<Pick<ScanResult, "entries" | "version">> {
+): Promise<ScanResult> {
   const slices = new Slices(clock);
   const items: StoredEntry[] = [];
   const options = { deadlineMs, limit, keysOnly, sizeBytesMax: pageSizeBytesMax, withOwners: true };
@@ -153,7 +160,7 @@ async function firstItems(
     options.sizeBytesMax -= found.reduce((sum, { bytes }) => sum + bytes.length, 0);
     const isFull = items.length >= limit || found.length === entries.length ||
       options.sizeBytesMax <= 0;
-    if (!hasMore || isFull) return { entries: items.slice(0, limit), version };
+    if (!hasMore || isFull) return { entries: items.slice(0, limit), hasMore, version };
     options.limit = pageKeyCount;
     range = { ...range, start: `${entries[entries.length - 1].key}\0` };
   }

@@ -193,6 +193,10 @@ export class FrontDatabase implements WorkerDatabase {
     return this.#call(this.#portOf({ reads: keys }), "getMany", [keys], options);
   }
 
+  measure(keys: readonly string[], options: Options<"measure">): Promise<number> {
+    return this.#call(this.#portOf({ reads: keys }), "measure", [keys], options);
+  }
+
   scan(range: KeyRange, options: Options<"scan">): Promise<ScanResult> {
     return this.#withSteps(options, (asked) => this.#page("scan", range, asked));
   }

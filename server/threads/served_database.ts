@@ -48,6 +48,7 @@ export type PlainMethod = keyof Pick<
   Database,
   | "get"
   | "getMany"
+  | "measure"
   | "scan"
   | "count"
   | "query"
@@ -215,7 +216,9 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       if (onStep !== undefined) queries.delete(onStep);
       // Routes look at the time behind a read, and a watch at the retention once it has reached its start.
       if (method === "reach") tell();
-      else if (method !== "batch" && method !== "lease") port.note("database_state", time());
+      else if (method !== "batch" && method !== "lease" && method !== "measure") {
+        port.note("database_state", time());
+      }
     }
   });
   return { tell };
@@ -225,7 +228,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
 function isRefusable(method: PlainMethod, [first]: readonly unknown[]): boolean {
   return method === "batch"
     ? (first as readonly BatchOperation[]).every(({ op }) => op === "get")
-    : method !== "fresh" && method !== "reach" && method !== "lease";
+    : method !== "fresh" && method !== "reach" && method !== "lease" && method !== "measure";
 }
 
 /** Names the command of one operation by all that a quota looks at: its kind, its key, and whether it renews. */

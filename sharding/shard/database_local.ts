@@ -25,6 +25,7 @@ import type {
   HoldOptions,
   KeyHistory,
   KeyRange,
+  MeasureOptions,
   QueryOptions,
   QueryResult,
   RangeReadName,
@@ -94,6 +95,7 @@ import { roleRefusal } from "./api/role_table.ts";
 import { primaryRole, type ServingRole } from "./api/serving_role.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
 import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
+import { measureValues } from "./reads/sizes.ts";
 
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
@@ -249,6 +251,11 @@ export class LocalDatabase implements Database, ShardReader {
       { ...options, keys },
       (at, context) => dispatch(valuesRead, { keys, at }, context),
     );
+  }
+
+  measure(keys: readonly string[], options: MeasureOptions): Promise<number> {
+    const { valueSizeBytesMax } = this.#config;
+    return measureValues(keys, options, { database: this, clock: this.#clock, valueSizeBytesMax });
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {

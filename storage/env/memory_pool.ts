@@ -1,12 +1,15 @@
 /**
  * Pools of memory, and the reservations that wait for them.
  *
- * Reservations grow in the order of their creation. One that only exceeds its owner's share (`shares.ts`) delays no
+ * Reservations grow in the order of their creation. One that only exceeds its owner's share delays no
  * other owner. Two rules exclude deadlock:
  *
  * 1. Within a pool, the oldest waiter is granted any size once no reservation is _running_, that is, holds memory
  *    without waiting for more. So a reservation may wait while it holds memory, and may exceed the capacity alone.
  * 2. Callers use pools in the order that ARCHITECTURE.md lists, and never wait for an earlier one.
+ *
+ * A reservation that is small for its pool may _pass_ the queue, into a margin above the capacity. It does not count as
+ * running, so a steady flow of small ones cannot starve a large one.
  *
  * @module
  */
@@ -20,6 +23,10 @@ const reviewMs = 20;
 const threadSlackMs = 100;
 /** A wait ends this long before the deadline, or after half of the time. A write that starts later may end in doubt. */
 const workMs = 1_000;
+/** The margin is this part of the capacity. A reservation may take this part of what is left of it. */
+const marginRatio = 1 / 8;
+/** An owner leaves at least this part of its own use free, for one that is idle now. */
+const idleRatio = 1 / 8;
 
 /** The size and the policy of a pool. */
 export interface PoolOptions {
@@ -32,7 +39,7 @@ export interface PoolOptions {
    * `afterMs`, if the pool then stays within `ratio` times its capacity.
    */
   readonly overdraft?: { readonly ratio: number; readonly afterMs: number };
-  /** Bounds an overdraft by what the node has left. */
+  /** Bounds an overdraft and the margin by what the node has left. */
   spareBytes?(): number;
   /** Provides the counters of a pool that several threads share. */
   readonly threads?: { supply(): OtherThreads };
@@ -58,6 +65,8 @@ export class Reservation implements Disposable {
   readonly owner: string;
   readonly sequence: number;
   sizeBytes = 0;
+  /** Set while it is in the margin. */
+  hasPassed = false;
 
   /** Creates an empty reservation. @param owner A tenant, a connection or a shard. */
   constructor(pool: MemoryPool, owner: string = "") {
@@ -69,6 +78,11 @@ export class Reservation implements Disposable {
   /** Grows to at least this size, if that needs no wait. */
   tryGrow(totalBytes: number): boolean {
     return totalBytes <= this.sizeBytes || this.pool.tryGrant(this, totalBytes);
+  }
+
+  /** Grows to at least this size ahead of the queue, if that is small for the pool. */
+  tryPass(totalBytes: number): boolean {
+    return totalBytes <= this.sizeBytes || this.pool.tryPass(this, totalBytes);
   }
 
   /** Grows in its turn. Resolves to false if the wait is cancelled or too long. */
@@ -94,6 +108,8 @@ export class MemoryPool {
   readonly #options: PoolOptions;
   /** The part of `reserved` that waiters hold. */
   readonly #parked: Shares;
+  /** The part of `reserved` that is in the margin. It is never parked. */
+  readonly #passed: Shares;
   /** How long each thread's first waiter for capacity has waited. */
   readonly #delaysMs: OtherThreads | undefined;
   /** Oldest reservation first. */
@@ -104,6 +120,7 @@ export class MemoryPool {
     const { capacityBytes, isShared = (): boolean => false, threads } = this.#options = options;
     this.reserved = new Shares(capacityBytes, isShared, threads?.supply());
     this.#parked = new Shares(Infinity, isShared, threads?.supply());
+    this.#passed = new Shares(Infinity, isShared, threads?.supply());
     this.#delaysMs = threads?.supply();
   }
 
@@ -119,17 +136,42 @@ export class MemoryPool {
     return this.#waiters.length > 0 || (this.#delaysMs?.largest() ?? 0) > 0;
   }
 
+  /** Tells whether an owner may have more. It leaves free twice what the others use, up to what it has itself. */
+  hasRoom(owner: string, addedBytes: number): boolean {
+    const { usedBytes } = this;
+    const ownBytes = this.#options.isShared?.() === true ? this.reserved.usedBy(owner) : 0;
+    const leftBytes = Math.min(
+      ownBytes,
+      Math.max(2 * (usedBytes - ownBytes), idleRatio * ownBytes),
+    );
+    return usedBytes + addedBytes + leftBytes <= this.capacityBytes;
+  }
+
   /** See {@linkcode Reservation.tryGrow}. */
   tryGrant(reservation: Reservation, totalBytes: number): boolean {
-    const { owner, sequence, sizeBytes } = reservation;
+    const { owner, sequence } = reservation;
     const isNext = !this.#yieldsToThread(0) &&
       !this.#waiters.some(({ reservation: other }) =>
         other.sequence < sequence && (other.owner === owner || !this.#waitsForShare(other.owner))
       );
-    const isGranted = (isNext && this.#fits(reservation, totalBytes, sizeBytes)) ||
+    const isGranted =
+      (isNext && this.#fits(reservation, totalBytes, grantedBytesOf(reservation))) ||
       this.#mayOverdraw(reservation, totalBytes, 0);
-    if (isGranted) this.#count(reservation, totalBytes);
+    if (isGranted) this.#count(reservation, totalBytes, false);
     return isGranted;
+  }
+
+  /** See {@linkcode Reservation.tryPass}. */
+  tryPass(reservation: Reservation, totalBytes: number): boolean {
+    const othersBytes = this.#passed.used - (reservation.hasPassed ? reservation.sizeBytes : 0);
+    const leftBytes = Math.min(
+      marginRatio * this.capacityBytes - othersBytes,
+      this.#options.spareBytes?.() ?? Infinity,
+    );
+    // Whatever has passed, a much smaller one still can.
+    if (totalBytes > marginRatio * leftBytes) return false;
+    this.#count(reservation, totalBytes, true);
+    return true;
   }
 
   /** See {@linkcode Reservation.grow}. */
@@ -143,7 +185,7 @@ export class MemoryPool {
       one.reservation.sequence < reservation.sequence
     );
     this.#waiters.splice(at + 1, 0, waiter);
-    this.#parked.take(reservation.owner, reservation.sizeBytes);
+    this.#parked.take(reservation.owner, grantedBytesOf(reservation));
     this.#grantWaiters();
     return promise;
   }
@@ -200,21 +242,21 @@ export class MemoryPool {
   #endWait(waiter: Waiter, isGranted: boolean): void {
     const { reservation, totalBytes } = waiter;
     this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
-    this.#parked.give(reservation.owner, reservation.sizeBytes);
-    if (isGranted) this.#count(reservation, totalBytes);
+    this.#parked.give(reservation.owner, grantedBytesOf(reservation));
+    if (isGranted) this.#count(reservation, totalBytes, false);
     waiter.resolve(isGranted);
   }
 
   /** @param ownBytes What the reservation itself has running. */
   #fits({ owner, sizeBytes }: Reservation, totalBytes: number, ownBytes: number): boolean {
-    const runningBytes = this.usedBytes - this.#parked.used - ownBytes;
+    const runningBytes = this.usedBytes - this.#passed.used - this.#parked.used - ownBytes;
     if (runningBytes <= 0) return true;
     // Waiters that hold memory must not all depend on one slow client that holds a little.
     if (sizeBytes > ownBytes && runningBytes + totalBytes <= this.capacityBytes / 2) return true;
     const addedBytes = totalBytes - sizeBytes;
     // An owner's only running reservation may exceed its share, or waiting would never help.
     return this.#runningBytesOf(owner) > ownBytes
-      ? this.reserved.hasRoom(owner, addedBytes)
+      ? this.hasRoom(owner, addedBytes)
       : this.usedBytes + addedBytes <= this.capacityBytes;
   }
 
@@ -236,14 +278,21 @@ export class MemoryPool {
   }
 
   #runningBytesOf(owner: string): number {
-    return this.reserved.usedBy(owner) - this.#parked.usedBy(owner);
+    return this.reserved.usedBy(owner) - this.#passed.usedBy(owner) - this.#parked.usedBy(owner);
   }
 
-  #count(reservation: Reservation, totalBytes: number): void {
+  #count(reservation: Reservation, totalBytes: number, hasPassed = reservation.hasPassed): void {
+    if (reservation.hasPassed) this.#passed.give(reservation.owner, reservation.sizeBytes);
     // Whole bytes keep the sums exact.
     const addedBytes = Math.ceil(totalBytes) - reservation.sizeBytes;
     if (addedBytes > 0) this.reserved.take(reservation.owner, addedBytes);
     else this.reserved.give(reservation.owner, -addedBytes);
     reservation.sizeBytes += addedBytes;
+    reservation.hasPassed = hasPassed && totalBytes > 0;
+    if (reservation.hasPassed) this.#passed.take(reservation.owner, reservation.sizeBytes);
   }
+}
+
+function grantedBytesOf({ hasPassed, sizeBytes }: Reservation): number {
+  return hasPassed ? 0 : sizeBytes;
 }

@@ -108,7 +108,7 @@ export class LimitedCluster {
     sample();
     const countOf = (names: readonly string[]): number =>
       names.reduce((sum, name) => sum + (outcomes[name] ?? 0), 0);
-    const servedCount = countOf(served);
+    const servedCount = countOf(load.mayConflict ? [...served, "409"] : served);
     const refusedCount = countOf(load.mayBeTooLarge ? [...refused, ...tooLarge] : refused);
     const report = `${name}: ${servedCount} served, ${refusedCount} refused, ` +
       `peak ${peaks.map((bytes) => Math.round(bytes / 2 ** 20)).join("/")} MiB, ` +

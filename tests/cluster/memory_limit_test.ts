@@ -10,6 +10,7 @@ import { isSweep } from "../support/share.ts";
 import { until } from "./cluster_life.ts";
 import { LimitedCluster, type LimitedOptions } from "./limited_cluster.ts";
 import {
+  acknowledgementsOf,
   backlogsOf,
   etcdLoads,
   floodsOf,
@@ -17,6 +18,7 @@ import {
   type MemoryLoad,
   memoryLoads,
   missingPuts,
+  watchesOf,
 } from "./memory_loads.ts";
 import type { NodeProcess } from "./node_process.ts";
 
@@ -49,14 +51,17 @@ for (const hasAllFeatures of [true, false]) {
         if (fill.count > 0) await cluster.run("fill", fill);
         late.start();
         await late.whenReady();
-        const loads = Object.entries<MemoryLoad>({
+        const loads = Object.entries<MemoryLoad | typeof acknowledgementsOf>({
           ...memoryLoads,
           ...hasAllFeatures && { ...etcdLoads, ...floodsOf(limitMebibytes) },
           ...backlogsOf(limitMebibytes),
+          backlogAcks: acknowledgementsOf,
+          ...watchesOf(limitMebibytes),
           largestBodies: largestBodiesOf(limitMebibytes),
         }).filter(([name]) => selected.test(name));
         ok(loads.length > 0, `No load matches ${selected}`);
-        for (const [name, load] of loads) {
+        for (const [name, given] of loads) {
+          const load = typeof given === "function" ? await given(leader) : given;
           await cluster.run(
             name,
             load,

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expansions, memoryPlan } from "../../server/config/memory_plan.ts";
@@ -10,6 +11,8 @@ import { framed, frameSizeOf } from "../../server/etcd/call.ts";
 import { encodeMessage } from "../../server/etcd/messages.ts";
 import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/wire/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
+import { message } from "../server/kv_connect/kv_client.ts";
+import { parseItemName } from "../../server/wire/queue_item.ts";
 
 /** Concurrent requests of one kind. */
 export interface MemoryLoad {
@@ -25,6 +28,8 @@ export interface MemoryLoad {
   readonly isForLeader?: boolean;
   /** Set if some of the requests need more memory than a node may have. */
   readonly mayBeTooLarge?: boolean;
+  /** Set if the requests compete for the same jobs. */
+  readonly mayConflict?: boolean;
   request(index: number): readonly [path: string, init?: RequestInit];
 }
 
@@ -35,6 +40,7 @@ const clientsPerConnection = 32;
 const operationBytesMax = 256;
 const refusalPauseMs = 4_000;
 const etcdService = "/etcdserverpb.KV/";
+const watchPath = "/v2/watch";
 const encoder = new TextEncoder();
 const value = new Uint8Array(randomBytes(1_000_000));
 const text = value.toBase64().slice(0, 500_000);
@@ -171,6 +177,60 @@ export function backlogsOf(limitMebibytes: number): Record<string, MemoryLoad> {
   };
 }
 
+/** Returns acknowledgements of the jobs of `backlogsOf`, in all four forms. Several requests read each job. */
+export async function acknowledgementsOf(node: NodeProcess): Promise<MemoryLoad> {
+  const listed = await (await node.ask("/v1/kv?prefix=backlog&keys_only", {
+    headers: { accept: "application/x-ndjson" },
+  })).text();
+  const jobs = listed.matchAll(/"key":"(backlog\d+)\/([^"]+)"/g)
+    .map(([, queue, id]) => ({ queue, id })).filter(({ id }) => parseItemName(id)).toArray();
+  ok(jobs.length > 0, `The backlogs are empty: ${listed.slice(0, 200)}`);
+  return {
+    count: 96,
+    clientCount: 96,
+    isForLeader: true,
+    mayConflict: true,
+    request(index) {
+      const some = jobs.slice(7 * index % jobs.length).slice(0, 32);
+      const [{ queue, id }] = some;
+      const ids = some.filter((job) => job.queue === queue).map(({ id }) => id);
+      const forms: ReturnType<MemoryLoad["request"]>[] = [
+        post("/v1/batch", {
+          operations: some.map(({ queue, id }) => ({ op: "delete", key: `${queue}/${id}` })),
+        }),
+        post("/v1/txn", { mutations: some.map((job) => ({ op: "ack", ...job })) }),
+        [`/v1/queue/${queue}/take?ack=${ids}`, { method: "POST" }],
+        [`/v1/queue/${queue}/${id}`, { method: "DELETE" }],
+      ];
+      return forms[index % forms.length];
+    },
+  };
+}
+
+/** Returns loads that write keys of Deno KV, and then stall on watches whose frames exceed a node's memory limit. */
+export function watchesOf(limitMebibytes: number): Record<string, MemoryLoad> {
+  const keys = [..."abcd"].map((name) => `\x02${name}\0`);
+  const body = message(...keys.map((key) => [1, message([1, key])] as const));
+  const count = Math.ceil(1.25 * limitMebibytes * 2 ** 20 / (keys.length * value.length));
+  return {
+    watchedPuts: {
+      count: keys.length,
+      clientCount: 1,
+      request: (
+        index,
+      ) => [`/v1/kv/${encodeURIComponent(keys[index])}`, { method: "PUT", body: value }],
+    },
+    watchFlood: {
+      count,
+      clientCount: count,
+      timeoutSeconds: 10,
+      stallMs: 8_000,
+      isForLeader: true,
+      request: () => [watchPath, { method: "POST", body }],
+    },
+  };
+}
+
 /** Returns batches within one value of the largest body that a node accepts, one for each of three nodes. */
 export function largestBodiesOf(limitMebibytes: number): MemoryLoad {
   const { work } = memoryPlan(limitMebibytes * 2 ** 20).poolBytesMax;
@@ -231,8 +291,12 @@ export async function runLoad(
   return outcomes;
 }
 
-/** Reads a response to its end. */
+/** Reads a response to its end, unless it has none. */
 async function statusOf(response: Response): Promise<string> {
+  if (response.url.endsWith(watchPath)) {
+    await response.body?.cancel();
+    return String(response.status);
+  }
   if (!response.url.includes(etcdService)) {
     await response.body?.pipeTo(new WritableStream());
     return String(response.status);

@@ -232,7 +232,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: reads in work count against no share",
     file: "storage/env/memory_pool.ts",
-    find: "this.reserved.hasRoom(owner, addedBytes)",
+    find: "this.hasRoom(owner, addedBytes)",
     replace: "true",
     tests: ["tests/server/middleware/memory_pools_test.ts"],
   },

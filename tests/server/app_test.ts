@@ -166,7 +166,7 @@ Deno.test("bytes of bodies in memory are bounded, and given back", async () => {
   };
   const first = h.send("POST", "/v1/batch", { body: text, headers });
   await entered.promise;
-  const large = { body: "x".repeat(65_537), headers: { "content-length": "65537" } };
+  const large = { body: "x".repeat(1_000_000), headers: { "content-length": "1000000" } };
   await problem(await afterWaiting(h, h.send("PUT", "/v1/kv/a", large)), 429, "overloaded");
   gate.resolve();
   equal((await first).status, 200);

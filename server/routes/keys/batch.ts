@@ -83,6 +83,8 @@ import { responseNumber } from "../../wire/numbers.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { wellFormedJson } from "../../wire/portable_json.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
+import { readGets, reserveBatch, sizeOfReads } from "./batch_memory.ts";
+import { reserveExcess } from "../../middleware/measured_reads.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
@@ -148,6 +150,10 @@ export const batchRoutes = [workerRoute({
     );
     const shape = { isExact: query.exact };
     const hasQueues = given.some(isOfQueue);
+    const runnable = given.filter(isOperation);
+    const isRepeatable = request === undefined && runnable.every(({ op }) => op === "get");
+    const reserving = isRepeatable ? undefined : reserveBatch(exchange, runnable);
+    const measuredBytes = reserving === undefined ? 0 : await reserving;
     const ackedKeys = hasQueues ? acknowledgedKeysOf(given) : undefined;
     const together = ackedKeys && await runTogether(exchange, ackedKeys, request);
     if (together !== undefined) {
@@ -173,14 +179,14 @@ export const batchRoutes = [workerRoute({
     if (found !== undefined && !exchange.resources.mustHold(2 * (found.value?.bytes.length ?? 0))) {
       return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
     }
-    if (count > 1 && exchange.hasOnlyRead && request === undefined && !hasQueues) {
-      const results = await exchange.resources.tryRead(count, async (budgetBytes) => {
-        const read = await database.batch(operations, { deadlineMs, freshness, budgetBytes });
-        return read.length > 0 ? read : undefined;
-      });
-      if (results !== undefined) return answerResults(exchange, asked, results, shape);
+    if (isRepeatable && count > 0) {
+      const results = await readGets(
+        exchange,
+        count,
+        (budgetBytes) => database.batch(operations, { deadlineMs, freshness, budgetBytes }),
+      );
+      return answerResults(exchange, asked, results, shape);
     }
-    if (count > 0) await exchange.resources.reserveRead(count, batchAnswerSizeBytesMax);
     const refusalOf = refusingUnread(decided, editRefusalOf ?? exchange.quotas.refusalOf);
     const results = await database.batch(operations, {
       deadlineMs,
@@ -191,6 +197,9 @@ export const batchRoutes = [workerRoute({
       refusalOf: hasQueues ? refusingUnplanned(operations, refusalOf) : refusalOf,
     });
     exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
+    if (count > 0) {
+      await reserveExcess(exchange, { measuredBytes, foundBytes: sizeOfReads(results) });
+    }
     const replacing = warnOfReplacingMerges(
       exchange,
       operations,

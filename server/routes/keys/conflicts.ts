@@ -19,7 +19,7 @@ import {
   type PolicyWish,
   unnamedLinks,
 } from "../../node/mod.ts";
-import { finishSteps, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { finishSteps, latin1Bytes, latin1Decode, sumBy } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -158,12 +158,21 @@ export const conflictRoutes = tagged("Replication", [
         ? cutRange(exchange, readRange(query))
         : { start: key, end: `${key}\0` };
       const freshness = exchange.freshness(query);
-      await exchange.resources.reserveRead(limit);
-      const { conflicts, hasMore, version } = await readsOf(exchange).read(
-        "conflicts",
-        { range, after, limit, sizeBytesMax: exchange.resources.pageSizeBytesMax },
-        { deadlineMs: exchange.deadlineMs, freshness },
-      );
+      const { resources, deadlineMs } = exchange;
+      const { conflicts, hasMore, version } = await resources.memory.read({
+        sizeBytesMax: resources.pageSizeBytesMax,
+        read: (sizeBytesMax: number) =>
+          readsOf(exchange).read("conflicts", { range, after, limit, sizeBytesMax }, {
+            deadlineMs,
+            freshness,
+          }),
+        isCut: (page) => page.hasMore && page.conflicts.length < limit,
+        sizeOf: (page) =>
+          sumBy(
+            page.conflicts,
+            ({ shown, lost }) => (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0),
+          ),
+      });
       exchange.sawVersion(version, range);
       const cursor = hasMore ? idOf(conflicts[conflicts.length - 1]) : null;
       if (exchange.form === "msgpack") {

@@ -11,7 +11,7 @@ import {
   ShardError,
   type StoredValue,
 } from "../../node/mod.ts";
-import { ignore, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { ignore, mapInSteps, type Steps, sumBy } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import { keyWriteProblems, readProblems, tagged, workerRoute } from "../../middleware/route.ts";
@@ -113,14 +113,13 @@ export const historyRoutes = tagged("Keys", [
       const key = keyOfPath(exchange, pathPrefix, "read");
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
-      await exchange.resources.reserveRead(limit);
-      const history = await exchange.context.database.history(key, {
-        deadlineMs: exchange.deadlineMs,
-        freshness,
-        limit,
-        sizeBytesMax: exchange.resources.pageSizeBytesMax,
-        before,
-        withoutValues: !values,
+      const { resources, deadlineMs, context: { database } } = exchange;
+      const options = { deadlineMs, freshness, limit, before, withoutValues: !values };
+      const history = await resources.memory.read({
+        sizeBytesMax: resources.pageSizeBytesMax,
+        read: (sizeBytesMax: number) => database.history(key, { ...options, sizeBytesMax }),
+        isCut: ({ hasMore, versions }) => hasMore && versions.length < limit,
+        sizeOf: ({ versions }) => sumBy(versions, sizeOf),
       });
       exchange.sawVersion(history.version, key);
       if (history.versions.length === 0 && before === undefined) {

@@ -23,6 +23,7 @@ import {
   keyPathPrefix,
   readCondition,
 } from "./key.ts";
+import { reserveValues } from "../../middleware/measured_reads.ts";
 
 const representation = /(?:^|,)\s*return\s*=\s*("?)representation\1\s*(?:[;,]|$)/i;
 
@@ -104,7 +105,7 @@ export const patchRoutes = [workerRoute({
       ],
       body,
     }));
-    if (isReturned) await exchange.resources.reserveRead();
+    if (isReturned) await reserveValues(exchange, { returned: [key], addedBytes: body.length });
     const edits = checkJobEdits(exchange, [patch]);
     if (edits !== undefined) await edits;
     const dated = given === undefined ? await dateCondition(exchange, key) : undefined;

@@ -385,6 +385,9 @@ async function run(
     const found = await exchange.resources.memory.retrying(() =>
       readsOf(exchange).query(range, bounded)
     );
+    exchange.resources.memory.needForResponse(
+      found.entries.reduce((sum, { bytes }) => sum + bytes.length, 0),
+    );
     if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
     if (found.ignoresPositions) exchange.warn("positions_ignored", ignoredPositionsWarning);
     return found;

@@ -40,6 +40,7 @@ import { explainOutage } from "./queue_outage.ts";
 import { holdMsDefault, id, pathPrefix, prefixInPath } from "./queue_requests.ts";
 import { storeOf } from "./queue_store.ts";
 import type { QueueReclaimer } from "./queue_reclaimer.ts";
+import { reserveValues } from "../../middleware/measured_reads.ts";
 
 const releaseFields = {
   id: required(text),
@@ -107,6 +108,7 @@ export function ackRoute(reclaimer: QueueReclaimer) {
       const key = itemKeyOf(exchange);
       const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
       const { deadlineMs } = exchange;
+      await reserveValues(exchange, { examined: [key] });
       const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
         { kind: "delete", key } as const;
       const submitting = submit(exchange, command, { request, roleOf: () => "job" });

@@ -396,7 +396,8 @@ async function runOnQueues(
   throw new RequestError("check_failed", message, { ok: false, failedChecks: [] });
 }
 
-function isAck(operation: { readonly op: string }): operation is Ack {
+/** Tells whether a mutation acknowledges a job. */
+export function isAck(operation: { readonly op: string }): operation is Ack {
   return operation.op === "ack";
 }
 

@@ -61,7 +61,6 @@ export const queueJobRoutes = [
     async handle(exchange, { exact: isExact }) {
       const name = jobInPath(exchange, "read");
       const store = storeOf(exchange);
-      await exchange.resources.reserveRead();
       await buryForRead(store, name.prefix);
       const found = await findJob(store, name).catch(explainOutage(exchange, name.prefix));
       if (found === undefined) throw noSuchJob("get", name.jobId);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { withTimeLimit } from "../../../storage/env/mod.ts";
+import { sumBy, withTimeLimit } from "../../../storage/env/mod.ts";
 import { prefixRange, ShardError } from "../../node/mod.ts";
 import { cutRange } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -110,7 +110,6 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
         );
         if (head.ready + head.delayed + head.leased + head.dead === 0) warnOfMistypedPath(exchange);
         if (limit === undefined) return exchange.answerObject(head);
-        await exchange.resources.reserveRead(limit);
         return answerItems(exchange, await shownItems(exchange, prefix, limit), { head, isExact });
       },
     }),
@@ -170,7 +169,14 @@ export async function buryForRead(store: QueueStore, prefix: string): Promise<vo
 async function shownItems(exchange: Exchange, prefix: string, limit: number) {
   const hasIds = exchange.context.cluster.features.isAvailable("jobs") &&
     prefix.length <= trackedPrefixLengthMax;
-  return (await peek(storeOf(exchange), prefix, limit)).map((job) => {
+  const store = storeOf(exchange);
+  const { jobs } = await exchange.resources.memory.read({
+    sizeBytesMax: store.pageSizeBytesMax,
+    read: (pageSizeBytesMax: number) => peek({ ...store, pageSizeBytesMax }, prefix, limit),
+    isCut: (page) => page.isCut,
+    sizeOf: (page) => sumBy(page.jobs, ({ entry }) => entry.bytes.length),
+  });
+  return jobs.map((job) => {
     const { id, value, tryCount: tries, due, terms } = job;
     const jobId = jobIdText(hasIds ? jobIdOf(job) : terms.jobId);
     return {

@@ -109,7 +109,6 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer) {
     async handle(exchange, query) {
       const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, ack: ids, exact: isExact } =
         query;
-      await exchange.resources.reserveRead();
       const prefix = prefixInPath(exchange, { ending: "/take" });
       const countMax = limit ?? 1;
       const store = storeOf(exchange);

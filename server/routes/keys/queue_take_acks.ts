@@ -20,6 +20,7 @@ import { parseDeliveryId } from "../../wire/queue_item.ts";
 import { described, listSchema, objectSchema, problem } from "../../wire/schemas.ts";
 import { isOutOfSpace } from "./queue_enqueue.ts";
 import type { QueueReclaimer } from "./queue_reclaimer.ts";
+import { reserveValues } from "../../middleware/measured_reads.ts";
 
 type AckResult = { readonly status: 200; readonly deleted: boolean } | ProblemBody;
 
@@ -73,7 +74,10 @@ export async function acknowledgeAndTake(
   const { signal } = exchange.request;
   const soon = store.database.versionNow + expiryMarginMicros;
   const isSequential = isLongPoll || ids.some((id) => (parseDeliveryId(id)?.due ?? 0) < soon);
-  const acknowledging = acknowledgeAll(exchange, request);
+  await reserveValues(exchange, { examined: ids.map((id) => prefix + id) });
+  // The take may have to wait for this memory.
+  const acknowledging = acknowledgeAll(exchange, request)
+    .finally(() => exchange.resources.memory.work.resize(0));
   const taking = isSequential
     ? acknowledging.then((acks) => acks.every(isSuccess) ? take() : [])
     : take();

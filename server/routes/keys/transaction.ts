@@ -4,7 +4,7 @@
  * @module
  */
 import { hasNumber, traitsOf } from "../../node/mod.ts";
-import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
+import { mapInSteps, runSteps, type Steps, sumBy } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   answerInSlices,
@@ -27,7 +27,6 @@ import {
 } from "../../wire/fields.ts";
 import { checkKey, keyFields, plainBytes, readKey } from "../../wire/keys.ts";
 import {
-  batchAnswerSizeBytesMax,
   transactionCheckCountMax,
   transactionMutationCountMax,
   transactionReadCountMax,
@@ -52,6 +51,7 @@ import {
   enqueuedLists,
   enqueueSchema,
   type EnqueuingTransaction,
+  isAck,
   readAck,
   readCancel,
   readEnqueue,
@@ -70,6 +70,7 @@ import { responseNumber } from "../../wire/numbers.ts";
 import { leaseProblems } from "../../wire/leases.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
+import { reserveExcess, reserveValues } from "../../middleware/measured_reads.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -172,10 +173,16 @@ export const transactionRoutes = [workerRoute({
       })),
       clock,
     );
-    const readCount = command.reads.length;
-    if (readCount > 0) await exchange.resources.reserveRead(readCount, batchAnswerSizeBytesMax);
+    const examined = command.mutations.filter(isAck).map(({ key }) => key);
+    const measuredBytes = command.reads.length + examined.length === 0
+      ? 0
+      : await reserveValues(exchange, { returned: command.reads, examined });
     const result = await runEnqueuing(exchange, command, { request, label: fields.label })
       .catch(explainUnreadable(exchange, command.checks, explainLostLock(command.checks)));
+    if (command.reads.length > 0) {
+      const foundBytes = sumBy(result.reads, (found) => found?.bytes.length ?? 0);
+      await reserveExcess(exchange, { measuredBytes, foundBytes });
+    }
     const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
     if (replacing !== undefined) await replacing;
     const warning = warnOfBrokenJson(exchange, command.mutations, result.version);

@@ -71,6 +71,8 @@ export interface Database extends RoleSource {
     keys: readonly string[],
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }>;
+  /** Returns the recent total size of some keys' values. One that is not read in time counts as the largest possible. */
+  measure(keys: readonly string[], options: MeasureOptions): Promise<number>;
   /** Reads a part of a range. A long read lets other requests run in between. */
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult>;
   /** Counts the keys of a range. */
@@ -197,6 +199,13 @@ export interface ReadOptions {
   readonly at?: number;
   /** Called at the pauses of a long scan or count. An error that it throws ends the read. */
   onStep?(sizeBytes: number): void;
+}
+
+/** Options of {@linkcode Database.measure}. */
+export interface MeasureOptions {
+  readonly deadlineMs: number;
+  /** Measuring ends at this total. */
+  readonly sizeBytesMax: number;
 }
 
 /** Freshness of a read. */

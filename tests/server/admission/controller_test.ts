@@ -149,8 +149,31 @@ Deno.test("admission: clients that do not send their bodies keep nobody out", as
   ok((await Promise.all(silent)).every(({ status }) => status === 408));
 });
 
+Deno.test("admission: a small upload passes a queue of large ones", async () => {
+  const h = harness();
+  const silent = await flood(() => upload(h, () => {}));
+  const headers = { ...large, "content-length": "100000" };
+  equal((await put(h, "k", headers, { body: new Uint8Array(100_000) })).status, 200);
+  for (let step = 0; step < 2; step++) await pass(h, 6_000);
+  await Promise.all(silent);
+});
+
+Deno.test("admission: a slow upload over HTTP/2 counts with the bytes that have arrived", async () => {
+  const h = harness();
+  const slow = await flood(() => {
+    const body = new ReadableStream({ start: (stream) => stream.enqueue(new Uint8Array(1_000)) });
+    return put(h, "k", multiplexed, { body });
+  }, 200);
+  await pass(h, 1_000);
+  equal(h.server.memory.uploads.usedBytes, 200 * 1_000);
+  equal((await put(h, "k", multiplexed, { body: new Uint8Array(500_000) })).status, 200);
+  await pass(h, 6_000);
+  ok((await Promise.all(slow)).every(({ status }) => status === 408));
+  equal(h.server.memory.uploads.usedBytes, 0);
+});
+
 Deno.test("admission: over HTTP/2 an upload is read or refused at once", async () => {
-  const h = harness({ bodySizeBytesInFlightMax: 2 ** 30 });
+  const h = harness({ bodySizeBytesInFlightMax: 70_000_000 });
   const calls = heldUp(h, "run");
   const chunk = new Uint8Array(500_000);
   let readCount = 0;
@@ -160,13 +183,13 @@ Deno.test("admission: over HTTP/2 an upload is read or refused at once", async (
       controller.enqueue(chunk);
       controller.close();
     }, multiplexed), 150 * servingCount());
-  equal(readCount, Math.ceil(64 * 2 ** 20 / chunk.length));
+  ok(readCount >= 70 && readCount <= 140, `${readCount} bodies`);
   let refusedCount = 0;
   for (const one of sent) one.then(({ status }) => status === 429 && refusedCount++);
   await settled();
   equal(refusedCount, sent.length - readCount);
   calls.open();
-  await sent[120];
+  await sent[40];
   await pass(h, 4_800);
   const statuses = (await Promise.all(sent)).map(({ status }) => status);
   deepEqual(new Set(statuses), new Set([200, 429]));

@@ -132,6 +132,19 @@ Deno.test("a small node reads no more for a batch or a transaction than its limi
   );
 });
 
+Deno.test("Database.measure() adds up values to its limit, and assumes the worst of those that it cannot read in time", async () => {
+  await using node = await TestNode.open({ valueSizeBytesMax: 4_096 });
+  const { database } = node;
+  const options = { deadlineMs: Infinity, sizeBytesMax: 1_000_000 };
+  await database.run(putText("k", "x".repeat(1_000)), options);
+  equal(await database.measure(["k", "absent", "k"], options), 2_000);
+  equal(await database.measure(Array(600).fill("k"), options), 600_000);
+  equal(await database.measure(Array(600).fill("k"), { ...options, sizeBytesMax: 2_500 }), 2_500);
+  database.getNow = () => undefined;
+  equal(await database.measure(["k", "absent"], options), 1_000);
+  equal(await database.measure(["k", "absent"], { ...options, deadlineMs: -1 }), 8_192);
+});
+
 Deno.test("gets that start together on a small node read their values in turns", async () => {
   await using node = await TestNode.open({ resultSizeBytesMax: 2_500 });
   const { database } = node;

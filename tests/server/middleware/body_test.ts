@@ -72,8 +72,8 @@ Deno.test("received bodies fill the memory for large ones, not for small ones", 
   const { body, stop } = stalled(64 * mebibyte);
   const waiting = sendBatch(h, body, 64 * mebibyte);
   const large = () => {
-    const headers = { "content-length": "65537" };
-    return h.send("PUT", "/v1/kv/large", { body: new Uint8Array(65_537), headers });
+    const headers = { "content-length": "1000000" };
+    return h.send("PUT", "/v1/kv/large", { body: new Uint8Array(1_000_000), headers });
   };
   const small = { body: new Uint8Array(65_536), headers: { "content-length": "65536" } };
   await settled();

@@ -8,13 +8,15 @@ import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { afterWaiting, heldUp, settled } from "../../support/server/held_calls.ts";
-import { message } from "../kv_connect/kv_client.ts";
+import { Reservation } from "../../../storage/env/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 
 type Who = Record<string, string>;
 
 const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];
-/** Four of the largest batches. */
-const workSizeBytesInFlightMax = 768 * 1_048_576;
+const valueBytes = 600_000;
+/** Three batches that read the large value. */
+const workSizeBytesInFlightMax = 15_000_000;
 const alice = { authorization: "Bearer a" };
 const bob = { authorization: "Bearer b" };
 const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
@@ -31,46 +33,56 @@ async function statusesOf(h: Harness, answers: readonly Promise<Response>[]): Pr
   return new Set((await Promise.all(answers)).map(({ status }) => status));
 }
 
+async function withValue(limits: Parameters<typeof harness>[0] = {}): Promise<Harness> {
+  const h = harness({ tokens, workSizeBytesInFlightMax, ...limits });
+  await h.send("PUT", "/v1/kv/k0", { body: new Uint8Array(valueBytes), headers: bob });
+  return h;
+}
+
 const cases = [
-  { name: "batches", method: "batch", turnCount: 2, send: batch },
+  { name: "batches", method: "batch", send: batch },
   {
     name: "transactions",
     method: "run",
-    turnCount: 2,
     send: (h: Harness, who: Who) => h.post("/v1/txn", { reads: keys, mutations: [write] }, who),
   },
-  ...([["scan", "kv"], ["history", "history/a"], ["read", "conflicts"]] as const).map((
-    [method, path],
-  ) => ({
-    name: `pages of /v1/${path}`,
-    method,
-    turnCount: 8,
-    send: (h: Harness, headers: Who) => h.send("GET", `/v1/${path}`, { headers }),
-  })),
 ] as const;
 
-for (const { name, method, turnCount, send } of cases) {
+for (const { name, method, send } of cases) {
   Deno.test(`${name} of one tenant wait beyond its share, and those of another do not`, async () => {
-    const h = harness({ tokens, workSizeBytesInFlightMax });
-    await h.send("PUT", "/v1/kv/a", { body: "1", headers: bob });
+    const h = await withValue();
     const calls = heldUp(h, method);
-    const answers = Array.from({ length: 30 }, () => send(h, alice));
+    const answers = Array.from({ length: 6 }, () => send(h, alice));
     await settled();
-    equal(calls.count, turnCount);
+    equal(calls.count, 2);
     answers.push(send(h, bob));
     await settled();
-    equal(calls.count, turnCount + 1);
+    equal(calls.count, 3);
     calls.open();
     deepEqual(await statusesOf(h, answers), new Set([200]));
+  });
+
+  Deno.test(`${name} whose values grow before the commit run once, and are not reported as refused`, async () => {
+    const h = await withValue();
+    h.database.measure = () => Promise.resolve(0);
+    using others = new Reservation(h.server.memory.work, "alice");
+    others.resize(workSizeBytesInFlightMax);
+    const calls = heldUp(h, method);
+    calls.open();
+    await problem(await afterWaiting(h, send(h, alice)), 504, "outcome_unknown");
+    const waiting = send(h, alice);
+    await settled();
+    others.resize(0);
+    deepEqual([await statusesOf(h, [waiting]), calls.count], [new Set([200]), 2]);
   });
 }
 
 Deno.test(
   "the fronts of a node share one pool",
   withFronts(3, async () => {
-    const h = harness({ tokens, workSizeBytesInFlightMax });
+    const h = await withValue();
     const calls = heldUp(h, "batch");
-    const answers = Array.from({ length: 30 }, () => batch(h, alice));
+    const answers = Array.from({ length: 9 }, () => batch(h, alice));
     await settled();
     equal(calls.count, 2);
     calls.open();
@@ -79,13 +91,13 @@ Deno.test(
 );
 
 Deno.test(
-  "a tenant with requests in each front leaves half of the room to others",
+  "a tenant with requests in each front leaves room to others",
   withFronts(4, async () => {
-    const h = harness({ tokens, workSizeBytesInFlightMax });
+    const h = await withValue();
     const calls = heldUp(h, "batch");
     const answers = Array.from({ length: 4 }, () => batch(h, alice));
     await settled();
-    const body = { operations: gets.slice(0, 4) };
+    const body = { operations: gets.slice(1, 5) };
     answers.push(...Array.from({ length: 16 }, () => h.post("/v1/batch", body, bob)));
     await settled();
     equal(calls.count, 18);
@@ -94,27 +106,8 @@ Deno.test(
   }),
 );
 
-Deno.test("small batches have many turns, and a lone get needs none", async () => {
-  const cases = [[tokens, 4, 30], [tokens, 1, 200]] as const;
-  for (const [tokens, getCount, count] of cases) {
-    const h = harness({ tokens, workSizeBytesInFlightMax });
-    const calls = heldUp(h, "batch");
-    const body = { operations: gets.slice(0, getCount) };
-    const answers = Array.from({ length: count }, () => h.post("/v1/batch", body, alice));
-    await settled();
-    // The admission window widens while nothing completes.
-    for (let step = 0; step < 3; step++) {
-      h.clock.advance(250);
-      await settled();
-    }
-    equal(calls.count, count);
-    calls.open();
-    deepEqual(await statusesOf(h, answers), new Set([200]));
-  }
-});
-
 Deno.test("a batch does nothing if its time or its token ends before its turn", async () => {
-  const h = harness({ tokens, workSizeBytesInFlightMax });
+  const h = await withValue();
   const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
   const calls = heldUp(h, "batch");
   const first = Array.from({ length: 2 }, () => batch(h, shop));
@@ -134,7 +127,7 @@ Deno.test("a batch does nothing if its time or its token ends before its turn", 
 });
 
 Deno.test("a batch does nothing if its token expires before its turn, on a quiet node too", async () => {
-  const h = harness({ tokens, workSizeBytesInFlightMax: 1 });
+  const h = await withValue({ workSizeBytesInFlightMax: 1 });
   const expiresAtMicros = h.clock.wallMicros() + 10_000_000;
   const shop = await grant(h.cluster, { name: "shop", expiresAtMicros }, { "": "write" });
   const calls = heldUp(h, "batch");
@@ -156,7 +149,7 @@ Deno.test("a batch does nothing if its token expires before its turn, on a quiet
 Deno.test(
   "a page that waits is read though its cursor loses its lease meanwhile",
   withFronts(1, async () => {
-    const h = harness({ tokens, workSizeBytesInFlightMax: 1 });
+    const h = await withValue({ workSizeBytesInFlightMax: 1 });
     for (const key of "abc") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
     const headers = { ...alice, "ankylo-timeout": "2m" };
     const { cursor } = await (await h.send("GET", "/v1/kv?limit=2", { headers })).json();
@@ -193,29 +186,6 @@ Deno.test("batches that wait are refused, and write nothing, while their tenant 
   await settled();
 });
 
-const repeatableReads = {
-  batch: (h: Harness): Promise<Response> => h.post("/v1/batch", { operations: gets }, alice),
-  scan: (h: Harness): Promise<Response> =>
-    h.send("POST", "/v2/snapshot_read", {
-      body: message([1, message([2, "\xff"], [3, 100])]),
-      headers: alice,
-    }),
-};
-
-Deno.test("batched gets and Deno KV lists that wait for a leader leave the memory to others", async () => {
-  for (const method of ["batch", "scan"] as const) {
-    const h = harness({ tokens, workSizeBytesInFlightMax });
-    const calls = heldUp(h, method);
-    const answers = Array.from({ length: 30 }, () => repeatableReads[method](h));
-    await settled();
-    equal(calls.count, 30);
-    ok((await h.send("PUT", "/v1/kv/a", { body: new Uint8Array(600_000), headers: alice })).ok);
-    calls.open();
-    deepEqual(await statusesOf(h, answers), new Set([200]));
-    equal(h.server.memory.work.usedBytes, 0);
-  }
-});
-
 Deno.test("batched gets that exceed their budget are repeated with more memory", async () => {
   const h = harness({ tokens });
   const real = h.database.batch.bind(h.database);
@@ -225,6 +195,70 @@ Deno.test("batched gets that exceed their budget are repeated with more memory",
     attempts.push([budgetBytes, h.server.memory.work.usedBytes].map((size) => size / 2 ** 20));
     return budgetBytes < Infinity ? Promise.resolve([]) : real(operations, options);
   };
-  equal((await (await repeatableReads.batch(h)).json()).results.length, gets.length);
-  deepEqual(attempts, [[1, 8], [8, 64], [Infinity, 192]]);
+  const { results } = await (await h.post("/v1/batch", { operations: gets }, alice)).json();
+  equal(results.length, gets.length);
+  deepEqual(attempts, [[0.5, 0], [2, 16], [8, 64], [32, 256], [Infinity, 512]]);
+});
+
+Deno.test("a batch reserves memory for the values that it writes and then reads", async () => {
+  const h = harness();
+  const calls = heldUp(h, "batch");
+  const set = { ...write, value: "x".repeat(10_000) };
+  const sent = h.post("/v1/batch", {
+    operations: [set, ...Array(100).fill({ op: "get", key: set.key })],
+  });
+  await settled();
+  ok(h.server.memory.work.usedBytes >= 8_000_000);
+  calls.open();
+  deepEqual(await statusesOf(h, [sent]), new Set([200]));
+});
+
+for (
+  const [path, list] of [
+    ["kv?prefix=k", "entries"],
+    ["kv?prefix=k&reverse", "entries"],
+    ["history/h", "versions"],
+    ["queue/q?peek=9", "items"],
+  ]
+) {
+  Deno.test(`a large page of /v1/${path} waits without memory, and is then complete`, async () => {
+    const h = harness({ workSizeBytesInFlightMax });
+    const body = new Uint8Array(300_000);
+    for (const key of keys.slice(0, 8)) {
+      for (const name of [key, "h"]) await h.send("PUT", `/v1/kv/${name}`, { body });
+      await h.send("POST", "/v1/queue/q", { body });
+    }
+    const { work } = h.server.memory;
+    const others = new Reservation(work);
+    others.resize(workSizeBytesInFlightMax);
+    const sent = h.send("GET", `/v1/${path}`);
+    while (!work.hasWaiters) await settled().then(() => h.clock.advance(20));
+    equal(work.usedBytes, others.sizeBytes);
+    others.resize(0);
+    await statusesOf(h, [sent]);
+    const items: object[] = (await (await sent).json())[list];
+    deepEqual([items.length, new Set(items.map((one) => JSON.stringify(one))).size], [8, 8]);
+  });
+}
+
+Deno.test("the parts of a page have one version, even if the first one is vacuumed", async () => {
+  for (const isVacuumed of [false, true]) {
+    const h = await withValue();
+    await h.send("PUT", "/v1/kv/k1", { body: "1", headers: bob });
+    const scan = h.database.scan.bind(h.database);
+    h.database.scan = async (range, options) => {
+      if (range.start === "k0\0") {
+        for (const key of ["k", "k2"]) {
+          await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
+        }
+        if (isVacuumed) throw new ShardError("version_vacuumed", "planned");
+      }
+      return await scan(range, options);
+    };
+    const { entries } = await (await h.send("GET", "/v1/kv", { headers: bob })).json();
+    deepEqual(
+      entries.map(({ key }: { key: string }) => key),
+      isVacuumed ? ["k", "k0", "k1", "k2"] : ["k0", "k1"],
+    );
+  }
 });

@@ -10,6 +10,7 @@ import { RequestError } from "../../../server/wire/errors.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { afterWaiting, settled } from "../../support/server/held_calls.ts";
+import { message } from "../kv_connect/kv_client.ts";
 
 const size = 600_000;
 const path = "/v1/kv/large";
@@ -143,6 +144,39 @@ Deno.test(
     equal((await waiting).status, 200);
   }),
 );
+
+Deno.test("the large frames of a Deno KV watch count until they are read, cut off or cancelled", async () => {
+  const h = harness({ answerSizeBytesInFlightMax: size });
+  const { responses } = h.server.memory;
+  const put = () => h.send("PUT", "/v1/kv/%02a%00", { body: value });
+  const watch = async (): Promise<ReadableStreamDefaultReader<Uint8Array>> => {
+    const { body, status } = await h.send("POST", "/v2/watch", {
+      body: message([1, message([1, "\x02a\0"])]),
+    });
+    ok(status === 200 && body !== null);
+    return body.getReader();
+  };
+  await put();
+  const stalled = await watch();
+  const frameBytes = responses.usedBytes;
+  ok(frameBytes > size);
+  h.clock.advance(5_000);
+  const opening = watch();
+  await settled();
+  equal(responses.usedBytes, frameBytes);
+  h.clock.advance(1_100);
+  const reading = await opening;
+  equal((await stalled.read()).done, true);
+  let readBytes = 0;
+  while (readBytes < frameBytes) readBytes += (await reading.read()).value?.length ?? Infinity;
+  deepEqual([readBytes, responses.usedBytes], [frameBytes, 0]);
+  await put();
+  const next = reading.read();
+  while (responses.usedBytes === 0) await settled().then(() => h.clock.advance(20));
+  equal((await next).done, false);
+  await reading.cancel();
+  equal(responses.usedBytes, 0);
+});
 
 Deno.test("a shortage has no stack frames, which would keep the values of its attempt", () => {
   const { stack, message } = new ShortageError(new Reservation(harness().server.memory.work), 1);

@@ -27,6 +27,22 @@ const operations: Record<string, (h: Harness) => Promise<() => Promise<Response>
     const job = await take(h);
     return () => post(h, "/v1/queues/jobs/release", { id: job?.id });
   },
+  async acknowledgement(h) {
+    const job = await take(h);
+    return () => h.send("DELETE", `${queue}/${job?.id}`);
+  },
+  async "acknowledgement in a take"(h) {
+    const job = await take(h);
+    return () => post(h, `${queue}/take?ack=${job?.id}`);
+  },
+  async "acknowledgement in a batch"(h) {
+    const operations = [{ op: "delete", key: `jobs/${(await take(h))?.id}` }];
+    return () => post(h, "/v1/batch", { operations });
+  },
+  async "acknowledgement in a transaction"(h) {
+    const mutations = [{ op: "ack", queue: "jobs", id: (await take(h))?.id }];
+    return () => post(h, "/v1/txn", { mutations });
+  },
   async purge(h) {
     await bury(h);
     return () => post(h, "/v1/queues/jobs/purge");
@@ -53,7 +69,9 @@ for (const [name, prepare] of Object.entries(operations)) {
       const sent = Promise.resolve(send());
       let hasEnded = false;
       sent.finally(() => hasEnded = true);
-      while (!hasEnded && !h.server.memory.work.hasWaiters) await settled();
+      while (!hasEnded && !h.server.memory.work.hasWaiters) {
+        await settled().then(() => h.clock.advance(1));
+      }
       equal(hasEnded, value !== large);
       others.resize(0);
       while (!hasEnded) await settled().then(() => h.clock.advance(1));

@@ -27,7 +27,7 @@ export interface DoorParts {
   readonly readPolicy: AppConfig["readPolicy"];
   readonly electionTimeoutMs?: number;
   readonly tokens?: readonly AccessToken[];
-  /** The drawn limit. It sizes the pool for work, whose estimates assume values of a mebibyte. */
+  /** The drawn limit. It sizes the pool for work. */
   readonly memoryLimitBytes?: number;
   /** Gets the function that replaces the tokens. */
   followTokens?(renew: (tokens: readonly AccessToken[]) => void): void;
@@ -82,7 +82,7 @@ export function openDoor(
       tokens,
       ...parts.electionTimeoutMs && { electionTimeoutMs: parts.electionTimeoutMs },
       slowRequestMs: Infinity,
-      workSizeBytesInFlightMax: 64 * memoryLimitBytes,
+      workSizeBytesInFlightMax: memoryLimitBytes,
     }),
   });
   poolsOfNodes.set(node, server.memory);

@@ -53,10 +53,34 @@ Deno.test("MemoryPool ends a wait in time for the work, and then serves those be
 Deno.test("MemoryPool lets owners pass one that exceeds its share or stalls", () => {
   const clock = new ManualClock();
   const pool = poolOf({ clock, isShared: () => true, overdraft: { ratio: 1.5, afterMs: 100 } });
-  const all = [..."aabcd"].map((owner) => ask(pool, 4, owner));
+  const all = [..."aabcd"].map((owner, at) => ask(pool, at === 1 ? 6 : 4, owner));
   deepEqual(sizesOf(all), [4, 0, 4, 0, 0]);
   clock.advance(100);
   deepEqual(sizesOf(all), [4, 0, 4, 4, 0]);
+});
+
+Deno.test("MemoryPool gives most of its memory to the only busy owner, and shares it once another wakes", () => {
+  const pool = poolOf({ capacityBytes: () => 90, isShared: () => true });
+  const fill = (owner: string): Reservation[] =>
+    Array.from({ length: 200 }, () => ask(pool, 1, owner));
+  const busy = fill("busy");
+  equal(pool.usedBytes, 80);
+  fill("woken");
+  equal(pool.reserved.usedBy("woken"), 5);
+  for (const one of busy.slice(0, 80)) one.resize(0);
+  deepEqual(["busy", "woken"].map((owner) => pool.reserved.usedBy(owner)), [30, 30]);
+});
+
+Deno.test("small reservations pass the queue within a margin, and do not starve a large one", () => {
+  const pool = poolOf({ capacityBytes: () => 6_400 });
+  const [running, waiting] = [ask(pool, 6_400), ask(pool, 9_000)];
+  equal(new Reservation(pool).tryPass(101), false);
+  for (const sizeBytes of [100, 10, 1]) {
+    ok(new Reservation(pool).tryPass(sizeBytes));
+    while (new Reservation(pool).tryPass(sizeBytes)) ok(pool.usedBytes <= 7_200);
+  }
+  running.resize(0);
+  equal(waiting.sizeBytes, 9_000);
 });
 
 Deno.test("a busy thread does not starve a large reservation of another", () => {
@@ -77,13 +101,19 @@ Deno.test("reservations that wait while they hold memory never deadlock, across 
   for (let seed = 0; seed < 40; seed++) {
     const [random, clock, memory] = [new SeededRandom(seed), new ManualClock(), commonMemory(1)];
     const pools = [0, 1].map((at) =>
-      poolOf({ clock, threads: new Commons(memory, at), isShared: () => seed % 2 === 0 })
+      poolOf({
+        clock,
+        capacityBytes: () => 640,
+        threads: new Commons(memory, at),
+        isShared: () => seed % 2 === 0,
+      })
     );
     let doneCount = 0;
     const run = async (): Promise<void> => {
       using one = new Reservation(pools[random.below(2)], String(random.below(3)));
+      one.tryPass(random.below(12));
       for (let step = 0; step < 3; step++) {
-        ok(await one.grow(one.sizeBytes + 1 + random.below(6), patient));
+        ok(await one.grow(one.sizeBytes + 1 + random.below(400), patient));
         await new Promise<void>((resolve) => clock.setTimer(random.below(50), resolve));
       }
       doneCount++;

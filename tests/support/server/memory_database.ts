@@ -140,6 +140,10 @@ export class MemoryDatabase implements Database {
     });
   }
 
+  measure(keys: readonly string[]): Promise<number> {
+    return Promise.resolve(keys.reduce((sum, key) => sum + (this.#now(key)?.bytes.length ?? 0), 0));
+  }
+
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
     return this.#attempt(options, () => {
       const version = this.#readVersion(options);

@@ -256,9 +256,9 @@ Deno.test("many workers get the items of one scan before the next is read", asyn
   deepEqual(steps, Array(3).fill(["scan", "scan", "give"]).flat());
 });
 
-Deno.test("no item is taken while too many answers wait to be read", async () => {
+Deno.test("no large item is taken while too many answers wait to be read", async () => {
   const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
-  await add(h, "a");
+  await add(h, "a".repeat(600_000));
   const unread = new Reservation(h.server.memory.responses);
   unread.resize(1_048_577);
   await problem(await afterWaiting(h, h.send("POST", "/v1/queue/jobs/take")), 429, "overloaded");

@@ -22,10 +22,12 @@ export async function statusOf(
   }
 }
 
-/** Returns a transaction that sets keys, and whose reads need much of a node's memory. */
+/** Returns a transaction that sets and reads keys, and whose padded body needs much of a node's memory. */
 export function readingTransaction(keys: readonly string[], timeout: string): RequestInit {
   const mutations = keys.map((key) => ({ op: "set", key, value: "x" }));
-  const body = JSON.stringify({ mutations, reads: Array(16).fill(keys[0] ?? "flood") });
+  const body = JSON.stringify({ mutations, reads: Array(16).fill(keys[0] ?? "flood") }).padEnd(
+    66_000,
+  );
   const headers = {
     "content-type": "application/json",
     "content-length": String(body.length),
