@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { refuseSurplus } from "./conditions.ts";
+import { writeOptionsOf } from "./write_arguments.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
@@ -210,9 +210,7 @@ export function writesTo<Builder extends Record<KeyOp, unknown>>(
     const hasArgument = operations[op].argument !== undefined;
     return (key: Key, ...rest: unknown[]): Builder => {
       const given = hasArgument ? rest.shift() : undefined;
-      refuseSurplus(`${owner}.${op}`, rest);
-      // `keys.forEach(tx.delete)` passes an index.
-      const options = !hasArgument && typeof rest[0] === "number" ? undefined : rest[0];
+      const options = writeOptionsOf(`${owner}.${op}`, rest as [options?: object]);
       checkOnly(`${owner}.${op}`, options, optionNamesOf(op));
       return write(writeOf({ op, key, given }, options ?? {}));
     };

@@ -8,6 +8,7 @@ import { AnkyloError } from "./errors.ts";
 import { classified } from "./failures.ts";
 import { alarm, millisecondsOf, now } from "./time.ts";
 import type { ConnectOptions, Duration } from "./types.ts";
+import { warnOnce } from "./warnings.ts";
 
 /** Settings from which requests can be built. */
 export interface ConnectionSettings {
@@ -28,7 +29,8 @@ const hostAndPort = /^([\w.-]+|\[.+\]):\d+(\/|$)/;
 
 /** @param given Each text may be a comma-separated list. @throws {AnkyloError} `invalid`. */
 export function settingsOf(given: readonly string[], options: ConnectOptions): ConnectionSettings {
-  const { token, timeout, session, fetch = defaultFetch } = options;
+  const { token, timeout, session } = options;
+  const fetch = options.fetch ?? defaultFetch;
   const addresses = given
     .flatMap((list) => `${list}`.split(separator).filter((url, at) => url !== "" || at === 0))
     .map((url) => addressOf(url.trim(), options));
@@ -39,7 +41,10 @@ export function settingsOf(given: readonly string[], options: ConnectOptions): C
   timeoutMsOf(timeout);
   const urls = addresses.map(({ url }) => url);
   if (!addresses.some(({ authorization }) => authorization)) return { urls, options };
-  if (token) throw invalid("give either a token or a user name and password in the URL");
+  if (token) {
+    warnOnce("connect() sends the token, and ignores the user name and password in the URL");
+    return { urls, options };
+  }
   // Only Deno's `fetch` accepts credentials in a URL, and the others print them.
   const authorizing: typeof globalThis.fetch = (input, init) => {
     const { authorization } = addresses.find(({ url }) => `${input}`.startsWith(`${url}/`)) ?? {};
@@ -107,11 +112,20 @@ function addressOf(text: string, { fetch }: ConnectOptions): Address {
   const url = (hostAndPort.test(text) ? `http://${text}` : text).replace(/\/$/, "");
   // A page, or the program's own `fetch`, can resolve a path.
   const mayBeRelative = fetch ?? (globalThis as { location?: unknown }).location;
-  if (/^(\/|$)/.test(url) && mayBeRelative) return { url };
+  if (/^(\/|$)/.test(url)) {
+    if (!mayBeRelative) {
+      warnOnce("connect() got a URL without a host, which the built-in fetch cannot reach");
+    }
+    return { url };
+  }
   if (!/^https?:\/\//.test(url)) throw invalid("the URL must begin with http:// or https://");
   const parsed = parseUrl(url);
-  if (!parsed || /[?#\s]/.test(url) || /[,;]/.test(parsed.host)) {
-    throw invalid("expected URLs such as http://HOST:PORT, without a query, separated by commas");
+  if (!parsed || /[?#]|\shttps?:/.test(url) || /[,;]/.test(parsed.host)) {
+    const advice = "expected URLs such as http://HOST:PORT, without a query, separated by commas";
+    // The program's own `fetch` may rewrite the URL. Errors would quote a password that is left in it.
+    if (!fetch || url.includes("@")) throw invalid(advice);
+    warnOnce(`connect() ${advice}`);
+    return { url };
   }
   const { username, password, origin, pathname } = parsed;
   if (!username && !password) return { url };

@@ -5,7 +5,7 @@
  */
 import { checkOf, CommitRequest } from "./atomic.ts";
 import { batchPath, type CallQueue } from "./call_queue.ts";
-import { refuseSurplus } from "./conditions.ts";
+import { writeOptionsOf } from "./write_arguments.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError, asConflict, errorOf } from "./errors.ts";
 import { entryAt } from "./history.ts";
@@ -79,8 +79,8 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
   };
   const method = (op: KeyOp) => {
     const call = async (key: Key, given: unknown, ...rest: [options?: Call]) => {
-      refuseSurplus(op, rest);
-      return resultOf({ op, given }, await write({ op, key, given }, rest[0]));
+      const options = writeOptionsOf(op, rest);
+      return resultOf({ op, given }, await write({ op, key, given }, options));
     };
     if (operations[op].argument !== undefined) return call;
     return (key: Key, ...rest: [options?: Call]) => call(key, undefined, ...rest);

@@ -219,7 +219,7 @@ function clientOver(connection: Connection, queue: CallQueue): Client {
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         refuseWhere(range, options);
-        refuseConditions("deleteAll", range, ["prefix", "start", "end"]);
+        refuseConditions("deleteAll", range, { known: ["prefix", "start", "end"] });
         checkRange(range);
         checkOptions("deleteAll", options);
         for (let count = 0;;) {

@@ -116,7 +116,7 @@ export class PrimarySearch {
 
   /** A node of an older release states no role, and counts as a primary. */
   async #probe(url: string, signal: AbortSignal): Promise<"primary" | "secondary" | undefined> {
-    const { fetch = defaultFetch } = this.#options;
+    const fetch = this.#options.fetch ?? defaultFetch;
     const secret = await tokenOf(this.#options, { endsAt: Infinity, signal });
     const headers: Record<string, string> = secret ? { authorization: `Bearer ${secret}` } : {};
     const response = await fetch(`${url}/v1/shards/map`, { headers, redirect: "manual", signal });

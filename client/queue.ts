@@ -9,7 +9,7 @@ import { optionNamesOf } from "./operations.ts";
 import { jsonOf } from "./schema_writes.ts";
 import { parse } from "./schemas.ts";
 import type { CallQueue } from "./call_queue.ts";
-import { refuseNamedJob } from "./conditions.ts";
+import { enqueueOptionsOf } from "./write_arguments.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { QueueCalls } from "./queue_calls.ts";
@@ -27,7 +27,7 @@ import type {
   Retrying,
   Taking,
 } from "./types.ts";
-import { callOptions, checkOnly, checkOptions } from "./warnings.ts";
+import { checkOnly, checkOptions, warnOnce } from "./warnings.ts";
 import { writeOf } from "./writes.ts";
 
 type Named = { readonly id: string } | string;
@@ -78,8 +78,8 @@ export function queueOf(
   };
   const add = (method: string, value: unknown, rest: [options?: Enqueuing & Call]) =>
     connection.during(async () => {
-      const [options = {}] = rest;
-      refuseNamedJob(`queue.${method}`, [value, ...rest], [...enqueueOptions, ...callOptions]);
+      const options =
+        enqueueOptionsOf(`queue.${method}`, rest, { payload: value, known: enqueueOptions }) ?? {};
       checkOptions(`queue.${method}`, options, enqueueOptions);
       const operation = operationOf(key, value, { defaults, options });
       return await requests.add(jsonOf(operation, connection), options);
@@ -140,8 +140,8 @@ export function enqueueOf(
   value: unknown,
   { owner, rest }: { readonly owner: string; readonly rest: [options?: Enqueuing] },
 ): Write<"enqueue"> {
-  const [options = {}] = rest;
-  refuseNamedJob(`${owner}.enqueue`, [value, ...rest], [...enqueueOptions, ...callOptions]);
+  const options =
+    enqueueOptionsOf(`${owner}.enqueue`, rest, { payload: value, known: enqueueOptions }) ?? {};
   checkOnly(`${owner}.enqueue`, options, enqueueOptions);
   const { key, defaults } = origins.get(target as object) ?? { key: target as Key, defaults: {} };
   return operationOf(key, value, { defaults, options });
@@ -181,14 +181,18 @@ function deliveryOf(requests: QueueCalls, item: Named): Delivery {
   return delivery;
 }
 
-/** Ignoring a state would cancel a running job. A request context's `state`, which is an object, is no condition. */
+/** Ignoring a job's state would cancel a running job. Any other `state` may be that of a request context. */
 function checkedCancel<Options extends Cancelling>(options: Options): Options {
   const state: unknown = options?.state;
   if (state === "waiting") return options;
-  const isCondition = typeof options === "string" || typeof state === "string" ||
-    Array.isArray(state);
-  if (!isCondition) return state === undefined ? options : { ...options, state: undefined };
-  throw new AnkyloError("invalid", 'Cannot cancel: the only condition is { state: "waiting" }');
+  const advice = 'the only condition is { state: "waiting" }';
+  const jobState = /^(wait(ing)?|ready|delayed|pending|queued|leased|running|active|dead|failed)$/i;
+  if ([options, state].flat().some((one) => typeof one === "string" && jobState.test(one))) {
+    throw new AnkyloError("invalid", `Cannot cancel: ${advice}`);
+  }
+  if (state === undefined) return options;
+  warnOnce(`cancel() ignores an unknown state: ${advice}`);
+  return { ...options, state: undefined };
 }
 
 /** Ignoring an option would delete other jobs than the caller meant. */

@@ -187,7 +187,7 @@ export class Routing {
 
   /** Returns each JSON response: null for a refusal, undefined for a transient failure. */
   async #getAll<Body>(urls: string[], token?: string): Promise<(Body | null | undefined)[]> {
-    const { fetch = defaultFetch } = this.#options;
+    const fetch = this.#options.fetch ?? defaultFetch;
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const late = alarm(requestMsMax, this.#closing);
     const bodies = await Promise.all(urls.map(async (url) => {

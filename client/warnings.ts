@@ -83,6 +83,11 @@ export function warn(text: string): void {
   globalThis.console.warn(`ankylo: ${text}`);
 }
 
+/** Prints a warning once per process. */
+export function warnOnce(text: string): void {
+  if (isNew(text)) warn(text);
+}
+
 function warnOfZeros(method: string, options: unknown): void {
   for (const name of ownDurations) {
     if ((options as Record<string, unknown>)?.[name] !== 0 || !isNew(`${method} ${name} 0`)) {
@@ -109,7 +114,7 @@ function hasUnknown(options: unknown, known: readonly string[], more: readonly s
 }
 
 function report(method: string, options: unknown, known: readonly string[]): void {
-  refuseConditions(method, options, known);
+  refuseConditions(method, options, { known });
   if (typeof options !== "object") {
     if (!isNew(method)) return;
     return warn(`${method}() ignores a ${typeof options} given as its options`);

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { connect } from "../../client/mod.ts";
+import { recorded } from "./stand_ins.ts";
 
 const version = "0".repeat(20);
 const invalid = { code: "invalid", message: /^Cannot use / };
@@ -21,7 +22,6 @@ Deno.test("a condition that a call cannot honor is an error each time, and nothi
       db.append("k", "1", given),
       db.touch("k", "1s", given),
       db.deleteAll({ prefix: "k" }, given),
-      db.count({}, given),
       db.atomic().delete("k").commit(given),
       db.transaction((tx) => void tx.delete("k"), given),
       db.transaction((tx) => void tx.set("k", 2, given)),
@@ -71,7 +71,7 @@ Deno.test("a request context may stand for the options, and an undefined version
   match(output.lines.join(), /merge\(\) checks nothing for ifVersion: undefined/);
 });
 
-Deno.test("calls in the style of Redis and BullMQ are refused, and callbacks of iterations are not", async () => {
+Deno.test("calls that can only be those of Redis or BullMQ are refused, and callbacks of iterations are not", async () => {
   using _ = warnings();
   await using db = connect("http://test", { fetch: memory() });
   const queue = db.queue("jobs");
@@ -81,21 +81,53 @@ Deno.test("calls in the style of Redis and BullMQ are refused, and callbacks of 
     [db.set, "k", 2, "EX", 30],
     [db.set, "k", 2, { ttl: "1m" }, "NX"],
     [db.touch, "k", "1s", "GT"],
-    [db.delete, "k", "other"],
+    [db.set, "k", 2, {}, { ifVersion: null }],
     [db.atomic().set, "k", 2, "EX", 30, "NX"],
-    [queue.add, "welcome", { to: "ada" }],
-    [queue.add, "welcome", "ada"],
-    [queue.add, "welcome", 42],
     [queue.addJob, "welcome", { jobId: "a" }, { attempts: 3 }],
-    [db.atomic().enqueue, queue, "welcome", { to: "ada" }],
+    [db.atomic().enqueue, queue, "welcome", { to: "ada" }, { delay: "1s" }],
   ] as const;
   for (const [method, ...given] of calls) {
     await rejects(Promise.try(() => Reflect.apply(method, undefined, given)), invalid);
   }
   deepEqual([await db.get("k"), await db.count({})], [1, 1]);
   await Promise.all(["a", "b"].map(queue.add as never));
-  await db.transaction((tx) => new Set(["k"]).forEach(tx.delete));
+  await db.transaction((tx) => new Set(["k", "nx", version]).forEach(tx.delete));
   deepEqual([await db.get("k"), (await queue.stats()).ready], [undefined, 2]);
+});
+
+Deno.test("a call that may be correct runs, with a warning", async () => {
+  using output = warnings();
+  await using db = connect("http://test", { fetch: memory() });
+  const queue = db.queue("jobs");
+  for (const given of [{ priority: 1 }, { requestId: "r" }, "text", 0] as never[]) {
+    await queue.add("order", given);
+    await db.atomic().enqueue(queue, "order", given).commit();
+    deepEqual((await queue.take({ limit: 9 })).map(({ value }) => value), ["order", "order"]);
+  }
+  for (const given of ["a reason", { state: "Ohio" }] as never[]) {
+    equal(await queue.cancel((await queue.addJob(1)).jobId, given), "ready");
+  }
+  await Reflect.apply(db.set, db, ["k", 1, {}, "surplus"]);
+  equal(await db.add("k", 1, { fence: null } as never), 2);
+  equal(await db.get("k", { ifVersion: version } as never), 2);
+  await db.delete("k", "a reason" as never);
+  equal(await db.get("k"), undefined);
+  const text = output.lines.join();
+  match(text, /queue.add\(\) enqueues only the string/);
+  match(text, /set\(\) ignores the arguments after/);
+  match(text, /delete\(\) deletes only its first/);
+});
+
+Deno.test("settings that may be correct are accepted", async () => {
+  using output = warnings();
+  const { asked, fetch } = recorded();
+  await using db = connect("http://app@test", { fetch, token: "secret" });
+  await db.get("k");
+  equal(asked[0].headers.get("authorization"), "Bearer secret");
+  await connect("http://test/my db", { fetch: null as never }).close();
+  await connect("/db").close();
+  await connect("http://gateway/?path=", { fetch }).close();
+  match(output.lines.join(), /ignores the user name.*without a host.*without a query/);
 });
 
 Deno.test("the error for a value that cannot be stored names its field", async () => {

@@ -8,8 +8,6 @@ Deno.test("settings from which no request can be built fail at once, and are not
   const urls = [
     undefined,
     [],
-    "",
-    "/db",
     "http://",
     "http://a:99999",
     "http://a,b",
@@ -27,10 +25,7 @@ Deno.test("settings from which no request can be built fail at once, and are not
     { timeout: 5_000 },
     { fetch: "no" },
   ];
-  const cases = [...urls.map((url) => [url]), ...options.map((one) => ["http://a", one]), [
-    "http://app:hunter2@a",
-    { token: "t" },
-  ]];
+  const cases = [...urls.map((url) => [url]), ...options.map((one) => ["http://a", one])];
   for (const given of cases) {
     throws(
       () => connect(...given as [string]),

@@ -144,6 +144,22 @@ export const knownFailures: readonly KnownFailure[] = [
   },
   {
     kind: "wrong_result",
+    reason:
+      "0.5.0 threw for calls and settings that may have been correct on an earlier release, " +
+      "such as a text job with an unknown option. They cause a warning.",
+    releases: ["0.5.0"],
+    tests: {
+      "tests/client/conditions_test.ts": [
+        "a condition that a call cannot honor is an error each time, and nothing changes",
+        "calls in the style of Redis and BullMQ are refused, and callbacks of iterations are not",
+      ],
+      "tests/client/connection_settings_test.ts": [
+        "settings from which no request can be built fail at once, and are not quoted",
+      ],
+    },
+  },
+  {
+    kind: "wrong_result",
     reason: "0.4.0 ran a job with attempts: 1 several times. As in 0.3.0, it runs at most once.",
     releases: ["0.4.0"],
     tests: {
