@@ -27,7 +27,8 @@ import { RetryScopes } from "./retry_scope.ts";
 import { retryMsLeft, retryWindowMs } from "./retry_window.ts";
 import { Routing } from "./routing.ts";
 import { SearchLeader } from "./search_leader.ts";
-import { defaultFetch } from "./default_fetch.ts";
+import { abandonConnections, closeSpares, defaultFetch } from "./default_fetch.ts";
+import { LateResponses } from "./late_responses.ts";
 import { textTransport } from "./text_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
 import { warningsOf } from "./warnings.ts";
@@ -84,6 +85,8 @@ const jsonHeaders = {
 /** An attempt without a response by then is abandoned if its node does not answer a probe. */
 const probeAfterMs = 500;
 const probeMsMin = 1_500;
+/** A program that aborts every call after such a time would otherwise never leave a silent connection. */
+const abortedSilenceMsMin = 200;
 /** A watch reports progress every 5 s. */
 const streamLimits = { probeAfterMs: 6_000, probeMs: 2_000 };
 
@@ -141,6 +144,7 @@ export class Connection {
       endpoints: { urls, fetch: givenOptions.fetch },
       scopes: new RetryScopes(urls.length, warnings),
     };
+    if (!givenOptions.fetch) this.closing.signal.addEventListener("abort", closeSpares);
     this.routing = new Routing(this.#urls, options, this.closing.signal);
     this.#primary = urls.length > 1
       ? new PrimarySearch(this.#urls, options, this.closing.signal)
@@ -265,9 +269,12 @@ export class Connection {
     /** Attempts that a cluster has refused for its role. They do not lengthen the backoff. */
     let skippedCount = 0;
     let reported: string | undefined;
+    const acceptsLate = !isWrite && !isLast && waitMs === 0 && !options.attemptMsMax;
+    /** Set after the first overdue attempt. That one is aborted, so that its connection is replaced. */
+    let lateResponses: LateResponses | undefined;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
-      const url = request.url || (!tryCount && leader) || this.#nextUrl;
+      let url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(
         1,
@@ -299,12 +306,23 @@ export class Connection {
         (isLast !== undefined || tryCount > 0 || primary.secondaries.has(url));
       let isRetried = false;
       try {
-        const answer = await fetch(url + path, {
+        const init = {
           method,
           headers: insists ? preferringPrimary(headers) : write?.attempt(headers) ?? headers,
           body,
           signal: late.signal,
-        });
+        };
+        const arrival = lateResponses &&
+          await lateResponses.race(
+            url,
+            (signal) => fetch(url + path, { ...init, signal }),
+            late.signal,
+          );
+        const answer = arrival?.answer ?? await fetch(url + path, init);
+        if (arrival && arrival.url !== url) {
+          silence?.clear();
+          url = arrival.url;
+        }
         const role = this.#primary && answer.headers.get("ankylo-role");
         // The data of a rehearsal is not merely stale, so it must not serve bounded or eventual reads either.
         if (primary ? role : role === "rehearsal" && !request.url && /consistency=/.test(path)) {
@@ -346,7 +364,12 @@ export class Connection {
         );
       } catch (cause) {
         silence?.clear();
+        const isOverdue = signal?.aborted
+          ? now() - triedAt >= waitMs + abortedSilenceMsMin
+          : late.signal.aborted;
+        if (isOverdue && !endpoints.fetch) abandonConnections(url, triedAt);
         signal?.throwIfAborted();
+        if (isOverdue && acceptsLate) lateResponses ??= new LateResponses();
         const isLate = late.signal.aborted && !(late.signal.reason instanceof SilenceError);
         const error = attemptError(cause, { url, isWrite, isLate, endpoints });
         const { kind, remedy, isInDoubt } = failureOf(error);
@@ -419,7 +442,10 @@ export class Connection {
         }
         isRetried = !this.closing.signal.aborted;
       } finally {
-        if (!isRetried) this.#searchLeader.release(request);
+        if (!isRetried) {
+          this.#searchLeader.release(request);
+          lateResponses?.close();
+        }
         silence?.clear();
         late.clear();
       }

@@ -1,48 +1,100 @@
 /**
- * The `fetch` of a client that is given none.
+ * The `fetch` of a client that is given none. It keeps calls from waiting behind watches, long polls or silent connections.
  *
- * Deno sends even loopback requests, with their token, to the proxy in `HTTP_PROXY`. It reads `NO_PROXY` when it
- * creates an HTTP client, so loopback gets a client of its own if the program may access these variables.
+ * On Node, HTTP/1.1 is enough for that. Deno shares one HTTP/2 connection, Bun limits concurrent requests, and both keep
+ * idle connections for minutes, so they get spare pools. These exist only while they are needed, because the resource
+ * sanitizer of `deno test` reports an open one. The state is that of the process, like the runtime's own pool.
  *
  * @module
  */
+import { bunPool, isBun } from "./bun_pool.ts";
+import { bypassingProxy, denoPool } from "./deno_pool.ts";
+import { overHttp1 } from "./node_dispatcher.ts";
+import type { Pool } from "./pool.ts";
+import { now } from "./time.ts";
 
-/** The parts of Deno that are used. Other runtimes lack them. */
-interface DenoRuntime {
-  readonly env: {
-    get(name: string): string | undefined;
-    set(name: string, value: string): void;
-    delete(name: string): void;
-  };
-  readonly permissions?: { querySync?(wanted: object): { readonly state: string } };
-  createHttpClient?(options: object): object;
-}
+/** Further long polls use a spare pool. HTTP/2 servers commonly allow 100 streams. */
+const sharedPollCountMax = 32;
+/** By then, the runtime has closed its idle connections. */
+const avoidanceMs = 600_000;
 
-const loopbackUrl = /^https?:\/\/(localhost|127(\.\d+){3}|\[::1\]|0\.0\.0\.0)(:\d+)?\//i;
-let direct: { readonly client?: object } | undefined;
+/** By origin, when its connections were last abandoned. */
+const abandonedAt = new Map<string, number>();
+const spares = new Map<string, Pool>();
+let pollCount = 0;
 
 /** Sends a request with the runtime's `fetch`, and to loopback without a proxy. */
 export function defaultFetch(url: string, init: RequestInit): Promise<Response> {
-  if (direct === undefined && loopbackUrl.test(url)) direct = { client: directClient() };
-  const isDirect = direct?.client !== undefined && loopbackUrl.test(url);
-  return fetch(url, isDirect ? { ...init, ...direct } as RequestInit : init);
+  if (isBun || url.startsWith("https:")) {
+    if (/\/v1\/watch(\?|$)/.test(url)) return sendAlone(url, init);
+    if (/[?&]wait=/.test(url)) return sendPoll(url, init);
+  }
+  return send(url, init, isAvoided(url) ? spareFor(url) : undefined);
 }
 
-function directClient(): object | undefined {
-  const deno = (globalThis as { Deno?: unknown }).Deno as DenoRuntime | undefined;
-  const isAllowed = (variable: string) =>
-    deno?.permissions?.querySync?.({ name: "env", variable }).state === "granted";
-  if (!deno || !isAllowed("NO_PROXY")) return undefined;
-  const names = ["http_proxy", "https_proxy", "all_proxy"].flatMap((
-    name,
-  ) => [name, name.toUpperCase()]);
-  if (!names.some((name) => isAllowed(name) && deno.env.get(name))) return undefined;
-  const before = deno.env.get("NO_PROXY");
-  deno.env.set("NO_PROXY", `${before ? `${before},` : ""}localhost,127.0.0.0/8,::1,0.0.0.0`);
+/** Stops using the connections to a URL's origin, unless that has happened since the silent request was sent. */
+export function abandonConnections(url: string, sentAt: number): void {
+  const origin = originOf(url);
+  if (sentAt < (abandonedAt.get(origin) ?? -Infinity)) return;
+  abandonedAt.set(origin, now());
+  closeSpare(origin);
+}
+
+/** Closes the spare pools. A later request opens a new one. */
+export function closeSpares(): void {
+  for (const origin of spares.keys()) closeSpare(origin);
+}
+
+function send(url: string, init: RequestInit, pool: Pool | undefined): Promise<Response> {
+  return pool ? pool.fetch(url, init) : fetch(url, overHttp1(url, bypassingProxy(url, init)));
+}
+
+async function sendAlone(url: string, init: RequestInit): Promise<Response> {
+  const pool = createPool(originOf(url));
   try {
-    return deno.createHttpClient?.({});
+    return await send(url, init, pool);
   } finally {
-    if (before === undefined) deno.env.delete("NO_PROXY");
-    else deno.env.set("NO_PROXY", before);
+    pool?.close();
   }
+}
+
+async function sendPoll(url: string, init: RequestInit): Promise<Response> {
+  try {
+    const needsSpare = ++pollCount > sharedPollCountMax || isAvoided(url);
+    return await send(url, init, needsSpare ? spareFor(url) : undefined);
+  } finally {
+    if (--pollCount === 0) {
+      for (const origin of spares.keys()) if (!abandonedAt.has(origin)) closeSpare(origin);
+    }
+  }
+}
+
+function isAvoided(url: string): boolean {
+  for (const [origin, time] of abandonedAt) {
+    if (now() - time < avoidanceMs) continue;
+    abandonedAt.delete(origin);
+    closeSpare(origin);
+  }
+  return abandonedAt.size > 0 && abandonedAt.has(originOf(url));
+}
+
+function spareFor(url: string): Pool | undefined {
+  const origin = originOf(url);
+  const pool = spares.get(origin) ?? createPool(origin);
+  if (pool) spares.set(origin, pool);
+  return pool;
+}
+
+function closeSpare(origin: string): void {
+  spares.get(origin)?.close();
+  spares.delete(origin);
+}
+
+function createPool(origin: string): Pool | undefined {
+  return isBun ? bunPool(origin) : denoPool(origin);
+}
+
+/** Empty for a relative URL. */
+function originOf(url: string): string {
+  return /^https?:\/\/[^/]*/.exec(url)?.[0] ?? "";
 }

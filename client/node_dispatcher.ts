@@ -4,9 +4,12 @@
  *
  * @module
  */
+import { withConnections } from "./pool.ts";
 
 /** Sends requests, and reports their progress to the callbacks in `handler`. */
 export interface Dispatcher {
+  /** Present on undici's `MockAgent`. */
+  readonly isMockActive?: boolean;
   dispatch(request: object, handler: Handler): unknown;
 }
 
@@ -38,7 +41,8 @@ const globals = globalThis as unknown as Record<symbol, Dispatcher | undefined> 
 };
 const undiciMajor = parseInt(globals.process?.versions?.undici ?? "");
 const isLegacy = undiciMajor < 8;
-const dispatcherKey = Symbol.for(`undici.globalDispatcher.${isLegacy ? 1 : 2}`);
+const legacyKey = Symbol.for("undici.globalDispatcher.1");
+const dispatcherKey = isLegacy ? legacyKey : Symbol.for("undici.globalDispatcher.2");
 
 /**
  * Returns the dispatcher that the global `fetch` would use now. Returns undefined if a program has replaced `fetch`, on
@@ -51,6 +55,30 @@ export function globalDispatcher(): Dispatcher | undefined {
   const isBuiltIn = fetch instanceof Function &&
     Function.prototype.toString.call(fetch).includes("internal/deps/undici");
   return isBuiltIn ? globals[dispatcherKey] : undefined;
+}
+
+/**
+ * Returns a dispatcher that opts out of HTTP/2, where aborting a request leaves a silent connection in use. Returns
+ * undefined if there is no need: HTTP/2 is the default since undici 8.
+ */
+export function http1Dispatcher(url: string, inner: Dispatcher): Dispatcher | undefined {
+  // A mock would not find its interceptors for such a request.
+  const isNeeded = undiciMajor >= 8 && url.startsWith("https:") && inner.isMockActive === undefined;
+  if (!isNeeded) return undefined;
+  return {
+    // The program may have installed the `fetch` of an older undici.
+    dispatch: (request, handler) =>
+      ("onRequestStart" in handler ? inner : globals[legacyKey] ?? inner)
+        .dispatch({ ...request, allowH2: false }, handler),
+  };
+}
+
+/** Returns the options with which `fetch` uses HTTP/1.1 through the global dispatcher. */
+export function overHttp1(url: string, init: RequestInit): RequestInit {
+  // Node loads undici at the first use of one of its classes.
+  const inner = undiciMajor >= 8 && typeof Headers === "function" && globals[dispatcherKey];
+  const dispatcher = inner && http1Dispatcher(url, inner);
+  return dispatcher ? withConnections(init, "dispatcher", dispatcher) : init;
 }
 
 /** Returns the callbacks that this version of Node expects. */

@@ -5,7 +5,13 @@
  * @module
  */
 import { defaultFetch } from "./default_fetch.ts";
-import { type Dispatcher, globalDispatcher, handlerOf, type Head } from "./node_dispatcher.ts";
+import {
+  type Dispatcher,
+  globalDispatcher,
+  handlerOf,
+  type Head,
+  http1Dispatcher,
+} from "./node_dispatcher.ts";
 
 /** One attempt. Its signal must not outlive it, because the listener is not removed. */
 interface Attempt extends RequestInit {
@@ -22,9 +28,10 @@ export const textTransport = { of: (given?: typeof fetch): typeof textFetch => g
 
 /** As `defaultFetch`, but the response may have only the members that `responseOf` lists. */
 export function textFetch(url: string, init: Attempt, given?: Dispatcher): Promise<Response> {
-  const dispatcher = given ?? globalDispatcher();
+  const shared = given ?? globalDispatcher();
   // Only `fetch` knows the origin of a relative URL.
-  if (!dispatcher || init.signal.aborted || url.startsWith("/")) return defaultFetch(url, init);
+  if (!shared || init.signal.aborted || url.startsWith("/")) return defaultFetch(url, init);
+  const dispatcher = http1Dispatcher(url, shared) ?? shared;
   return new Promise((resolve, reject) => {
     const chunks: Uint8Array[] = [];
     let fail = (cause: unknown): void => reject(errorOf("fetch failed", cause));

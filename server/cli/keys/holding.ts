@@ -40,7 +40,9 @@ export async function withClient(
   run: (db: Client, interruption: Interruption) => Promise<number>,
 ): Promise<number> {
   const { urls, token, ca, onWarning } = clientOf(io, options);
-  const { fetch: send, close } = trustingFetch(ca);
+  const { fetch: send, close } = trustingFetch(ca, {
+    isHttp1: urls.some((url) => url.startsWith("https:")),
+  });
   const ending = new AbortController();
   const interruption = { signal: ending.signal, isRepeated: false };
   const patience = new StopPatience();

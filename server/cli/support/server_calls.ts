@@ -117,10 +117,8 @@ export class ServerCalls {
     }
     this.token = token === "" ? undefined : token;
     this.ca = ca;
-    // Its connections end with the process.
-    const pooled = trustingFetch(ca);
-    this.#pooled = pooled.fetch;
-    this.liveness = new Liveness(pooled.fetch);
+    this.#pooled = pooledFetch(ca);
+    this.liveness = new Liveness(this.#pooled);
     const isSilent = (url: string) => Number(silentServers.has(url));
     const urls = this.urls.toSorted((left, right) => isSilent(left) - isSilent(right));
     this.#connection = new Connection(urls, {
@@ -130,7 +128,7 @@ export class ServerCalls {
         const init: RequestInit = { ...given as RequestInit, redirect: "manual" };
         const server = this.urls.find((known) => `${url}`.startsWith(`${known}/`)) ?? "";
         const send = this.#watched(
-          pooled.fetch,
+          this.#pooled,
           server,
           urls.length > 1 || silentServers.has(server),
         );
@@ -392,4 +390,16 @@ function parseUrls(text: string, scheme: "http" | "https"): string[] {
     }
     return url.replace(/\/+$/, "");
   });
+}
+
+/** Returns a `fetch` whose connections end with the process. Over HTTP/2, a retry would reuse a silent one. */
+function pooledFetch(ca: string | undefined): Fetch {
+  if (ca !== undefined) return trustingFetch(ca, { isHttp1: true }).fetch;
+  const plain = trustingFetch().fetch;
+  let secure: Fetch | undefined;
+  return (url, init) => {
+    if (!url.startsWith("https:")) return plain(url, init);
+    secure ??= trustingFetch(undefined, { isHttp1: true }).fetch;
+    return secure(url, init);
+  };
 }

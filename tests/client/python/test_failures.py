@@ -340,6 +340,30 @@ class Programs(unittest.TestCase):
     def test_a_timestamp_is_no_duration(self):
         self.assertEqual(run(code_of(Scene({}).db.set("k", 1, ttl=1_800_000_000))), "invalid")
 
+    def test_slow_reads(self):
+        async def check(delays_ms, within_ms):
+            async def handle(request):
+                delay_ms = delays_ms[request.url.port - 1]
+                timeout = request.extensions["timeout"]["read"]
+                if delay_ms is None or delay_ms / 1000 > timeout:
+                    await asyncio.sleep(timeout)
+                    raise httpx.ReadTimeout("planned")
+                await asyncio.sleep(delay_ms / 1000)
+                missing = {"status": 404, "code": "key_not_found"}
+                return httpx.Response(200, json={"results": [missing]})
+
+            urls = [f"http://node:{at + 1}" for at in range(len(delays_ms))]
+            db = ankylo.asyncio.Client(urls, transport=httpx.MockTransport(handle))
+            start = time.monotonic()
+            self.assertEqual(await code_of(db.get("k")), "ok" if within_ms else "unavailable")
+            self.assertLess(time.monotonic() - start, (within_ms or 10_100) / 1000)
+            await asyncio.sleep(0.1)
+            self.assertEqual(asyncio.all_tasks(), {asyncio.current_task()})
+
+        for case in CASES["slowReads"]:
+            with self.subTest(case["name"]):
+                run(check(case["delaysMs"], case["withinMs"]))
+
     def test_cancelled_calls_leave_a_frozen_node(self):
         async def handle(request):
             await asyncio.sleep(1 if request.url.host == "frozen" else 0)

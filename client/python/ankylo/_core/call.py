@@ -17,6 +17,7 @@ from .clock import Instant, backoff, jitter, now
 from .connection import NO_SESSION, Connection
 from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
 from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
+from .late_responses import LateResponses
 from .retry_scope import ScopedWrite
 from .runtime import NetworkError, Response
 from .wire import Json
@@ -84,6 +85,8 @@ class _Call:
         self._request = request
         self._limits = limits
         self._attempt_seconds = limits.attempt_seconds
+        # The node's time for an attempt that stays open. It does not depend on the number of URLs.
+        self._node_seconds = limits.attempt_seconds
         scope = connection.scope_of(token)
         self._write = ScopedWrite(scope, len(connection.urls)) if request.is_write else None
         self._token = token
@@ -93,8 +96,17 @@ class _Call:
         self._failure_count = 0
         # The longest `Retry-After` in this round over the URLs.
         self._retry_after: float | None = None
+        # Set after the first overdue attempt of a read, so that other calls need no thread.
+        self._late: LateResponses | None = None
 
     async def run(self) -> Any:
+        try:
+            return await self._retry()
+        finally:
+            if self._late:
+                await self._late.close()
+
+    async def _retry(self) -> Any:
         connection = self._connection
         if self._seconds_left() <= 0:
             raise timed_out("The timeout ended before the request was sent")
@@ -151,6 +163,11 @@ class _Call:
         if sent.elapsed() > self._attempt_seconds / 2:
             # Silence may be the fault of one node, so it doubles the time only once in a round.
             self._attempt_seconds *= 2 ** (1 if error.problem else 1 / len(self._connection.urls))
+            self._node_seconds *= 2
+        is_stream = self._request.expects is None
+        is_read = not self._write and (is_stream or not self._limits.is_background)
+        if is_read and kind_of(error) == "timeout" and not error.problem:
+            self._late = self._late or LateResponses(self._connection.runtime)
 
     def _pause_after(self, error: AnkyloError) -> float:
         """Try all URLs in quick succession, and back off between such rounds."""
@@ -169,8 +186,16 @@ class _Call:
     async def _attempt(self, url: str) -> Any:
         connection, request = self._connection, self._request
         allowed = self._attempt_seconds + self._limits.wait_seconds
-        timeout = max(0.001, min(allowed, self._seconds_left(), 600))
-        response = await connection.runtime.send(self._build(url + request.path, timeout))
+        longest = max(0.001, min(self._seconds_left(), 600))
+        timeout = max(0.001, min(allowed, longest))
+        if self._late:
+            node_timeout = min(self._node_seconds, longest)
+            http = self._build(url + request.path, node_timeout)
+            http.extensions["timeout"] = httpx.Timeout(longest).as_dict()
+            url, response = await self._late.race(url, http, timeout)
+            timeout = node_timeout
+        else:
+            response = await connection.runtime.send(self._build(url + request.path, timeout))
         is_kept_open = False
         try:
             self._read_headers(url, response)
