@@ -23,7 +23,7 @@ const yearMs = 365 * 86_400_000;
 /** Writes one set under a prefix that ends with "/". */
 export async function writeProtocol18(url: string, prefix: string): Promise<Protocol18Set> {
   const call = callerOf(url, prefix);
-  const { jobId } = await call("POST queue/~invoices", "invoice");
+  const { jobId }: Json = await call("POST queue/~invoices", "invoice");
   ok((await call(`PUT kv/~receipts/${jobId}`, "receipt")).versionstamp);
   const due = new Date(Date.now() + yearMs).toISOString();
   await call(`POST queue/~renewals?job_id=a&due=${due}`, "renewal");
@@ -35,7 +35,8 @@ export async function writeProtocol18(url: string, prefix: string): Promise<Prot
 /** Stores a backup policy, and finalizes the protocol. */
 export async function writeClusterRecords(url: string): Promise<void> {
   const call = callerOf(url, "");
-  equal((await call("POST admin/backup-policy?keep=365d")).values.keepMs, yearMs);
+  const { values }: Json = await call("POST admin/backup-policy?keep=365d");
+  equal(values.keepMs, yearMs);
   equal((await call("POST admin/upgrade/finalize")).state, "finalized");
 }
 
