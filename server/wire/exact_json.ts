@@ -13,7 +13,7 @@ import {
   jsonStringEnd,
   mayHaveEscapedName,
   ValidJsonReader,
-} from "../../storage/env/mod.ts";
+} from "../../storage/env/definitions.ts";
 
 /** A number in its original spelling. It does not survive `structuredClone`. */
 export interface RawNumber {

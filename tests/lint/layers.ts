@@ -131,7 +131,7 @@ const modules: readonly Module[] = [
   {
     name: "env",
     files: /^storage\/env\//,
-    entryPoints: ["storage/env/mod.ts", "storage/env/invariant.ts"],
+    entryPoints: ["storage/env/mod.ts", "storage/env/definitions.ts", "storage/env/invariant.ts"],
     uses: [],
     isDeterministic: true,
   },

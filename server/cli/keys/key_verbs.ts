@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode } from "../../../storage/env/definitions.ts";
 import { jsonOfV8, valueForm } from "../../node/values.ts";
 import { storedTypeHeader } from "../../wire/charset.ts";
 import { parseTime, parseVersionstamp } from "../../wire/times.ts";

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { escapedBytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { escapedBytes, latin1Decode } from "../../../storage/env/definitions.ts";
 import { usageError } from "./cli_error.ts";
 import { shownKey } from "./entry_text.ts";
 import type { Segment, WithQuery } from "./api_paths.ts";

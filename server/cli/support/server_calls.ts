@@ -26,7 +26,7 @@ import {
   type Problem,
   SilenceError,
 } from "../../../client/transport.ts";
-import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
+import { type Clock, SystemClock } from "../../../storage/env/definitions.ts";
 import { serverUrl } from "../../config/values.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { proxyNote } from "../../wire/proxy.ts";

@@ -9,7 +9,12 @@
  *
  * @module
  */
-import { latin1Decode, mapInSteps, parseUserJson, type Steps } from "../../../storage/env/mod.ts";
+import {
+  latin1Decode,
+  mapInSteps,
+  parseUserJson,
+  type Steps,
+} from "../../../storage/env/definitions.ts";
 import { contentTypeV8 } from "../model/kv_number.ts";
 import { fieldsOfV8, fieldsOfV8InSteps, jsonDepthMax } from "./v8_values.ts";
 import { isLargeInteger, largeIntegerOf, parseWithIntegerTexts } from "./large_integers.ts";

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { latin1Bytes, tryParseJson } from "../../../storage/env/mod.ts";
+import { latin1Bytes, tryParseJson } from "../../../storage/env/definitions.ts";
 import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 import { hasPosition, type ValuePath, withPositions } from "./positions.ts";

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { readValidJson } from "../../../storage/env/mod.ts";
+import { readValidJson } from "../../../storage/env/definitions.ts";
 import { integerPart } from "../model/decimal.ts";
 
 /** Returns whether the numbers that round to a double are represented as bigints. */

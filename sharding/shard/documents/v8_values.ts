@@ -36,7 +36,7 @@ import {
   ignoring,
   MalformedBytesError,
   type Steps,
-} from "../../../storage/env/mod.ts";
+} from "../../../storage/env/definitions.ts";
 
 /** Deepest nesting of JSON. */
 export const jsonDepthMax = 64;

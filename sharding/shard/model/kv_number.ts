@@ -17,7 +17,12 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, ignoring, MalformedBytesError } from "../../../storage/env/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  ignoring,
+  MalformedBytesError,
+} from "../../../storage/env/definitions.ts";
 
 /** Content type of a `KvU64`. */
 export const contentTypeU64 = "application/x-deno-u64";

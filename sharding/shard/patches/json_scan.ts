@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Bytes, latin1Decode } from "../../../storage/env/definitions.ts";
 import { utf8Text } from "../documents/fields.ts";
 
 /** Punctuation of JSON. */
