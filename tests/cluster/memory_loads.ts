@@ -12,7 +12,7 @@ import { encodeMessage } from "../../server/etcd/messages.ts";
 import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/wire/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
 import { message } from "../server/kv_connect/kv_client.ts";
-import { parseItemName } from "../../server/wire/queue_item.ts";
+import { parseDeliveryId, parseItemName } from "../../server/wire/queue_item.ts";
 
 /** Concurrent requests of one kind. */
 export interface MemoryLoad {
@@ -184,14 +184,17 @@ export async function acknowledgementsOf(node: NodeProcess): Promise<MemoryLoad>
   })).text();
   const jobs = listed.matchAll(/"key":"(backlog\d+)\/([^"]+)"/g)
     .map(([, queue, id]) => ({ queue, id })).filter(({ id }) => parseItemName(id)).toArray();
-  ok(jobs.length > 0, `The backlogs are empty: ${listed.slice(0, 200)}`);
+  const taken = jobs.filter(({ id }) => parseDeliveryId(id));
+  ok(taken.length > 0, `No job of the backlogs was taken: ${listed.slice(0, 200)}`);
   return {
     count: 96,
     clientCount: 96,
     isForLeader: true,
     mayConflict: true,
     request(index) {
-      const some = jobs.slice(7 * index % jobs.length).slice(0, 32);
+      // Only a batch can also delete jobs that were never taken.
+      const all = index % 4 === 0 ? jobs : taken;
+      const some = all.slice(7 * index % all.length).slice(0, 32);
       const [{ queue, id }] = some;
       const ids = some.filter((job) => job.queue === queue).map(({ id }) => id);
       const forms: ReturnType<MemoryLoad["request"]>[] = [
