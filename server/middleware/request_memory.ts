@@ -198,6 +198,12 @@ export class RequestMemory implements Disposable {
     // Base64 and escapes enlarge the values.
     if (!this.mustHold(2 * valuesBytes)) return;
     const reservations = this.#responseReservations();
+    if (this.work.sizeBytes <= this.bodyBytes) {
+      // Neither `work` nor, after a wait, an admission window bounds the number of these.
+      for (const one of reservations) this.need(one, this.#unsentBytes(one, valuesBytes));
+      this.#isResponseAdmitted = true;
+      return;
+    }
     for (const one of reservations) {
       // Any free memory will do, or requests could take turns at this pool and `work` forever. That bounds the excess.
       const isFree = !one.hasPassed && (this.#isResponseAdmitted || one.tryGrow(1));
@@ -207,6 +213,15 @@ export class RequestMemory implements Disposable {
     }
     for (const one of reservations) if (!one.hasPassed) one.resize(0);
     this.#isResponseAdmitted = true;
+  }
+
+  /** Checks that the HTTP/2 connection may have another response, of a size that is not known yet. */
+  needForConnection(): void {
+    for (const ofConnection of this.#responseReservations().slice(0, -1)) {
+      this.need(ofConnection, 1);
+      // A response that has passed uses up the margin, which ends the passing.
+      if (!ofConnection.hasPassed) ofConnection.resize(0);
+    }
   }
 
   /** Tells whether a response of this size must be sent with `stream`. */

@@ -110,6 +110,9 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer) {
       const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, ack: ids, exact: isExact } =
         query;
       const prefix = prefixInPath(exchange, { ending: "/take" });
+      const { memory } = exchange.resources;
+      // A wait in the line would hold up the workers on other connections.
+      await memory.retrying(() => memory.needForConnection());
       const countMax = limit ?? 1;
       const store = storeOf(exchange);
       const [, tag, lostMs] = tagPattern.exec(exchange.header("prefer") ?? "") ?? [];
