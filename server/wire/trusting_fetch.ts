@@ -42,3 +42,28 @@ export function trustingFetch(
   });
   return { fetch: (url, init) => fetch(url, { ...init, client }), close: () => client.close() };
 }
+
+/**
+ * Returns a `fetch` whose connections end with the process, or when a request gets no response: the others may then be
+ * silent too. It uses HTTP/1.1, so that no request shares a connection with one that hangs.
+ *
+ * @throws {TypeError} like {@linkcode trustingFetch}.
+ */
+export function pooledFetch(ca?: string): Fetch {
+  const open = (): TrustingFetch => trustingFetch(ca, { isHttp1: true });
+  let current = ca === undefined ? undefined : open();
+  return async (url, init) => {
+    if (ca === undefined && !url.startsWith("https:")) return await proxyAwareFetch(url, init);
+    const pool = current ??= open();
+    try {
+      return await pool.fetch(url, init);
+    } catch (error) {
+      if (pool === current) {
+        // Its requests in flight continue.
+        pool.close();
+        current = undefined;
+      }
+      throw error;
+    }
+  };
+}

@@ -30,7 +30,7 @@ import { type Clock, SystemClock } from "../../../storage/env/definitions.ts";
 import { serverUrl } from "../../config/values.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { proxyNote } from "../../wire/proxy.ts";
-import { type Fetch, trustingFetch } from "../../wire/trusting_fetch.ts";
+import { type Fetch, pooledFetch, trustingFetch } from "../../wire/trusting_fetch.ts";
 import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
@@ -390,16 +390,4 @@ function parseUrls(text: string, scheme: "http" | "https"): string[] {
     }
     return url.replace(/\/+$/, "");
   });
-}
-
-/** Returns a `fetch` whose connections end with the process. Over HTTP/2, a retry would reuse a silent one. */
-function pooledFetch(ca: string | undefined): Fetch {
-  if (ca !== undefined) return trustingFetch(ca, { isHttp1: true }).fetch;
-  const plain = trustingFetch().fetch;
-  let secure: Fetch | undefined;
-  return (url, init) => {
-    if (!url.startsWith("https:")) return plain(url, init);
-    secure ??= trustingFetch(undefined, { isHttp1: true }).fetch;
-    return secure(url, init);
-  };
 }

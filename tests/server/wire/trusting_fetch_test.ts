@@ -1,5 +1,5 @@
 import { equal, rejects, throws } from "node:assert/strict";
-import { trustingFetch } from "../../../server/wire/trusting_fetch.ts";
+import { pooledFetch, trustingFetch } from "../../../server/wire/trusting_fetch.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 
 Deno.test({
@@ -70,4 +70,37 @@ Deno.test("trustingFetch() without a pool sends a request once, on a connection 
     listener.close();
     await serving;
   }
+});
+
+Deno.test("pooledFetch() replaces all connections after a request without a response", {
+  ignore: !hasOpenssl,
+}, async () => {
+  const { cert, key, ca } = await certificates("api", "IP:127.0.0.1");
+  const [giveUp, arrived, released] = [
+    new AbortController(),
+    Promise.withResolvers<void>(),
+    Promise.withResolvers<void>(),
+  ];
+  const options = { hostname: "127.0.0.1", port: 0, cert, key, onListen() {} };
+  await using server = Deno.serve(options, async ({ url }, { remoteAddr }) => {
+    if (url.endsWith("/slow")) {
+      arrived.resolve();
+      await released.promise;
+    }
+    return new Response(`${remoteAddr.port}`);
+  });
+  const send = pooledFetch(ca);
+  const portOf = async (path: string, init: RequestInit = {}) =>
+    await (await send(`https://127.0.0.1:${server.addr.port}${path}`, init)).text();
+  const slow = portOf("/slow");
+  await arrived.promise;
+  const abandoned = portOf("/slow", { signal: giveUp.signal });
+  const before = await portOf("/");
+  giveUp.abort();
+  await rejects(abandoned);
+  const after = await portOf("/");
+  released.resolve();
+  equal(new Set([before, after, await slow]).size, 3);
+  // A failure also closes the second pool.
+  await rejects(portOf("/", { signal: giveUp.signal }));
 });
