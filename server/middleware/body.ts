@@ -32,6 +32,8 @@ export interface BodyLimits {
 
 /** Used part of an `Exchange`. */
 export interface BodyOwner {
+  /** Set if the runtime serves the request over HTTP/2. */
+  readonly http2?: object;
   readonly request: Request;
   /** Time of its arrival, on the monotonic clock. */
   readonly startedAtMs: number;
@@ -88,12 +90,12 @@ export class BodyReader {
     const isSmall = declared !== undefined && declared <= smallSizeBytes && !limits.isCrowded;
     if (!isSmall && limits.isFramed !== true) return this.#readChunks(owner, limits);
     const buffered = owner.caller.isEnded === true ? undefined : takeBufferedBody(owner.request);
-    if (buffered !== undefined) return receivedWithin(owner, buffered, limits);
+    if (buffered !== undefined) return receivedWithin(owner, buffered, limits, declared);
     if (!isSmall) return this.#readChunks(owner, limits);
     return this.#inTime(
       owner,
       readWholeBody(owner.request),
-      (bytes) => receivedWithin(owner, bytes, limits),
+      (bytes) => receivedWithin(owner, bytes, limits, declared),
     );
   }
 
@@ -106,6 +108,10 @@ export class BodyReader {
     const expectedBytes = declaredBytes || Math.min(limits.sizeBytesMax, fittingBytes);
     const reader = limits.isCrowded === true ? smallReads(body, declaredBytes) : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
+    // Without a declared length, only the signal tells the reset of an HTTP/2 stream from its end.
+    const signal = declaredBytes === 0 && owner.http2 !== undefined
+      ? owner.request.signal
+      : undefined;
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
     for (;;) {
@@ -131,6 +137,8 @@ export class BodyReader {
       chunks.push(bufferBytes > 1.25 * value.length ? new Uint8Array(value) : value);
       countBuffer(bufferBytes);
     }
+    if (signal !== undefined) await this.#clock.yield();
+    if (sizeBytes < declaredBytes || signal?.aborted) throw abortedByClient();
     if (
       chunks.length === 1 && chunks[0].buffer.byteLength === sizeBytes && limits.isCrowded === true
     ) {
@@ -173,21 +181,28 @@ export class BodyReader {
               "stopping",
               "Cannot read the body: the server is closing the connection",
             )
-            : new RequestError(
-              "invalid_request",
-              "Cannot read the body: the client aborted the request",
-            ),
+            : abortedByClient(),
         );
       });
     });
   }
 }
 
+/** Also for a body that is shorter than declared: the runtime reports some resets of an HTTP/2 stream as its end. */
+function abortedByClient(): RequestError {
+  return new RequestError(
+    "invalid_request",
+    "Cannot read the body: the client aborted the request",
+  );
+}
+
 function receivedWithin(
   owner: BodyOwner,
   bytes: Uint8Array<ArrayBuffer>,
   limits: BodyLimits,
+  declaredBytes = 0,
 ): BodyResult {
+  if (bytes.length < declaredBytes) return Promise.reject(abortedByClient());
   return bytes.length > limits.sizeBytesMax
     ? Promise.reject(tooLarge(limits, `${bytes.length} bytes`))
     : received(owner, bytes);

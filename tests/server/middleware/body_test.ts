@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { BodyReader } from "../../../server/middleware/body.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
@@ -119,7 +119,7 @@ Deno.test("a body that came over a listener closed since may be sent again, howe
   await problem(await late, 400, "invalid_request");
 });
 
-Deno.test("small reads deliver a body intact, whatever its size and declared length", async () => {
+Deno.test("small reads deliver a body intact, unless it is shorter than declared", async () => {
   const timeouts = new Timeouts(new ManualClock(), new AbortController().signal);
   const bodies = new BodyReader(timeouts, new ManualClock());
   const limits = { sizeBytesMax: mebibyte, code: "request_too_large", isCrowded: true } as const;
@@ -136,7 +136,9 @@ Deno.test("small reads deliver a body intact, whatever its size and declared len
         caller: { tenant: "" },
         header: (name: string) => name === "content-length" ? declared?.toString() ?? null : null,
       };
-      deepEqual(await bodies.read(owner, limits), sent, `${size} bytes, declared ${declared}`);
+      const read = async () => await bodies.read(owner, limits);
+      if (declared === size + 9) await rejects(read, { code: "invalid_request" });
+      else deepEqual(await read(), sent, `${size} bytes, declared ${declared}`);
     }
   }
 });
