@@ -77,7 +77,7 @@ Deno.test("whenCaughtUp() waits for a lagging node, but not for missing leaders"
   ok(node !== undefined);
   const wait = (database: Pick<AppContext["database"], "fresh">) => {
     const closing = new AbortController().signal;
-    const context = { database, cluster: node.cluster, clock, closing };
+    const context = { database, cluster: node.cluster, clock, closing, config: {} };
     return scheduler.until(whenCaughtUp(context as unknown as AppContext), 10_000);
   };
   let attemptCount = 0;

@@ -37,7 +37,8 @@ for (const event of ["switchover", "restore of the archive"]) {
       await refuse();
       equal((await db.queue("q").job(jobId))?.refusals, 2);
       deepEqual((await db.queue("q").job("dated"))?.due, due);
-      deepEqual([await db.queue("paid").take(), await db.get(`paid/${jobId}`)], [undefined, 1]);
+      equal(await db.queue("paid").purge({ state: "waiting" }), 0);
+      equal(await db.get(`paid/${jobId}`), 1);
     });
   });
 }
