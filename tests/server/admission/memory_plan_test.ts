@@ -8,17 +8,11 @@ import { harness, problem } from "../../support/server/harness.ts";
 import { afterWaiting, heldUp, settled } from "../../support/server/held_calls.ts";
 import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { TestNode } from "../../support/sharding/test_node.ts";
+import { residentSize } from "../../support/resident_size.ts";
 
 const memoryLimitBytes = 256 * 1_048_576;
 const body = new Uint8Array(1_000_000);
 const large = { body, headers: { "content-length": String(body.length), "ankylo-timeout": "1m" } };
-
-/** Replaces the size of the test's process. */
-function residentSize(rss: number): Disposable {
-  const { memoryUsage } = Deno;
-  Deno.memoryUsage = () => ({ ...memoryUsage(), rss });
-  return { [Symbol.dispose]: () => void (Deno.memoryUsage = memoryUsage) };
-}
 
 Deno.test("the parts of the memory plan add up to every limit", () => {
   const sum = (sizes: number[]): number => sizes.reduce((sum, size) => sum + size, 0);

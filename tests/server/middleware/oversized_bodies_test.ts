@@ -3,6 +3,7 @@ import { Buffer } from "node:buffer";
 import { packMessage } from "../../../server/wire/message_pack.ts";
 import { harness, problem } from "../../support/server/harness.ts";
 import { isLongRun } from "../../support/share.ts";
+import { residentSize } from "../../support/resident_size.ts";
 
 const mebibyte = 1_048_576;
 const lowLimit = { memoryLimitBytes: 256 * mebibyte };
@@ -15,15 +16,8 @@ function application(config: Parameters<typeof harness>[0] = {}): ReturnType<typ
   return h;
 }
 
-/** Hides the size of the test's process, which would throttle an application with a low limit. */
-function smallProcess(): Disposable {
-  const { memoryUsage } = Deno;
-  Deno.memoryUsage = () => ({ ...memoryUsage(), rss: 0 });
-  return { [Symbol.dispose]: () => void (Deno.memoryUsage = memoryUsage) };
-}
-
 Deno.test("a body that cannot fit the memory limit is refused without being read whole", async () => {
-  using _small = smallProcess();
+  using _small = residentSize(0);
   const h = application(lowLimit);
   const chunk = new Uint8Array(mebibyte);
   for (const path of ["/v1/batch", "/v1/txn"]) {
@@ -42,7 +36,7 @@ Deno.test("a body that cannot fit the memory limit is refused without being read
 });
 
 Deno.test("a small body whose elements cannot fit the memory limit is refused", async () => {
-  using _small = smallProcess();
+  using _small = residentSize(0);
   const h = application(lowLimit);
   const operation = `{"op":"set","key":"a","value":[${"{},".repeat(100_000)}{}]}`;
   const body = `{"operations":[${new Array(6).fill(operation)}]}`;

@@ -5,9 +5,11 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { Reservation } from "../../../storage/env/mod.ts";
+import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, put } from "../../support/server/harness.ts";
 import { settled } from "../../support/server/held_calls.ts";
 import { add } from "../../support/server/queue_client.ts";
+import { residentSize } from "../../support/resident_size.ts";
 
 const memoryLimitBytes = 2 ** 30;
 
@@ -26,17 +28,22 @@ async function begun(h: Harness, sent: readonly Promise<Response>[]): Promise<Re
   return [...responses];
 }
 
-function fill(h: Harness, name: "responses" | "http2_responses", owner: string): Reservation {
-  const reservation = new Reservation(h.server.memory[name], owner);
+function fill(
+  server: Harness["server"],
+  name: "responses" | "http2_responses",
+  owner: string,
+): Reservation {
+  const reservation = new Reservation(server.memory[name], owner);
   reservation.resize(reservation.pool.capacityBytes);
   return reservation;
 }
 
 for (const query of ["prefix=k", "prefix=k&where=n%3E0"]) {
   Deno.test(`medium pages that have waited do not all start once a little memory is free: ${query}`, async () => {
+    using _size = residentSize(0);
     const h = harness({ memoryLimitBytes, answerSizeBytesInFlightMax: 2 ** 22 });
     await put(h, "k", JSON.stringify({ n: 1, text: "x".repeat(100_000) }), "application/json");
-    const stalled = fill(h, "responses", "");
+    const stalled = fill(h.server, "responses", "");
     const sent = Array.from({ length: 60 }, (_, at) => overHttp2(h, at, "GET", `/v1/kv?${query}`));
     equal((await begun(h, sent)).length, 0);
     stalled.resize(stalled.sizeBytes - 350_000);
@@ -48,21 +55,27 @@ for (const query of ["prefix=k", "prefix=k&where=n%3E0"]) {
   });
 }
 
+// The test fills the pool of the main thread, which must therefore own the connection.
 for (const isStalled of [false, true]) {
-  Deno.test(`a take is served behind those of a ${isStalled ? "stalled" : "new"} connection`, async () => {
-    const h = harness({ memoryLimitBytes });
-    for (let count = 0; count < 16; count++) await add(h, "x".repeat(1_000_000));
-    if (isStalled) fill(h, "http2_responses", "127.0.0.1 1");
-    const take = (port: number) =>
-      begun(h, [overHttp2(h, port, "POST", "/v1/queue/jobs/take?for=1h")]);
-    let takenCount = 0;
-    while (takenCount < 12 && (await take(1)).length > 0) takenCount++;
-    equal(takenCount < 12, isStalled);
-    equal((await take(2)).at(0)?.status, 200);
-  });
+  Deno.test(
+    `a take is served behind those of a ${isStalled ? "stalled" : "new"} connection`,
+    withFronts(0, async () => {
+      using _size = residentSize(0);
+      const h = harness({ memoryLimitBytes });
+      for (let count = 0; count < 16; count++) await add(h, "x".repeat(1_000_000));
+      if (isStalled) fill(h.server, "http2_responses", "127.0.0.1 1");
+      const take = (port: number) =>
+        begun(h, [overHttp2(h, port, "POST", "/v1/queue/jobs/take?for=1h")]);
+      let takenCount = 0;
+      while (takenCount < 12 && (await take(1)).length > 0) takenCount++;
+      equal(takenCount < 12, isStalled);
+      equal((await take(2)).at(0)?.status, 200);
+    }),
+  );
 }
 
 Deno.test("the last page of a list keeps its version while it waits for memory", async () => {
+  using _size = residentSize(0);
   const h = harness({ memoryLimitBytes, answerSizeBytesInFlightMax: 2 ** 20 });
   // The response is much larger than its keys and values.
   const operations = Array.from(
@@ -77,12 +90,13 @@ Deno.test("the last page of a list keeps its version while it waits for memory",
     return hold(...args);
   };
   const { cursor } = await (await h.send("GET", "/v1/kv?prefix=k&limit=1")).json();
-  const stalled = fill(h, "responses", "");
+  const stalled = fill(h.server, "responses", "");
   const sent = [overHttp2(h, 1, "GET", `/v1/kv?cursor=${cursor}&limit=1000`)];
   await begun(h, sent);
   ok(stalled.pool.hasWaiters);
+  const pinCountBefore = pinCount;
   stalled.resize(0);
   const [page] = await begun(h, sent);
   equal((await page.json()).entries.length, 899);
-  equal(pinCount, 1);
+  equal(pinCount, pinCountBefore);
 });
