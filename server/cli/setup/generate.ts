@@ -57,10 +57,11 @@ export async function generateCluster(request: SetupRequest, nowMs: number): Pro
   }
   const issuer = { authority: readAuthority(directory, nowMs), nowMs, sharedHosts };
   const shared = existing.length === 0 ? newFiles(issuer.authority) : inheritedFiles(plan, issuer);
-  const certified = await Promise.all([
-    ...renewed.map((node) => certify(node, issuer)),
-    ...created.map((node) => certify(node, issuer, { template: existing.at(0) })),
-  ]);
+  const certified: CertifiedNode[] = [];
+  for (const node of renewed) certified.push(await certify(node, issuer));
+  for (const node of created) {
+    certified.push(await certify(node, issuer, { template: existing.at(0) }));
+  }
   const existingToken = existing.length === 0 ? undefined : rootToken(existing[0]);
   for (const { node, key, certificate } of certified) {
     if (created.includes(node)) {
