@@ -130,7 +130,9 @@ export class Proxy {
     const { request, deadlineMs } = exchange;
     const { clock, closing } = this.#config.context;
     const isRead = request.method === "GET" || exchange.method === "HEAD";
-    const body = isRead || request.body === null ? null : await exchange.resources.readBody(limits);
+    const body = isRead || exchange.isBodyDiscarded || request.body === null
+      ? null
+      : await exchange.resources.readBody(limits);
     if (body !== null && exchange.resources.hasRate) {
       const parsed = async () => (await parseLargeMessage(exchange, body)).value;
       exchange.resources.countOperations(await operationCountOf(traits, body, parsed));

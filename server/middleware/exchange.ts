@@ -113,6 +113,8 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   isRead = false;
   /** Set by a route that can write, if this request has not. */
   hasOnlyRead = false;
+  /** Set if the route takes no body, and the pipeline has consumed the one that was sent. */
+  isBodyDiscarded = false;
   /** The age of the data that the client accepts: 0 for a linearizable read, `Infinity` for an eventual one. */
   stalenessMsMax = 0;
   /** The snapshot that a later page of a list continues. */

@@ -65,7 +65,7 @@ export function isScopeDiscovery(route: RouteDescription, exchange: Exchange): b
 /** Responds to such a write without executing it. */
 export async function answerDiscovery(exchange: Exchange): Promise<Response> {
   // A client that is still sending its body may miss an early response.
-  if (exchange.request.body !== null) {
+  if (!exchange.isBodyDiscarded && exchange.request.body !== null) {
     await exchange.resources.readBody({
       sizeBytesMax: batchSizeBytesMax,
       code: "request_too_large",

@@ -96,11 +96,14 @@ export function parametersOf(
 
 /** Returns the headers that a response with this status may have. */
 export function responseHeadersOf(route: Route, status: number): readonly ResponseHeader[] {
-  if (status === 202) return ["Location", ...commonResponseHeaders];
-  const mayWarn = typeof route.query === "object" || route.workload !== undefined;
-  const warning = mayWarn ? ["Ankylo-Warning"] as const : [];
+  if (status === 202) return ["Location", "Ankylo-Warning", ...commonResponseHeaders];
   if (status < 400) {
-    return [...route.responseHeaders ?? [], ...warning, "Ankylo-Role", ...commonResponseHeaders];
+    return [
+      ...route.responseHeaders ?? [],
+      "Ankylo-Warning",
+      "Ankylo-Role",
+      ...commonResponseHeaders,
+    ];
   }
   if (status === 428) return ["X-Request-Id", "Ankylo-Retry-Scope"];
   if (status === 401) return ["X-Request-Id", "WWW-Authenticate"];

@@ -31,6 +31,8 @@ export const warningCodes = [
   "mistyped_queue",
   "remote_jobs",
   "copies_kept",
+  "body_ignored",
+  "empty_prefix",
 ] as const;
 
 /** The code of a warning. */
