@@ -6,4 +6,4 @@
 import "./runtime_check.ts";
 
 // The import is dynamic so that the check runs even if Deno cannot load the program.
-if (import.meta.main) await import("./cli/entry.ts");
+if (import.meta.main) await import("./cli/start.ts");

@@ -16,6 +16,7 @@
  */
 import { DescriptorReserve, onBrokenInvariant, type Timer } from "../storage/env/mod.ts";
 import { ApiListener } from "./http/api_listener.ts";
+import { setNoDelay } from "./http/no_delay.ts";
 import { assemble, type Assembly, type HostParts } from "./assemble.ts";
 import { withAbsolutePaths } from "./config/absolute_paths.ts";
 import { readArchives } from "./config/archive_settings.ts";
@@ -241,6 +242,11 @@ class NodeServer implements Server {
       // Other systems have no remedy.
       const level = Deno.build.os === "linux" ? "warn" : "info";
       logger.log(level, "http_workers_unavailable", { reason: lack });
+    }
+    const isHttps = config.text("tlsCert") !== undefined;
+    if (isHttps && listener !== undefined && !setNoDelay(listener.address.port)) {
+      const reason = "Setting TCP_NODELAY requires Deno's --allow-ffi, and Linux or macOS";
+      logger.log("warn", "tls_responses_delayed", { reason });
     }
     if (listener instanceof Fronts && host !== undefined) {
       this.#waiting = "starting the HTTP worker threads";

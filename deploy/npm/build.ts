@@ -16,7 +16,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Sources of the command and its threads in `lib/`, by their names without an ending. */
 const entries: Readonly<Record<string, string>> = {
-  main: "server/cli/entry.ts",
+  main: "server/cli/start.ts",
   data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
   reader_worker: "storage/env/reader_worker.ts",
@@ -114,7 +114,7 @@ async function buildCommand(stage: string, source: string): Promise<string> {
     const linked = withNamedExports(code.replaceAll(`"${sdk}"`, `"./${sdkFile}"`), chunks);
     Deno.writeTextFileSync(`${folder}/${name}`, relocated(linked, ".."));
   }
-  Deno.writeTextFileSync(`${stage}/lib/main.mjs`, 'import "./command/entry.js";\n');
+  Deno.writeTextFileSync(`${stage}/lib/main.mjs`, 'import "./command/start.js";\n');
   return [...chunks.values()].join("\n");
 }
 

@@ -19,6 +19,7 @@
  * @module
  */
 import { type DescriptorReserve, type Logger, mayConnect } from "../../storage/env/mod.ts";
+import { setNoDelay } from "./no_delay.ts";
 import { ResponseBatcher } from "./response_batcher.ts";
 
 /** Certificate and key, as PEM; neither for plain HTTP. */
@@ -41,6 +42,8 @@ export interface ApiListenerOptions {
   handle(request: Request, info: Deno.ServeHandlerInfo<Deno.NetAddr>): Response | Promise<Response>;
   /** Asked ten times a second. If it returns true, all connections are dropped. */
   isOutOfMemory?(): boolean;
+  /** Replaces {@linkcode setNoDelay} in a worker, which has to ask the main thread. */
+  setNoDelay?(port: number): void;
   /** Returns the log, once there is one. */
   logger(): Logger | undefined;
 }
@@ -65,6 +68,8 @@ export class ApiListener {
   #hostname: string;
   /** Earlier servers that still answer requests. */
   readonly #retired = new Set<Promise<void>>();
+  /** Set from the start of a server until the next check. */
+  #isNew = false;
   #toldMs = -Infinity;
 
   /** @throws if it cannot listen. */
@@ -76,6 +81,9 @@ export class ApiListener {
     const { hostname, port } = this.#server.addr;
     if (mayConnect(hostname, port)) this.#hostname = hostname;
     this.#look = setInterval(() => {
+      // A connection that was already in the backlog did not inherit the option.
+      if (this.#isNew) this.#setNoDelay(port);
+      this.#isNew = false;
       if (!options.reserve.fill(options.directory)) this.#drop();
       else if (options.isOutOfMemory?.() === true) {
         this.#tell("the process is near its memory limit");
@@ -141,6 +149,8 @@ export class ApiListener {
       },
     }, (request, info) => this.#responses.add(handle(request, info)));
     this.#connections = connections;
+    this.#isNew = true;
+    this.#setNoDelay(server.addr.port);
     const again = () => {
       if (this.#server !== server || this.#isRenewing || this.#isStopping) return;
       this.#drop();
@@ -149,6 +159,10 @@ export class ApiListener {
     };
     server.finished.then(again, again);
     return server;
+  }
+
+  #setNoDelay(port: number): void {
+    if (this.#tls.cert !== undefined) (this.#options.setNoDelay ?? setNoDelay)(port);
   }
 
   /** Drops all connections. The server ends by that. */

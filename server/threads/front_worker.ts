@@ -67,8 +67,9 @@ function run({ setup, ends, address }: FrontStart): void {
     const isOutOfMemory = (): boolean => memory.mustDropConnections(clock.monotonicMs());
     const options = { ...address, tls, reserve, isOutOfMemory, directory: "", isShared: true };
     const handle = keepEventSources(front.handle);
+    const setNoDelay = (): void => port.note("set_no_delay", address.port);
     listener = front.ready
-      .then(() => new ApiListener({ ...options, handle, logger: () => logger }));
+      .then(() => new ApiListener({ ...options, handle, setNoDelay, logger: () => logger }));
     await listener;
   });
   port.handle("renew", async (tls: ListenerTls) => {

@@ -13,6 +13,7 @@
  */
 import { hasRoomForThread, type JobState, mayConnect } from "../../storage/env/mod.ts";
 import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
+import { setNoDelay } from "../http/no_delay.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontStart } from "./front_worker.ts";
@@ -142,6 +143,7 @@ export class Fronts {
     let reason = "its channel was closed";
     this.#running.add(running);
     port.handle("failed", (told: string) => reason = told);
+    port.handle("set_no_delay", setNoDelay);
     worker.onerror = (event) => {
       // Otherwise it would end the process as an unhandled error.
       event.preventDefault();

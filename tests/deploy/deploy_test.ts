@@ -281,10 +281,14 @@ const services = [
 Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
   for (const { path, home, data, morePaths, forImports = "", roleTokens = "" } of services) {
     const { command } = await printed(
-      `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
+      `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets} ` +
+        "--tls-cert /etc/ankylo/cert --tls-key /etc/ankylo/key",
       { AWS_PROFILE: "shop", HTTPS_PROXY: "http://proxy.invalid" },
     );
-    const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
+    const widened = command.replaceAll(root, home).replace(
+      /(,\/etc\/ankylo\/[^,]+)+/,
+      ",/etc/ankylo",
+    )
       .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${morePaths}`)
       // The image runs the bundle.
       .replace(/,\/ankylo\/\S+deno\.json/, ",/ankylo/lib")

@@ -113,6 +113,7 @@ export function narrowestCommand(
       ...hasProxy(environment) ? proxyVariables : [],
     ]),
     allow("sys", ["statfs", "osUptime", "systemMemoryInfo", "cpus", ...chain?.sys ?? []]),
+    ...config.text("tlsCert") === undefined ? [] : ["--allow-ffi"],
     main,
     "serve",
     ...file.flatMap((path) => ["--config", path]),
