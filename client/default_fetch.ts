@@ -8,26 +8,31 @@
  * @module
  */
 import { bunPool, isBun } from "./bun_pool.ts";
-import { bypassingProxy, denoPool } from "./deno_pool.ts";
+import { bypassingProxy, canKeepDenoPool, denoPool } from "./deno_pool.ts";
 import { overHttp1 } from "./node_dispatcher.ts";
 import type { Pool } from "./pool.ts";
 import { now } from "./time.ts";
 
 /** Further long polls use a spare pool. HTTP/2 servers commonly allow 100 streams. */
 const sharedPollCountMax = 32;
+/** Further uploads use HTTP/2, so that a burst does not open a connection for each. */
+const uploadCountMax = 32;
 /** By then, the runtime has closed its idle connections. */
 const avoidanceMs = 600_000;
 
 /** By origin, when its connections were last abandoned. */
 const abandonedAt = new Map<string, number>();
 const spares = new Map<string, Pool>();
+const uploadPools = new Map<string, Pool | undefined>();
 let pollCount = 0;
+let uploadCount = 0;
 
 /** Sends a request with the runtime's `fetch`, and to loopback without a proxy. */
 export function defaultFetch(url: string, init: RequestInit): Promise<Response> {
   if (isBun || url.startsWith("https:")) {
     if (/\/v1\/watch(\?|$)/.test(url)) return sendAlone(url, init);
     if (/[?&]wait=/.test(url)) return sendPoll(url, init);
+    if (canKeepDenoPool && init.body && uploadCount < uploadCountMax) return sendUpload(url, init);
   }
   return send(url, init, isAvoided(url) ? spareFor(url) : undefined);
 }
@@ -38,6 +43,8 @@ export function abandonConnections(url: string, sentAt: number): void {
   if (sentAt < (abandonedAt.get(origin) ?? -Infinity)) return;
   abandonedAt.set(origin, now());
   closeSpare(origin);
+  uploadPools.get(origin)?.close();
+  uploadPools.delete(origin);
 }
 
 /** Closes the spare pools. A later request opens a new one. */
@@ -66,6 +73,21 @@ async function sendPoll(url: string, init: RequestInit): Promise<Response> {
     if (--pollCount === 0) {
       for (const origin of spares.keys()) if (!abandonedAt.has(origin)) closeSpare(origin);
     }
+  }
+}
+
+/**
+ * Sends a request with a body over HTTP/1.1. Deno's `fetch` leaves Nagle's algorithm on, and over HTTP/2 it writes all
+ * but the smallest bodies separately from their headers. They then wait 40 ms for the server's delayed acknowledgement.
+ */
+async function sendUpload(url: string, init: RequestInit): Promise<Response> {
+  const origin = originOf(url);
+  if (!uploadPools.has(origin)) uploadPools.set(origin, denoPool(origin));
+  uploadCount++;
+  try {
+    return await send(url, init, uploadPools.get(origin));
+  } finally {
+    uploadCount--;
   }
 }
 

@@ -53,7 +53,10 @@ async function startServer(
       return new Response(null, { status: 401 });
     }
     if (path === "/v1/watch") return idleWatch(timers);
-    if (path === "/v1/batch") return Response.json({ results: [{ status: 200, value: "value" }] });
+    if (path === "/v1/batch") {
+      const value = request.headers.has("host") ? "value" : "a body was sent over HTTP/2";
+      return Response.json({ results: [{ status: 200, value }] });
+    }
     if (command === "moved") return new Response(null, { status: 307, headers: { location: "/" } });
     if (path.endsWith("/take")) {
       pollCount++;

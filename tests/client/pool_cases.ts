@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 import process from "node:process";
 import { connect } from "../../client/mod.ts";
 
@@ -17,7 +17,8 @@ if (name === "silence") {
   for (let round = 0; round < 2; round++) {
     await times(20, () => db.count({ prefix: "gather" }));
     await db.count({ prefix: "silence" });
-    equal(await db.get("key"), "value");
+    // Requests with and without a body may use different pools.
+    deepEqual(await Promise.all([db.get("key"), db.count({ prefix: "polls" })]), ["value", 0]);
   }
   equal(await db.count({ prefix: "moved" }), 0);
 } else {
