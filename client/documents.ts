@@ -18,7 +18,7 @@ type Comparable = string | number | bigint | boolean;
 
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
-const path = String.raw`${name}(?:\.${name})*`;
+const path = String.raw`(?:\.|${name}(?:\.${name})*)`;
 const conditionPattern = new RegExp(
   `^(!?)(/[1-9]\\d*|${path})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`,
   "s",
@@ -58,8 +58,9 @@ export function fieldsIn(list: string): string[] {
   return list.match(fieldPattern) ?? [];
 }
 
-/** Returns the names in a field such as `price.net`. @throws {AnkyloError} `invalid`. */
+/** Returns the names in a field such as `price.net`; none for `.`. @throws {AnkyloError} `invalid`. */
 export function namesOf(field: string): string[] {
+  if (field === ".") return [];
   const names = pathPattern.test(field) ? field.match(namePattern) : null;
   if (names === null) throw refusal(400, "invalid_request", `Cannot read the field ${field}`);
   return names.map(unquoted);
@@ -98,6 +99,7 @@ function testOf(condition: string): (document: Document) => boolean {
 
 function valuesOf({ key, value }: Document, field: string): unknown[] {
   if (field[0] === "/") return key.split("/").slice(Number(field.slice(1)) - 1).slice(0, 1);
+  if (field === ".") return value === undefined ? [] : itemsAt(value, []);
   return isObject(value) ? itemsAt(value, namesOf(field)) : [];
 }
 

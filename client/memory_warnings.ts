@@ -5,7 +5,7 @@
  */
 import { isNumber, isObject, namesOf } from "./documents.ts";
 import { pathWarningsOf } from "./merge_paths.ts";
-import { documentOf, fieldPathOf } from "./mutations.ts";
+import { documentOf, fieldPathOf, queriedValueOf } from "./mutations.ts";
 import type { Content, KeyMutation } from "./operation_types.ts";
 import { find } from "./patches.ts";
 import { isBareNumber } from "./time.ts";
@@ -114,10 +114,14 @@ export class MemoryWarnings {
       const [, not, field = "", unequal] = fieldPattern.exec(condition) ?? [];
       return { path: namesOf(field), isNegated: !!(not || unequal) };
     });
-    const isCounter = isNumber(document) && fields.every(({ path }) => `${path}` === "value");
-    if (!isObject(document) && !isCounter) {
+    const isReadable = fields.every(({ path }) =>
+      path.length === 0
+        ? queriedValueOf(stored) !== undefined
+        : isNumber(document) && `${path}` === "value"
+    );
+    if (!isObject(document) && !isReadable) {
       const reason = isNumber(document)
-        ? "is a plain number, which has no fields; test it as value, as in value>=1"
+        ? "is a plain number, which has no fields; test the whole value, as in .>=1 or value>=1"
         : "is not a valid JSON object, so it has no fields";
       const key = excerpt(String(check.key));
       this.#add("not_a_document", `the condition failed because the value of ${key} ${reason}`);

@@ -17,6 +17,7 @@ type Arithmetic = KeyMutation<"add" | "min" | "max">;
 export const exactJson: JsonCodec = new JsonCodec(true);
 
 const ofKeyPattern = /^!?\//;
+const ofWholePattern = /^!?\./;
 const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
 const jsonType = /^application\/json\s*(;|$)/i;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
@@ -57,7 +58,7 @@ export function afterArithmetic(before: Content | undefined, mutation: Arithmeti
   const lifetime = lifetimeAfter(before, ttl ?? (before ? undefined : window));
   const document = storedJsonOf(before);
   if (before && document === undefined) {
-    if (field !== undefined) throw notJson(mutation);
+    if (field !== undefined && field !== ".") throw notJson(mutation);
     const detail = `Cannot ${op} ${key}: the value is not a JSON number`;
     throw refusal(400, "invalid_request", detail, { key });
   }
@@ -103,17 +104,31 @@ export function documentOf(body: Body): unknown {
   return bodyOf(bytesOf(body), "application/json").value;
 }
 
+/** As `documentOf`, but also reads a counter of Deno KV, as the path `.` does. */
+export function queriedValueOf(body: Body): unknown {
+  const bytes = body.contentType === "application/x-deno-u64" ? bytesOf(body) : undefined;
+  return bytes?.length === 8
+    ? new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(0, true)
+    : documentOf(body);
+}
+
 /** Returns whether a key's content passes a check with `where`. @throws {AnkyloError} `invalid`. */
 export function meetsCheck(
   content: Content | undefined,
   { key, where, orAbsent }: Readonly<Record<string, unknown>>,
 ): boolean {
   const conditions = where as readonly string[];
-  const matches = filterOf(conditions);
+  const ofWhole = conditions.filter((one) => ofWholePattern.test(one));
+  const others = conditions.filter((one) => !ofWholePattern.test(one));
+  const [matchesWhole, matches] = [ofWhole, others].map(filterOf);
   if (content === undefined) return orAbsent === true;
-  const stored = documentOf(content);
-  const ofFields = conditions.filter((one) => !ofKeyPattern.test(one));
-  const isCounter = isNumber(stored) && ofFields.every((one) => ofValuePattern.test(one));
+  const stored = queriedValueOf(content);
+  if (ofWhole.length > 0 && (stored === undefined || !matchesWhole({ key: "", value: stored }))) {
+    return false;
+  }
+  const ofFields = others.filter((one) => !ofKeyPattern.test(one));
+  const isCounter = isNumber(documentOf(content)) &&
+    ofFields.every((one) => ofValuePattern.test(one));
   const value = isCounter ? { value: stored } : stored;
   return (ofFields.length === 0 || isObject(value)) && matches({ key: String(key), value });
 }

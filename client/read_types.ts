@@ -45,7 +45,7 @@ export interface Listing extends Filtering {
   readonly reverse?: boolean;
   /** The last key of the page before. Not with `order`, for which there is `page`. */
   readonly after?: string;
-  /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. */
+  /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. `["-."]` ranks counters. */
   readonly order?: readonly string[];
   /** Receives the error for each value that fails the schema, which is then skipped. It counts towards `limit`. */
   readonly onInvalid?: (error: AnkyloError) => void;

@@ -10,7 +10,7 @@ import { type Check, rangeCheckOf } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { type Document, filterOf, orderOf } from "./documents.ts";
 import { AnkyloError } from "./errors.ts";
-import { documentOf } from "./mutations.ts";
+import { queriedValueOf } from "./mutations.ts";
 import { conditionsOf, countOf, listQueryOf, pagesOf, type Selecting } from "./range.ts";
 import type { ReadSet } from "./read_set.ts";
 import type { Range } from "./types.ts";
@@ -125,5 +125,5 @@ async function matching(entries: readonly Pending[], { where = [] }: Selecting):
 }
 
 function asDocument(entry: Shown): Document {
-  return { key: entry.key, value: documentOf(entry) };
+  return { key: entry.key, value: queriedValueOf(entry) };
 }

@@ -9,7 +9,7 @@ import type { Condition } from "./read_types.ts";
 
 /** Options of a write that the server applies only if the key exists and its value meets all conditions. */
 export interface Conditional {
-  /** A plain number is tested as the field `value`. They fail for any other value that is not a document. */
+  /** The field `.` is the whole value, such as a counter. Conditions on other fields need a document. */
   readonly where?: readonly Condition[];
   /** Also applies the write if the key does not exist. It needs `where`. */
   readonly orAbsent?: boolean;

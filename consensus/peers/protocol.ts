@@ -172,6 +172,8 @@ export const protocolSince = {
 
   /** A mutation names the role of its result (`sharding/shard/model/item_role.ts`). */
   itemRoles: 19,
+  /** The path `.` in queries, checks and indexes (`sharding/shard/documents/whole_value.ts`). */
+  wholeValues: 19,
 } as const;
 
 /** The name of a protocol feature. */

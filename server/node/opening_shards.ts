@@ -4,7 +4,12 @@
  * @module
  */
 import { limitWithReserve } from "../../storage/env/mod.ts";
-import { hasArrayPathIndexes, hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
+import {
+  hasArrayPathIndexes,
+  hasCompoundUnique,
+  hasLinks,
+  hasWholeValueIndexes,
+} from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../../sharding/backup/placed_data.ts";
 import type { WritePause } from "../backup/archiving/write_pause.ts";
@@ -263,6 +268,7 @@ function openControl(
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
     // With placed shards, `mayHaveRounds` keeps older nodes out even where this is unknown.
     hasArrayPathIndexes: () => hasArrayPathIndexes(router.replica.horizons.catalog),
+    hasWholeValueIndexes: () => hasWholeValueIndexes(router.replica.horizons.catalog),
     hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     usesExactJson: (): boolean =>

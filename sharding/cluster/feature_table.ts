@@ -232,6 +232,14 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     }),
     message: untilSupported("use array positions in conditions"),
   },
+  wholeValues: {
+    policy: "all_then_none",
+    ...recorded("which does not support the path . in conditions and indexes", {
+      mayBeInUse: (parts) => parts.hasWholeValueIndexes?.(),
+      joinRefusal: "which cannot maintain the indexes on whole values in this cluster",
+    }),
+    message: untilSupported("use the path . in a write's conditions or in an index"),
+  },
   etcd: {
     policy: "all_then_none",
     ...recorded("which cannot read what etcd clients have written to this cluster"),

@@ -123,6 +123,8 @@ export interface ClusterParts {
   hasCompoundUnique?(): boolean;
   /** Returns whether the shards of this node know of an index with array paths. */
   hasArrayPathIndexes?(): boolean;
+  /** True if the catalog has an index with the path `.`. */
+  hasWholeValueIndexes?(): boolean;
   /** Tells whether the cluster has had a link. */
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */

@@ -51,7 +51,7 @@ import type { StoreValue } from "./model/replica_store.ts";
 import { type Attempt, retryingAfter } from "./model/repair_retry.ts";
 import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
-import { documentForm, documentOf } from "./documents/fields.ts";
+import { queriedValueOf } from "./documents/whole_value.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
@@ -83,7 +83,7 @@ import { readsSizeBytesMax, rememberedReadsSizeBytesMax } from "./commands/trans
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
 import { withoutPositions } from "./documents/positions.ts";
-import { mapQueryFields, queryHasPositions } from "./query/query_fields.ts";
+import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "./query/query_fields.ts";
 import {
   checksArrayElement,
   usesArrayPaths,
@@ -277,6 +277,12 @@ export class LocalDatabase implements Database, ShardReader {
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
     const unsupported = options.query.totals && this.#features.refusal("totals");
     if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
+    const older = queryHasWholeValue(options.query) && this.#features.olderMember("wholeValues");
+    if (older) {
+      const message =
+        `Cannot use the path . in a query: ${older} runs an older version; upgrade it first`;
+      return Promise.reject(new ShardError("upgrading", message));
+    }
     if (
       queryHasPositions(options.query) && this.#features.olderMember("arrayPaths") !== undefined
     ) return this.#queryByNames(range, options);
@@ -617,7 +623,7 @@ export class LocalDatabase implements Database, ShardReader {
   ): Promise<Rank | undefined> {
     if (afterKey === undefined) return undefined;
     const { value } = await this.get(afterKey, { at, deadlineMs });
-    const document = value && documentOf(value.bytes, documentForm(value.contentType));
+    const document = value && queriedValueOf(value.bytes, value.contentType);
     return await runSteps(
       rankInSteps(query.order, afterKey, sortedDocument(query, document)),
       this.#clock,

@@ -114,7 +114,7 @@ export const compoundUniqueFlag = 0x20;
 export function isCompoundUnique(
   { isUnique, fields }: Pick<DeclaredIndex, "isUnique" | "fields">,
 ): boolean {
-  return isUnique && fields.replace(/"(?:[^"\\]|\\.)*"/gs, "").includes(",");
+  return isUnique && pathsIn(fields).length > 1;
 }
 
 /** Returns whether a catalog or its journal has such an index. */
@@ -132,6 +132,21 @@ export function hasArrayPathIndexes(catalog: Partial<Catalog> | undefined): bool
   const { indexes = [], declarations = [] } = catalog ?? {};
   return indexes.some(({ hasArrayPaths }) => hasArrayPaths) ||
     declarations.some(({ text }) => (text.charCodeAt(0) & arrayPathsFlag) !== 0);
+}
+
+/** Marks the first byte of a declaration about an index with the path `.`. On disk: never change. */
+export const wholeValueFlag = 0x80;
+
+/** Returns whether an index has the path `.`, the whole value. */
+export function namesWholeValue({ fields }: Pick<DeclaredIndex, "fields">): boolean {
+  return pathsIn(fields).includes(".");
+}
+
+/** Returns whether a catalog or its journal has such an index, which requires peer protocol 19. */
+export function hasWholeValueIndexes(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(namesWholeValue) ||
+    declarations.some(({ text }) => (text.charCodeAt(0) & wholeValueFlag) !== 0);
 }
 
 /** Appends a catalog. */
@@ -220,4 +235,9 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
     wholeVersion: reader.varint(),
   };
   return { ...index, position: index.wholeVersion === 0 ? reader.latin1Prefixed() : "" };
+}
+
+/** Splits the fields of an index, with `_` for each quoted name. */
+function pathsIn(fields: string): string[] {
+  return fields.replace(/"(?:[^"\\]|\\.)*"/gs, "_").split(",");
 }

@@ -22,6 +22,7 @@ import {
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
+  hasWholeValueIndexes,
 } from "../model/catalog.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, MalformedBytesError, UnknownFormatError } from "../env/mod.ts";
@@ -62,6 +63,7 @@ const formCatalogWithLinks = 4;
 const formCatalogWithExactIndexes = 5;
 const formCatalogWithCompoundUnique = 6;
 const formCatalogWithArrayPaths = 7;
+const formCatalogWithWholeValues = 8;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -104,7 +106,8 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   if (catalog === undefined) return;
   // So an older program says that it does not know the form.
   out.latin1Prefixed("");
-  if (hasArrayPathIndexes(catalog)) out.u8(formCatalogWithArrayPaths);
+  if (hasWholeValueIndexes(catalog)) out.u8(formCatalogWithWholeValues);
+  else if (hasArrayPathIndexes(catalog)) out.u8(formCatalogWithArrayPaths);
   else if (hasCompoundUnique(catalog)) out.u8(formCatalogWithCompoundUnique);
   else if (hasExactIndexes(catalog)) out.u8(formCatalogWithExactIndexes);
   else out.u8(hasLinks(catalog) ? formCatalogWithLinks : formCatalog);
@@ -143,6 +146,7 @@ export function decodeHorizons(reader: ByteReader): Horizons {
         formCatalogWithExactIndexes,
         formCatalogWithCompoundUnique,
         formCatalogWithArrayPaths,
+        formCatalogWithWholeValues,
       ].includes(head.form);
     if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
     const rule = decodeRule(reader, head);

@@ -24,6 +24,7 @@ import {
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
+  hasWholeValueIndexes,
   isBaseBackup,
   type RetentionRule,
   timelineOf,
@@ -228,6 +229,7 @@ function startOfLogTail(steps: FetchedRoute["steps"], sizeBytesMax: number): num
 
 /** Returns the protocol feature that members need to apply some catalog changes, and its description. */
 function newestFeatureIn(changes: FetchedRoute["changes"]): readonly [Feature, string] {
+  if (hasWholeValueIndexes(changes)) return ["wholeValues", "indexes on whole values"];
   if (hasArrayPathIndexes(changes)) {
     return ["arrayPaths", "indexes with array positions or paired fields"];
   }

@@ -63,6 +63,8 @@ export class ColumnField {
       found = fieldAt(value, this.name);
       this.isInexact ||= found !== undefined;
     }
+    // Earlier releases export a member with this name, so that takes precedence.
+    if (found === undefined && this.name === ".") found = value;
     this.isFound ||= found !== undefined;
     return found;
   }

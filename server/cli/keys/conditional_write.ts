@@ -22,7 +22,7 @@ export interface ConditionOptions extends FenceOptions {
 export function withWhere(command: Command, io: CliIo): Command {
   return withFence(command, io).option(
     "-w, --where <condition>",
-    "apply only if the key exists and its value matches, as in 'stock>=1', or 'value>=1' for a plain number; may be repeated",
+    "apply only if the key exists and its value matches, as in 'stock>=1', or '.>=1' for a counter; may be repeated",
     (condition: string, before: string[] = []) => [...before, condition],
   ).option("--or-absent", "with --where, also apply if the key does not exist")
     .hook("preAction", (action) => {

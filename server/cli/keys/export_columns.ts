@@ -23,6 +23,7 @@ export function columnFormat(
 ): ExportFormat {
   const fields = columnFields(list);
   const headers = fields.map(({ header }) => header);
+  const hasWholeValue = fields.some(({ name }) => name === ".");
   let guardedCount = 0;
   let otherCount = 0;
   let nullCount = 0;
@@ -60,7 +61,8 @@ export function columnFormat(
     tail: "",
     entry(line) {
       const entry = parseExactJson(line) as EntryFields;
-      if (typeof entry.value !== "object" || isRawNumber(entry.value)) otherCount++;
+      const isPlain = typeof entry.value !== "object" || isRawNumber(entry.value);
+      if (hasWholeValue ? entry.value === undefined : isPlain) otherCount++;
       const cells = fields.map((field) => cellOf(field.read(entry.value)));
       const key = shownKey(entry);
       if (key !== entry.key) binaryKeyCount++;

@@ -50,7 +50,7 @@ export function defineIncr(command: Command, io: CliIo): void {
   withServer(withWhere(command, io), [
     "incr visits",
     "incr stock/7 -2",
-    "incr stock/7 -1 --where 'value>=1'",
+    "incr stock/7 -1 --where '.>=1'",
     "incr rate/ada --window 1m",
     "incr product/mug -1 --field stock --where 'stock>=1'",
   ]);

@@ -77,6 +77,7 @@ export function defineList(list: Command, io: CliIo): void {
     "list city/ --all > cities.ndjson",
     "list city/ --count --at 2026-11-23T08:00:00Z",
     "list city/ --where country=AT --where 'lat>=47' --order=-lat --select name,lat",
+    "list score/ --order=-. --limit 10",
     "list city/ --group country",
     "list order/ --group state,currency --sum total --max total",
   ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));

@@ -56,7 +56,7 @@ export function totalOf(values) {
 }
 
 /** Returns paths without the quotes of the query language, except where an import needs them. */
-export const csvHeaders = (paths) => paths.map(headerOf);
+export const csvHeaders = (paths) => paths.map((path) => path === "." ? path : headerOf(path));
 
 /** Written as `null`, which an import can tell from the empty cell of a missing field. */
 const storedNull = Symbol("null");

@@ -68,23 +68,26 @@ export function EntryResults(
 ) {
   const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
   const [firstOrder] = /^(?:"(?:[^"\\]|\\.)*"|[^,])*/.exec(order);
-  const fieldColumn = (path) => {
-    const values = rows.map(({ fields }) => fields.get(path));
+  const sortingBy = (path) => {
     const sorted = firstOrder === path
       ? "ascending"
       : firstOrder === `-${path}`
       ? "descending"
       : undefined;
+    return { sorted, sort: () => sortBy(sorted === "ascending" ? `-${path}` : path) };
+  };
+  const fieldColumn = (path) => {
+    const values = rows.map(({ fields }) => fields.get(path));
     return {
       title: path,
       kind: values.some(isNumber) ? "number" : "cell",
       show: ({ fields }) => showCell(fields.get(path)),
       total: totalOf(values),
-      sorted,
-      sort: () => sortBy(sorted === "ascending" ? `-${path}` : path),
+      ...sortingBy(path),
     };
   };
   const fieldColumns = paths.slice(0, columnCountMax).map(fieldColumn);
+  const valueTotal = totalOf(entries.map(({ value }) => value));
   const columns = [
     {
       title: "Key",
@@ -92,7 +95,7 @@ export function EntryResults(
       show: ({ entry }) =>
         htm`<a class="mono link"
         href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>`,
-      total: fieldColumns.some(({ total }) => total)
+      total: valueTotal || fieldColumns.some(({ total }) => total)
         ? hasMore ? `Total of these ${count(rows.length)}` : "Total"
         : undefined,
       sorted: order ? undefined : "ascending",
@@ -104,6 +107,8 @@ export function EntryResults(
         title: "Value",
         kind: "preview",
         show: ({ entry, fields }) => fields.size === 0 && htm`<code>${preview(entry, 300)}</code>`,
+        total: valueTotal,
+        ...sortingBy("."),
       }]
       : [],
   ];

@@ -91,7 +91,7 @@ function QueryForm({ query, run }) {
       <button class="main">Run query</button>
       <span class="soft small">
         Examples: <code>city=Graz</code>, <code>${"age>=18"}</code>, <code>name^=Ad</code> (starts with),${" "}
-        <code>size:S,M</code> (in), <code>!email</code> (absent)
+        <code>size:S,M</code> (in), <code>!email</code> (absent), <code>${".>5"}</code> (whole value)
       </span>
     </div>
   </form>`;

@@ -250,7 +250,7 @@ function parseArithmetic(
   if (ttlMicros !== undefined && windowMicros !== undefined) {
     throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
   }
-  if (field !== undefined) return { op: fieldOps[op], key, field, digits, ttlMicros, windowMicros };
+  if (field?.length) return { op: fieldOps[op], key, field, digits, ttlMicros, windowMicros };
   const operand = typeof value === "number"
     ? { operand: value }
     : { operand: Number(digits), digits };

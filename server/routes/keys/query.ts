@@ -140,9 +140,15 @@ export function parseQuery(
   return {
     where: where.map((condition) => read("where", condition, parseCondition)),
     order: order === undefined ? [] : read("order", order, parseOrder),
-    select: select === undefined ? undefined : read("select", select, parseSelection),
+    select: select === undefined ? undefined : read("select", select, parseSelected),
     ...parseTotals(given, read),
   };
+}
+
+/** Returns undefined for a selection that includes the whole value. */
+function parseSelected(text: string): Query["select"] {
+  const paths = parseSelection(text);
+  return paths.some(({ length }) => length === 0) ? undefined : paths;
 }
 
 /** Reads a page. @throws {RequestError} `query_too_large`, `overloaded`. @throws {ShardError} */

@@ -133,7 +133,7 @@ function isPlainNumber({ bytes, contentType }: StoredValue): boolean {
 function warn(exchange: Exchange, key: string, value: StoredValue): void {
   const form = documentForm(value.contentType);
   const reason = isPlainNumber(value)
-    ? "is a plain number, which has no fields; test it as value, as in value>=1"
+    ? "is a plain number, which has no fields; test the whole value, as in .>=1 or value>=1"
     : form === "text" || form === "bytes"
     ? `is ${excerpt(value.contentType)}; store it as application/json (ankylo put -t json)`
     : "is not a valid JSON object, so it has no fields";

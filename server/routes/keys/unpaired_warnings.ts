@@ -27,7 +27,7 @@ interface Suspect {
 const examinedCountMax = 4;
 const valueSizeBytesMax = 65_536;
 const depthMax = 8;
-const nestedPattern = /^[^=<>:]*\./;
+const nestedPattern = /^[^=<>:]+\./;
 
 /** Returns a promise only if a value has to be read, which is when a check tests two fields under one parent. */
 export function warnOfUnpairedConditions(

@@ -3,6 +3,7 @@
  *
  * To a query, a value that is not a document has no fields, so `state!=paid` matches it. A check of peer protocol 15
  * does the same. A strict check fails instead, except that it reads a plain number `n` as `{"value":n}`.
+ * Conditions on `.` alone can read any value that has that path (`whole_value.ts`).
  *
  * @module
  */
@@ -18,6 +19,7 @@ import {
 import { Filter } from "../documents/filter.ts";
 import { type FieldCondition, parseCondition, QuerySyntaxError } from "../documents/language.ts";
 import { withoutPositions } from "../documents/positions.ts";
+import { plainValueOf } from "../documents/whole_value.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
 import { isNumber, scanJson } from "../patches/json_scan.ts";
 
@@ -25,6 +27,7 @@ import { isNumber, scanJson } from "../patches/json_scan.ts";
 const smallSizeBytesMax = 32_768;
 const cachedCountMax = 256;
 const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
+const ofWholePattern = /^!?\./;
 const ofKeyPattern = /^!?\//;
 
 /** Applications repeat few conditions, and each is needed by the route, the proposer and the replica. */
@@ -65,7 +68,12 @@ export function holdsWithoutFields(where: readonly string[]): boolean {
 /** Returns whether conditions can test a plain number: they name the field `value`, and no other. */
 export function canTestNumber(where: readonly string[]): boolean {
   return where.some((one) => ofValuePattern.test(one)) &&
-    where.every((one) => ofValuePattern.test(one) || ofKeyPattern.test(one));
+    where.every((one) => ofValuePattern.test(one) || namesNoField(one));
+}
+
+/** Returns whether a condition has the path `.`. */
+export function testsWholeValue(where: readonly string[]): boolean {
+  return where.some((one) => ofWholePattern.test(one));
 }
 
 /** Returns the document that a strict check sees in a stored value; undefined if it cannot read the value. */
@@ -77,9 +85,12 @@ export function* checkedDocument(
   const document = bytes.length <= smallSizeBytesMax
     ? documentOf(bytes, form)
     : yield* documentInSteps(bytes, form);
-  if (document !== undefined || !canTestNumber(where)) return document;
-  const text = plainNumberOf(bytes, form);
-  return text === undefined ? undefined : documentOf(latin1Bytes(`{"value":${text}}`), "json");
+  if (document !== undefined) return document;
+  const plain = plainValueOf(bytes, contentType);
+  if (testsWholeValue(where) && where.every(namesNoField)) return plain.whole?.() && plain;
+  const text = canTestNumber(where) ? plainNumberOf(bytes, form) : undefined;
+  if (text === undefined) return undefined;
+  return { ...plain, ...documentOf(latin1Bytes(`{"value":${text}}`), "json") };
 }
 
 /** Returns the text of a value that is a JSON number. */
@@ -106,10 +117,17 @@ export function* meetsConditions(
   if (!filter.needsValue) return true;
   const bytes = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
   const contentType = valueContentType(envelope, 0, envelope.length);
-  // Without conditions on `value`, no number is read.
-  const document = yield* checkedDocument(isStrict ? where : [], { bytes, contentType });
+  // Without conditions on `value` or `.`, only an object is read.
+  const document = yield* checkedDocument(isStrict || testsWholeValue(where) ? where : [], {
+    bytes,
+    contentType,
+  });
   if (isStrict && document === undefined) return false;
   return bytes.length <= smallSizeBytesMax
     ? filter.takesValue(document)
     : yield* filter.takesValueInSteps(document);
+}
+
+function namesNoField(condition: string): boolean {
+  return ofKeyPattern.test(condition) || ofWholePattern.test(condition);
 }

@@ -35,7 +35,7 @@ export type ValueForm = "json" | "text" | "v8" | "bytes";
 /** Form in which queries and indexes read a value. */
 export type DocumentForm = ValueForm | "+json";
 
-/** A value that is a JSON object. */
+/** A value that is a JSON object, or the stand-in for another value (`whole_value.ts`). */
 export interface Document {
   readonly json: string;
   readonly object: object;
@@ -43,6 +43,8 @@ export interface Document {
   readonly isExtended?: true;
   /** Set if numbers are taken from `object` as they are, without their digits in `json`. */
   readonly isRounded?: true;
+  /** Set if the value is no object. Returns it as the only element of an array; undefined if it is unreadable. */
+  readonly whole?: () => Document | undefined;
 }
 
 const byteOrderMark = "\ufeff";
@@ -112,6 +114,8 @@ export function documentForm(contentType: string): DocumentForm {
 /** Returns a document as legacy indexes and releases before peer protocol 14 read it. */
 export function legacyDocument(document: Document | undefined): Document | undefined {
   if (document === undefined || document.isExtended) return undefined;
+  // Only `.` reads such a value, and no legacy index has that path.
+  if (document.whole !== undefined) return document;
   return { json: document.json, object: document.object, isRounded: true };
 }
 
@@ -143,12 +147,14 @@ export function* documentInSteps(
   return document;
 }
 
-function jsonOf(bytes: Uint8Array, form: DocumentForm): string | undefined {
+/** Returns the JSON text of a value, without validating it; undefined if its form has none. */
+export function jsonOf(bytes: Uint8Array, form: DocumentForm): string | undefined {
   if (form === "json" || form === "+json") return utf8Text(bytes);
   return form === "v8" ? fieldsOfV8(bytes) : undefined;
 }
 
-function withoutMark(text: string): string {
+/** Removes a leading byte order mark. */
+export function withoutMark(text: string): string {
   return text[0] === byteOrderMark ? text.slice(1) : text;
 }
 
@@ -165,6 +171,16 @@ function parseDocument(text: string | undefined, form: DocumentForm): Document |
   }
 }
 
+/** Returns whether a field is `.`, the whole value. */
+export function isWholeValue(field: FieldPath): boolean {
+  return typeof field !== "number" && field.length === 0;
+}
+
+/** Returns the document in whose `object` a path starts. */
+export function rootOf(field: ValuePath, document: Document | undefined): Document | undefined {
+  return field.length === 0 && document?.whole !== undefined ? document.whole() : document;
+}
+
 /** Returns the values that an entry has in a field. */
 export function valuesOf(
   field: FieldPath,
@@ -172,8 +188,9 @@ export function valuesOf(
   document: Document | undefined,
 ): FieldValue[] {
   if (typeof field === "number") return key.split("/", field).slice(field - 1);
-  const values = gatherItems(field, document?.object, fieldValueOf);
-  const texts = integerTextsOf(values, field, document);
+  const root = rootOf(field, document);
+  const values = gatherItems(field, root?.object, fieldValueOf);
+  const texts = integerTextsOf(values, field, root);
   return texts === undefined ? values : values.map((value, at) => exactValue(value, texts[at]));
 }
 
@@ -185,11 +202,12 @@ export function* valuesInSteps(
 ): Steps<FieldValue[]> {
   if (typeof field === "number") return valuesOf(field, key, document);
   yield;
+  const root = rootOf(field, document);
   const values = yield* mapInSteps(
-    gatherItems(field, document?.object, (item) => item),
+    gatherItems(field, root?.object, (item) => item),
     fieldValueOf,
   );
-  const texts = integerTextsOf(values, field, document);
+  const texts = integerTextsOf(values, field, root);
   if (texts === undefined) return values;
   return yield* mapInSteps(values, (value, at) => exactValue(value, texts[at]));
 }

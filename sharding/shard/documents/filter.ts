@@ -54,9 +54,9 @@ export class Filter {
       if (same === undefined) all.push({ field, tests: [{ test, isNegated }] });
       else same.tests.push({ test, isNegated });
       if (typeof field === "number" || isNegated) continue;
-      const last = field[field.length - 1];
-      // An array element has no name in the text.
-      if (typeof last === "number") continue;
+      const last = field.at(-1);
+      // An array element and the whole value have no name in the text.
+      if (typeof last !== "string") continue;
       const name = bytesOfText(last);
       // The occurrences of a name with quotes can overlap: the search would take the product of both lengths.
       if (!name.includes('"')) this.#needed.push({ name: `${name}"`, test });

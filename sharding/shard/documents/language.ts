@@ -2,7 +2,7 @@
  * The language of queries: fields, values and conditions, read from text.
  *
  * ```
- * field       name{.name} | /number          a name is plain, or a JSON string; digits are also a position
+ * field       name{.name} | /number | .      a name is plain, or a JSON string; digits are also a position
  * condition   field | !field | field:value{,value} | field (= != < <= > >= ^=) value
  * value       a JSON number, true, false or a JSON string; all else is text as it stands
  * ```
@@ -81,7 +81,7 @@ export const indexFieldCountMax = 4;
 export const indexFieldsSizeBytesMax = 512;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
-const field = String.raw`/[1-9]\d{0,3}|${name}(?:\.${name})*`;
+const field = String.raw`/[1-9]\d{0,3}|\.|${name}(?:\.${name})*`;
 const plainNamePattern = /^[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*$/;
 const namePattern = new RegExp(name, "g");
 const conditionPattern = new RegExp(`^(!?)(${field})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`, "s");
@@ -95,7 +95,7 @@ export function parseCondition(text: string): FieldCondition {
   if (path === undefined || (not !== "" && sign !== undefined)) {
     throw new QuerySyntaxError(
       `${shown(text)} must have one of the forms a=1, a!=1, a<1, a<=1, a>1, a>=1, ` +
-        "a^=text, a:1,2, a and !a; quote names with special characters",
+        "a^=text, a:1,2, a and !a; quote names with special characters, and write . for the whole value",
     );
   }
   const field = pathOf(path);
@@ -169,6 +169,7 @@ export function indexFieldsText(fields: readonly FieldPath[]): string {
 /** Returns the shortest text of a field. */
 export function fieldText(field: FieldPath): string {
   if (typeof field === "number") return `/${field}`;
+  if (field.length === 0) return ".";
   return field.map((name) => plainNamePattern.test(`${name}`) ? name : JSON.stringify(name))
     .join(".");
 }
@@ -184,7 +185,7 @@ function fieldsIn(text: string): OrderField[] {
     throw new QuerySyntaxError(
       `${
         shown(text)
-      } is not a list of fields such as name,address.city; quote names with special characters`,
+      } is not a list of fields such as name,address.city; quote names with special characters, and write . for the whole value`,
     );
   }
   return found.map(([, sign, path]) => ({ field: pathOf(path), isFalling: sign === "-" }));

@@ -14,7 +14,7 @@ import { jsonDepthMax } from "./v8_values.ts";
 /** A name, or a number that is both a name and an array position. */
 export type Segment = string | number;
 
-/** The segments that lead to a field of a value. The first is always a string, because a document is an object. */
+/** The segments that lead to a field of a value. The first is a string, and the whole value has none. */
 export type ValuePath = readonly Segment[];
 
 /** No value is large enough for a longer number to be a position. */

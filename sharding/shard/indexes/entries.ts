@@ -26,16 +26,16 @@ import { setU64 } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, indexPrefix, keySizeBytesMax } from "../../../storage/mod.ts";
 import {
   type Document,
-  documentForm,
-  documentOf,
   type FieldPath,
   type FieldValue,
   legacyDocument,
+  rootOf,
   valuesOf,
 } from "../documents/fields.ts";
 import { fieldIdentity, parseIndexFields } from "../documents/language.ts";
 import { hasPosition, withoutPositions } from "../documents/positions.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
+import { queriedValueOf } from "../documents/whole_value.ts";
 
 /** Longest text in an entry, in bytes. */
 export const textSizeBytesMax = 256;
@@ -118,9 +118,9 @@ export function documentIn(
   source: Uint8Array,
   start = 0,
   end = source.length,
-): Document | undefined {
-  const form = documentForm(valueContentType(source, start, end));
-  return documentOf(source.subarray(valueBodyStart(source, start, end), end), form);
+): Document {
+  const body = source.subarray(valueBodyStart(source, start, end), end);
+  return queriedValueOf(body, valueContentType(source, start, end));
 }
 
 /** Returns a document under the rules with which an index was declared. */
@@ -173,8 +173,9 @@ function oddEntries(start: string, key: string): KeyEntries {
 
 /** Tells whether a field has a long text or long arrays, in a time that does not grow with them. */
 function isLarge(field: FieldPath, document: Document | undefined): boolean {
-  if (typeof field === "number" || document === undefined) return false;
-  if (document.json.length <= 2 * elementCountMax) return false;
+  if (typeof field === "number") return false;
+  const root = rootOf(field, document);
+  if (root === undefined || root.json.length <= 2 * elementCountMax) return false;
   let count = 0;
   const look = (item: unknown, nameCount: number): boolean => {
     if (Array.isArray(item)) {
@@ -184,7 +185,7 @@ function isLarge(field: FieldPath, document: Document | undefined): boolean {
     return typeof item === "object" && item !== null && Object.hasOwn(item, field[nameCount]) &&
       look(Reflect.get(item, field[nameCount]), nameCount + 1);
   };
-  return look(document.object, 0);
+  return look(root.object, 0);
 }
 
 /** Returns the values that compare, each once; null if there is none. */

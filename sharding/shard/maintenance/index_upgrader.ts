@@ -16,7 +16,7 @@
 import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
-import { documentForm, documentOf } from "../documents/fields.ts";
+import { queriedValueOf } from "../documents/whole_value.ts";
 import { claimsIn, isOversized } from "../indexes/claims.ts";
 import { dependsOnArrayPaths } from "../indexes/entries.ts";
 import {
@@ -120,7 +120,7 @@ export class IndexUpgrader extends PeriodicTask {
       const value = values[at];
       if (value === undefined) return [];
       return [
-        ...claimsIn([index], key, documentOf(value.bytes, documentForm(value.contentType))).keys(),
+        ...claimsIn([index], key, queriedValueOf(value.bytes, value.contentType)).keys(),
       ];
     });
     const isBlocked = new Set(names).size < names.length ||

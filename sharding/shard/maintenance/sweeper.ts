@@ -11,7 +11,7 @@ import { type Clock, JobTracker, type Logger } from "../../../storage/env/mod.ts
 import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { pause, untilStopped } from "../model/pause.ts";
-import { documentForm, documentOf } from "../documents/fields.ts";
+import { queriedValueOf } from "../documents/whole_value.ts";
 import { firstEntries } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
 import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
@@ -87,7 +87,7 @@ async function sweepStep(start: string, config: SweepConfig): Promise<string | u
   const stale: ClaimNote[] = [];
   for (const [at, [owner, owned]] of [...ofOwner].entries()) {
     const value = values[at];
-    const document = value && documentOf(value.bytes, documentForm(value.contentType));
+    const document = value && queriedValueOf(value.bytes, value.contentType);
     const held = value && claimsIn(replica.catalog.indexes, owner, document);
     for (const { name } of owned) {
       if (held?.has(name) !== true) {

@@ -42,8 +42,10 @@ import {
   localPartitionEndMs,
   localPartitionOf,
   mergeCatalogChanges,
+  namesWholeValue,
   type Partitioning,
   partitionUnits,
+  wholeValueFlag,
 } from "../../../storage/mod.ts";
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
 import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
@@ -134,12 +136,18 @@ export function declaresCompoundUnique(declaration: Declaration): boolean {
     isCompoundUnique(declaration);
 }
 
+/** Returns whether a declaration concerns an index with the path `.`. */
+export function declaresWholeValue(declaration: Declaration): boolean {
+  return "fields" in declaration && namesWholeValue(declaration);
+}
+
 /** Appends a declaration. */
 export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
   out.u8(
     actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0) |
       (declaresCompoundUnique(declaration) ? compoundUniqueFlag : 0) |
-      (declaresArrayPaths(declaration) ? arrayPathsFlag : 0),
+      (declaresArrayPaths(declaration) ? arrayPathsFlag : 0) |
+      (declaresWholeValue(declaration) ? wholeValueFlag : 0),
   );
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
@@ -170,7 +178,9 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
 /** Reads a declaration. @throws {MalformedBytesError} */
 export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
-  const action = actions.at(code & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag);
+  const action = actions.at(
+    code & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag & ~wholeValueFlag,
+  );
   const paths = (code & arrayPathsFlag) !== 0 && { hasArrayPaths: true };
   const mayBeCompound = action === "create_index" || action === "rebuild_index";
   const mayHavePaths = mayBeCompound || action === "upgrade_index" || action === "retire_index";

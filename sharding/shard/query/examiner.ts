@@ -32,7 +32,6 @@ import {
   type Document,
   documentForm,
   documentInSteps,
-  documentOf,
   type FieldValue,
   isInvalidJson,
   legacyDocument,
@@ -40,6 +39,7 @@ import {
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
+import { plainValueOf, queriedValueOf } from "../documents/whole_value.ts";
 import { Filter } from "../documents/filter.ts";
 import { type FetchedEntry, FetchingCursor } from "./fetching_cursor.ts";
 import { FieldScanner } from "./field_scanner.ts";
@@ -196,7 +196,9 @@ export class Examiner {
     const isProven = provesConditions(path, query) && path.given.length === order.length;
     this.#isTold = isProven && select === undefined && totals === undefined &&
       !Array.isArray(group);
-    this.#isEachDocument = where.some(({ field, isNegated }) => Array.isArray(field) && !isNegated);
+    this.#isEachDocument = where.some(({ field, isNegated }) =>
+      Array.isArray(field) && field.length > 0 && !isNegated
+    );
     this.#isSelectedUnparsed = isProven && this.#isEachDocument && select !== undefined &&
       query.rules === "exact";
     this.#viewedSizeBytesMax = path.index && isInOrder(path) ? viewedSizeBytesMax / limit : 0;
@@ -384,14 +386,16 @@ export class Examiner {
       const { source, valueStart, valueEnd } = value;
       if (valueEnd - valueStart > smallSizeBytesMax) return this.#examineLarge(key, value);
       const start = valueBodyStart(source, valueStart, valueEnd);
-      const form = documentForm(valueContentType(source, valueStart, valueEnd));
+      const contentType = valueContentType(source, valueStart, valueEnd);
+      const form = documentForm(contentType);
       const isScanned = query.rules === "exact" && (form === "json" || form === "+json");
       // A search rejects a value faster than a scan does, but is wasted on a match, which often follows another.
       const isSearched = form === "json" && filter.canRejectJson && !this.#hasLastScanMatched;
       if (isSearched && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) return false;
       const match = isScanned ? this.#examineBytes(key, value, start) : undefined;
       if (match !== undefined) return match;
-      document = filteredDocument(query, documentOf(source.subarray(start, valueEnd), form));
+      const body = source.subarray(start, valueEnd);
+      document = filteredDocument(query, queriedValueOf(body, contentType));
       if (!filter.takesValue(document)) return false;
     }
     if (this.#totals !== undefined) {
@@ -460,11 +464,13 @@ export class Examiner {
     yield;
     const { source, valueStart, valueEnd } = value;
     const body = source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd);
-    const form = documentForm(valueContentType(source, valueStart, valueEnd));
+    const contentType = valueContentType(source, valueStart, valueEnd);
+    const form = documentForm(contentType);
     const mayMatch = form !== "json" ||
       (yield* this.#filter.mayTakeJsonInSteps(latin1Decode(body, 0, body.length)));
     if (!mayMatch) return false;
-    const document = filteredDocument(query, yield* documentInSteps(body, form));
+    const parsed = yield* documentInSteps(body, form);
+    const document = filteredDocument(query, parsed ?? plainValueOf(body, contentType));
     if (!(yield* this.#filter.takesValueInSteps(document))) return false;
     if (this.#totals !== undefined) return yield* this.#addTo(this.#totals, key, document);
     const rank = yield* rankInSteps(order, key, sortedDocument(query, document));

@@ -69,6 +69,8 @@ export class FieldScanner {
   scan(bytes: Uint8Array, from = 0, to: number = bytes.length): boolean {
     const start = spaceEnd(bytes, from);
     if (bytes[start] !== objectStart || this.#paths.length > pathCountMax) return false;
+    // The path `.` ends at the object itself.
+    if (this.#endMasks[0] !== 0) return false;
     this.#bytes = bytes;
     this.#itemsEnd = 0;
     const end = this.#objectEnd(start, (1 << this.#paths.length) - 1, 0, 0);

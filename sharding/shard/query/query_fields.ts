@@ -3,16 +3,18 @@
  *
  * @module
  */
-import type { FieldPath } from "../documents/fields.ts";
+import { type FieldPath, isWholeValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
 import { hasPosition } from "../documents/positions.ts";
 
 /** Returns whether any field of a query can select an array element. */
-export function queryHasPositions({ where, order, select, group, totals }: Query): boolean {
-  return where.some(isPositional) || order.some(isPositional) || !!select?.some(hasPosition) ||
-    (group !== undefined && hasPosition(group)) ||
-    (totals !== undefined &&
-      (totals.groupBy.some(hasPosition) || totals.measures.some(isPositional)));
+export function queryHasPositions(query: Query): boolean {
+  return hasField(query, hasPosition);
+}
+
+/** Returns whether a query has the path `.`. */
+export function queryHasWholeValue(query: Query): boolean {
+  return hasField(query, isWholeValue);
 }
 
 /** Returns the fields of a query that can select an array element. */
@@ -45,6 +47,12 @@ export function mapQueryFields(
   };
 }
 
-function isPositional({ field }: { readonly field: FieldPath }): boolean {
-  return hasPosition(field);
+function hasField(
+  { where, order, select, group, totals }: Query,
+  test: (field: FieldPath) => boolean,
+): boolean {
+  const testPart = ({ field }: { readonly field: FieldPath }): boolean => test(field);
+  return where.some(testPart) || order.some(testPart) || !!select?.some(test) ||
+    (group !== undefined && test(group)) ||
+    (totals !== undefined && (totals.groupBy.some(test) || totals.measures.some(testPart)));
 }

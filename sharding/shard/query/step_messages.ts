@@ -64,4 +64,6 @@ export interface StepResult {
   readonly invalidCount?: number;
   /** Confirms `QueryStep.hasPositions`, which holders before peer protocol 16 ignore. */
   readonly hasPositions?: true;
+  /** Confirms the path `.`, for which holders before peer protocol 19 would find only objects. */
+  readonly hasWholeValue?: true;
 }

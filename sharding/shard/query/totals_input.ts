@@ -9,6 +9,8 @@ import {
   type Document,
   type FieldValue,
   gatherItems,
+  isWholeValue,
+  rootOf,
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
@@ -29,7 +31,8 @@ export function* totalsInputOf(
   key: string,
   document: Document | undefined,
 ): Steps<TotalsInput | TotalsFailure> {
-  const json = document?.json ?? "";
+  const hasWhole = groupBy.some(isWholeValue) || measures.some(({ field }) => isWholeValue(field));
+  const json = (hasWhole ? rootOf([], document) : document)?.json ?? "";
   const isShort = json.length <= shortJsonLengthMax;
   const meter = new StepMeter();
   const groupValues: FieldValue[][] = [];
@@ -44,7 +47,7 @@ export function* totalsInputOf(
     : undefined;
   const operands: Operand[][] = [];
   for (const { field, kind } of measures) {
-    const items = gatherItems(field, document?.object, same);
+    const items = gatherItems(field, rootOf(field, document)?.object, same);
     const texts = spelled && gatherItems(field, spelled, same);
     const taken: Operand[] = [];
     for (let at = 0; at < items.length; at++) {

@@ -7,7 +7,7 @@ import type { Clock } from "../../../storage/env/mod.ts";
 import type { KeyRange, QueryResult } from "../api/database.ts";
 import { withoutPositions, withPositions } from "../documents/positions.ts";
 import { resharding } from "../model/failures.ts";
-import { mapQueryFields, queryHasPositions } from "../query/query_fields.ts";
+import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "../query/query_fields.ts";
 import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
 import { walkStep } from "../query/step.ts";
 import type { QueryStep, StepResult } from "../query/step_messages.ts";
@@ -56,6 +56,7 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
             throw olderHolderError();
           }
           if (hasPositions && !result.hasPositions) throw olderHolderError();
+          if (queryHasWholeValue(step.query) && !result.hasWholeValue) throw olderHolderError();
           return result;
         },
         refuseOlderHolder,
@@ -86,6 +87,7 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
           (_, context) => readStep(step, context, suspend),
         );
       });
+      if (queryHasWholeValue(step.query)) return { ...result, hasPositions, hasWholeValue: true };
       return hasPositions ? { ...result, hasPositions } : result;
     },
   };

@@ -8,7 +8,7 @@
  */
 import { parseUserJson, type Steps } from "../../../storage/env/mod.ts";
 import type { Cursor, SampleSink } from "../../../storage/mod.ts";
-import { type Document, documentForm, documentInSteps } from "../documents/fields.ts";
+import { type Document, documentForm, documentInSteps, rootOf } from "../documents/fields.ts";
 import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { valueBodyStart, valueContentType, valueExpiry } from "../model/value.ts";
@@ -37,6 +37,8 @@ type Entry = Readonly<Pick<Cursor, "key" | "version" | "source" | "valueStart" |
 const smallSizeBytesMax = 131_072;
 /** JSON up to this length is kept whole. */
 const wholeLengthMax = 1_024;
+/** A value that is no object is kept up to this size, which is enough for counters and names. */
+const plainSizeBytesMax = 96;
 /** Of longer JSON: the scalars that are kept, and the elements of each array. */
 const scalarCountMax = 256;
 const elementCountMax = 16;
@@ -87,8 +89,11 @@ export class Reservoir implements SampleSink {
   #keep(
     { key, version, source, valueStart, valueEnd }: Entry,
     rank: number,
-    document: Document | undefined,
+    value: Document | undefined,
   ): void {
+    const isPlain = value?.whole !== undefined;
+    const isOmitted = isPlain && valueEnd - valueStart > plainSizeBytesMax;
+    const document = isOmitted ? undefined : rootOf([], value);
     let { json, object } = document ?? { json: "" };
     if (json.length > wholeLengthMax) {
       // Parsed anew: a part of a text would keep all of it in memory.
@@ -102,7 +107,7 @@ export class Reservoir implements SampleSink {
     const memoryBytes = entryOverheadBytes + key.length + this.#memoryOf(json);
     this.entries.push({
       key: userKeyOf(key),
-      document: object && { json: "", object, isRounded: true },
+      document: object && keptDocument(object, isPlain),
       sizeBytes: userKeyOf(key).length + valueEnd - valueBodyStart(source, valueStart, valueEnd),
       rank,
       version,
@@ -142,6 +147,11 @@ export class Reservoir implements SampleSink {
       this.memoryBytes += entry.memoryBytes;
     }
   }
+}
+
+function keptDocument(object: object, isPlain: boolean): Document {
+  const kept: Document = { json: "", object, isRounded: true };
+  return isPlain ? { json: "", object: {}, whole: () => kept } : kept;
 }
 
 /** Returns JSON with at most so many scalars. Its parts share them evenly, so that a large one hides no other. */

@@ -6,7 +6,7 @@
 import type { Feature } from "../../../consensus/mod.ts";
 import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
-import { type Check, featureOfChecks } from "../commands/check.ts";
+import { type Check, featureOfChecks, isOfWholeValue } from "../commands/check.ts";
 import { isBulkDeletion } from "../commands/command.ts";
 import { isPatchWithTtl } from "../commands/edit.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
@@ -14,6 +14,7 @@ import { leaseActionOf, traitsOf } from "../commands/mutation_traits.ts";
 import {
   declaresArrayPaths,
   declaresCompoundUnique,
+  declaresWholeValue,
   isExactDeclaration,
 } from "../model/declarations.ts";
 import { bringsDerivedWrites } from "./derived_commands.ts";
@@ -29,6 +30,7 @@ export function featureOf(command: Command): Feature | undefined {
     case "retention":
       return undefined;
     case "transaction": {
+      if (command.checks.some(isOfWholeValue)) return "wholeValues";
       if (command.checks.some(isComparison)) return "compareChecks";
       if (command.mutations.some(isPatchWithTtl)) return "patchTtls";
       if (command.mutations.some(isForReusableLease)) return "etcd";
@@ -39,6 +41,7 @@ export function featureOf(command: Command): Feature | undefined {
         : featureOfChecks(command.checks) ?? ofMutations;
     }
     case "declare":
+      if (declaresWholeValue(command.declaration)) return "wholeValues";
       if (declaresArrayPaths(command.declaration)) return "arrayPaths";
       if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
       if (isExactDeclaration(command.declaration)) return "exactJson";
@@ -70,6 +73,11 @@ export function enableFeatures(
   if (feature === "bulkDeletions" && command.kind === "transaction") {
     // Only etcd's API sends one. Its other mutations and its checks need no newer protocol.
     return Promise.all([own, features.enable("etcd", deadlineMs)]);
+  }
+  if (feature === "wholeValues" && command.kind === "transaction") {
+    const checks = command.checks.map((one) => isOfWholeValue(one) ? { ...one, where: [] } : one);
+    const others = enableFeatures({ ...command, checks }, features, deadlineMs);
+    return own && others ? Promise.all([own, others]) : own ?? others;
   }
   if (feature === "compareChecks" && command.kind === "transaction") {
     const checks = command.checks.filter((check) => !isComparison(check));

@@ -323,7 +323,7 @@ export class CommandWriter {
   /** Validates a command and passes it to the leader. */
   #submit(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
     const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
-      this.#features.isAvailable("exactJson");
+      (this.#features.isAvailable("exactJson") || featureOf(given) === "wholeValues");
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
     const standby = this.#isStandby ? roleRefusal(this.#role, "write") : undefined;
     if (standby !== undefined) return this.#refuseOnStandby(command, options, standby);

@@ -13,6 +13,7 @@ import { type ClusterStage, setPrefix } from "./cluster_clients.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
 import { runClusterWatcher, type WatcherNotes } from "./cluster_watchers.ts";
 import { ContendedClients } from "./contended_clients.ts";
+import { runCounterProgram } from "./counter_programs.ts";
 import { EtcdClients } from "./etcd/etcd_clients.ts";
 import { runExpiringKeys } from "./expiring_keys.ts";
 import { runHeapClient } from "./heap_clients.ts";
@@ -86,7 +87,12 @@ const table = {
   "queue workers": { start: (stage) => judged(new WorkerPrograms(stage), "handledCount") },
   "client calls": {
     start: (stage) =>
-      together([runListProgram(stage, 1), runListProgram(stage, 2), runAccountProgram(stage)]),
+      together([
+        runListProgram(stage, 1),
+        runListProgram(stage, 2),
+        runAccountProgram(stage),
+        runCounterProgram(stage),
+      ]),
   },
   "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },
   "locks": { start: (stage) => judged(new LockClients(stage), "lockCount") },

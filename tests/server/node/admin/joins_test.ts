@@ -53,6 +53,8 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],
   ["arrayPaths", /array elements/, () => ({ hasArrayPathIndexes: yes })],
+  ["wholeValues", /the path \./, (parts) => withState(parts, { features: ["wholeValues"] })],
+  ["wholeValues", /whole values/, () => ({ hasWholeValueIndexes: yes })],
   ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
