@@ -62,6 +62,13 @@ export class MemoryWarnings {
         const { code, message } of pathWarningsOf(mutation.value, before && documentOf(before))
       ) this.#pending.push([code, message]);
     }
+    const hasWindow = "window" in mutation && mutation.window !== undefined;
+    if (hasWindow && after?.expiresAt === null && after.lease === undefined) {
+      this.#pending.push([
+        "window_ignored",
+        `${subject} will never expire, because window applies only to a new key`,
+      ]);
+    }
     if (!after || !documentType.test(after.contentType ?? "") || documentOf(after) !== undefined) {
       return;
     }

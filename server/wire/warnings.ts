@@ -33,6 +33,8 @@ export const warningCodes = [
   "copies_kept",
   "body_ignored",
   "empty_prefix",
+  "unknown_field",
+  "window_ignored",
 ] as const;
 
 /** The code of a warning. */

@@ -85,6 +85,7 @@ import { wellFormedJson } from "../../wire/portable_json.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { readGets, reserveBatch, sizeOfReads } from "./batch_memory.ts";
 import { reserveExcess } from "../../middleware/measured_reads.ts";
+import { warnOfEndlessWindows } from "./window_warnings.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
@@ -206,6 +207,8 @@ export const batchRoutes = [workerRoute({
       (at) => versionOf(results[at]),
     );
     if (replacing !== undefined) await replacing;
+    const endless = warnOfEndlessWindows(exchange, operations, (at) => versionOf(results[at]));
+    if (endless !== undefined) await endless;
     if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
     const settled = await settleQueueResults(exchange, operations, { results, request });
     const final = ackedKeys &&

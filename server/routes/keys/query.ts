@@ -16,7 +16,6 @@ import {
   parseOrder,
   parseSelection,
   type Query,
-  queryHasPositions,
   type QueryOptions,
   type QueryResult,
   QuerySyntaxError,
@@ -66,6 +65,7 @@ import {
   type TotalsText,
 } from "./totals.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
+import { warnOfUnknownFields } from "./field_warnings.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
@@ -274,14 +274,12 @@ export class QueryPieces implements Pieces {
     this.#index = request.index;
   }
 
-  /** Reads the first piece before the response begins, if it may exceed the bounds of an order or cause a warning. */
+  /** Reads the first piece before the response begins, because it may exceed the bounds of an order or cause a warning. */
   async begin(): Promise<void> {
-    const { query } = this.#request;
-    if (query.order.length > 0 || queryHasPositions(query)) {
-      this.#first = await this.#exchange.resources.memory.retrying(() =>
-        this.next(this.#exchange.deadlineMs)
-      );
-    }
+    const { resources, deadlineMs } = this.#exchange;
+    // Without an order, the first piece has the same time as the others.
+    const endMs = this.#request.query.order.length > 0 ? deadlineMs : undefined;
+    this.#first = await resources.memory.retrying(() => this.next(endMs));
     this.#memory.startStream();
   }
 
@@ -319,6 +317,7 @@ export class QueryPieces implements Pieces {
     }
     // The piece is in memory until the client has read it.
     this.#memory.need(entries.reduce((sum, { key, bytes }) => sum + key.length + bytes.length, 0));
+    if (last === undefined) await warnOfUnknownFields(this.#exchange, this.#request, found);
     this.#leftCount -= entries.length;
     this.#last = reached ?? entries.at(-1)?.key ?? last;
     this.isOver = !hasMore || this.#leftCount === 0;
@@ -371,6 +370,8 @@ async function runWhole(
     examinedCountMax: isBounded ? exchange.context.config.queryEntryCountMax : Infinity,
   });
   if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);
+  const warning = exchange.cursor ? undefined : warnOfUnknownFields(exchange, request, found);
+  if (warning !== undefined) await warning;
   return found;
 }
 

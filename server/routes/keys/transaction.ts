@@ -71,6 +71,7 @@ import { leaseProblems } from "../../wire/leases.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import { reserveExcess, reserveValues } from "../../middleware/measured_reads.ts";
+import { warnOfEndlessWindows } from "./window_warnings.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -185,6 +186,8 @@ export const transactionRoutes = [workerRoute({
     }
     const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
     if (replacing !== undefined) await replacing;
+    const endless = warnOfEndlessWindows(exchange, command.mutations, () => result.version);
+    if (endless !== undefined) await endless;
     const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
     if (warning !== undefined) await warning;
     return answerCommitted(exchange, command, result, { isExact });

@@ -19,10 +19,15 @@ export function queryHasWholeValue(query: Query): boolean {
 
 /** Returns the fields of a query that can select an array element. */
 export function positionalFieldsOf(query: Query): FieldPath[] {
+  return fieldsOfQuery(query).filter(hasPosition);
+}
+
+/** Returns every field that a query names. */
+export function fieldsOfQuery(query: Query): FieldPath[] {
   const fields: FieldPath[] = [];
-  mapQueryFields(query, (field) => {
-    if (hasPosition(field)) fields.push(field);
-    return field;
+  hasField(query, (field) => {
+    fields.push(field);
+    return false;
   });
   return fields;
 }
