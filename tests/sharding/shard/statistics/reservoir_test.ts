@@ -39,7 +39,7 @@ Deno.test("Reservoir keeps some scalars of each field of a large value, and its 
   deepEqual(valuesOf(["text"], "a", document), ["x".repeat(256)]);
   ok(JSON.stringify(document).length < 2_000);
   equal(sizeBytes, 1 + JSON.stringify(json).length);
-  equal(other.document, undefined);
+  deepEqual(other.document?.object, {});
 });
 
 Deno.test("Reservoir parses a copy of a large value in steps, and drops it if the limit has fallen", () => {
