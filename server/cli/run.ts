@@ -38,7 +38,7 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
     const { code, message, exitCode } = failureOf(error);
     const meant = meantVerbs.get(args[0]);
     const text = meant === undefined
-      ? withAdvice(code, message)
+      ? withAdvice(code, withAddressAdvice(args[0], message))
       : `unknown command '${args[0]}' (Did you mean ${meant}?)`;
     if (message !== "") io.writeError(`ankylo: ${code}: ${text}\n`);
     return exitCode;
@@ -96,6 +96,15 @@ function withAdvice(code: string, message: string): string {
     /, run again with the (--allow-\w+) flag/,
     (_, flag) => `: ${permissionAdvice(flag)}`,
   );
+}
+
+/** Replaces the suggestion for the address options of other programs, which would go by their letters. */
+function withAddressAdvice(verb: string, message: string): string {
+  const [unknown] =
+    /^unknown option '(?:--(?:port|host|hostname|bind)|-p)(?:=[^']*)?'/.exec(message) ?? [];
+  return verb === "serve" && unknown !== undefined
+    ? `${unknown}; set the address with --listen, as in --listen 127.0.0.1:4512`
+    : message;
 }
 
 function failureOf(error: unknown): { code: string; message: string; exitCode: number } {

@@ -13,6 +13,7 @@ import { type Caller, tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
 import { readWholeBody, takeBufferedBody } from "../wire/fast_request.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
+import { valueSizeAdvice } from "../wire/limits.ts";
 
 /** A body, or a promise if it has not arrived yet or waits for admission. */
 export type BodyResult = Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
@@ -304,9 +305,10 @@ function declaredLength(header: string | null, limits: BodyLimits): number | und
 }
 
 function tooLarge({ code, sizeBytesMax }: BodyLimits, found: string): RequestError {
+  const advice = code === "value_too_large" ? valueSizeAdvice : "split the request";
   return new RequestError(
     code,
-    `Cannot accept a body of ${found}: the limit is ${sizeBytesMax} bytes`,
+    `Cannot accept a body of ${found}: the limit is ${sizeBytesMax} bytes; ${advice}`,
     { limit: sizeBytesMax },
   );
 }

@@ -21,6 +21,8 @@ export interface RouteDescription {
   readonly path: string;
   /** Name in metrics, logs and the OpenAPI document. */
   readonly operation: string;
+  /** A second operation in the OpenAPI document for the same URLs, whose path has a parameter for each part. */
+  readonly alias?: Pick<RouteDescription, "path" | "operation" | "parameters">;
   readonly traits: RouteTraits;
   /** Its group in the OpenAPI document. Only undocumented routes have none. */
   readonly tag?: Tag;
@@ -72,7 +74,7 @@ export interface RouteDescription {
   authorizationOf?(request: Request): string | null;
   /** Set if `--etcd-default-token` applies. */
   readonly hasDefaultToken?: boolean;
-  /** Answers a problem in the form of another protocol. */
+  /** Answers a problem in the form of another protocol, or with advice. */
   answerProblem?(exchange: Exchange, problem: ProblemBody): Response;
 }
 

@@ -14,6 +14,7 @@ import { problem } from "../wire/schemas.ts";
 import { examples, problemExample } from "./examples.ts";
 import { parametersOf, responseHeadersOf } from "./parameters.ts";
 import { responseHeaders, tags } from "../middleware/route_vocabulary.ts";
+import { flattenedUnion } from "./unions.ts";
 
 /** An OpenAPI document, as plain data. */
 export interface OpenApiDocument {
@@ -49,12 +50,17 @@ export function openApiDocument(
 ): OpenApiDocument {
   const schemas: Record<string, object> = {};
   const paths: Record<string, Record<string, unknown>> = {};
-  for (const route of routes) {
-    paths[route.path] ??= {};
-    paths[route.path][route.method.toLowerCase()] = withReferences(
-      operationOf(route, hasAllTypes),
-      schemas,
-    );
+  for (const declared of routes) {
+    const { alias, operation } = declared;
+    // Programs use the names of alternatives, such as Page, even if their union is flattened.
+    withReferences(declared.answer, schemas);
+    for (const route of alias === undefined ? [declared] : [declared, { ...declared, ...alias }]) {
+      paths[route.path] ??= {};
+      paths[route.path][route.method.toLowerCase()] = withReferences(
+        operationOf(route, { hasAllTypes, example: examples[operation] }),
+        schemas,
+      );
+    }
   }
   return {
     openapi: "3.1.0",
@@ -104,9 +110,14 @@ function needsToken({ access }: Route): boolean {
   return access === undefined || access === "token";
 }
 
-function operationOf(route: Route, hasAllTypes: boolean): object {
+function operationOf(
+  route: Route,
+  { hasAllTypes, example }: {
+    readonly hasAllTypes: boolean;
+    readonly example?: typeof examples[string];
+  },
+): object {
   const { operation, tag, summary, body, forms, answer, line, status = 200, others = {} } = route;
-  const example = examples[operation];
   const values = exampleValues(route, example?.url ?? "");
   const responses: Record<string, object> = {
     [status]: {
@@ -114,7 +125,7 @@ function operationOf(route: Route, hasAllTypes: boolean): object {
       content: forms[0] === "bytes"
         ? storedContent(example?.response, hasAllTypes)
         : contentOf(forms.filter((form) => hasAllTypes || form !== "ndjson"), {
-          schema: answer,
+          schema: hasAllTypes ? answer : answer && flattenedUnion(answer),
           line,
           example: example?.response,
         }),

@@ -8,7 +8,7 @@
  */
 import { RequestError } from "./errors.ts";
 import { type Fields, ruleBroken, unreadable } from "./fields.ts";
-import { batchOperationCountMax } from "./limits.ts";
+import { batchOperationCountMax, valueSizeAdvice } from "./limits.ts";
 
 /** Estimated heap bytes of a parsed value, with its slot and without its text. */
 export const heapCosts = { scalar: 16, string: 40, container: 72, wrapper: 128 } as const;
@@ -90,7 +90,7 @@ export class BodySurvey {
       const error = new RequestError(
         "value_too_large",
         `Cannot read ${this.#listName}[${this.#itemCount - 1}]: it has ${end - start} bytes, ` +
-          `and the limit of a value is ${limit}`,
+          `and the limit of a value is ${limit}; ${valueSizeAdvice}`,
         { limit },
       );
       if (this.#limits.hasIndependentItems !== true) throw error;

@@ -26,7 +26,7 @@ import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { decodeBody } from "./json_steps.ts";
 import { keyText, packedKey } from "./keys.ts";
-import { contentTypeLengthMax } from "./limits.ts";
+import { contentTypeLengthMax, valueSizeAdvice } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
 import { exactNumber, isRawNumber, parseExactJson } from "./exact_json.ts";
 import { doubleOf, numberText, packableJson } from "./numbers.ts";
@@ -235,7 +235,7 @@ export function readValue(
   if (sizeBytes <= sizeBytesMax) return value;
   throw new RequestError(
     "value_too_large",
-    `Cannot store a value of ${sizeBytes} bytes: the limit is ${sizeBytesMax}`,
+    `Cannot store a value of ${sizeBytes} bytes: the limit is ${sizeBytesMax}; ${valueSizeAdvice}`,
     { limit: sizeBytesMax },
   );
 }

@@ -257,7 +257,8 @@ export function integerText(smallest: number, largest: number): Field<number> {
 
 /** Returns a field for one of some words. */
 export function word<Word extends string>(...words: readonly Word[]): Field<Word> {
-  return textField(words.join(" or "), (given) => words.find((known) => known === given), {
+  const rule = [words.slice(0, -1).join(", "), words.at(-1)].filter(Boolean).join(" or ");
+  return textField(rule, (given) => words.find((known) => known === given), {
     enum: words,
   });
 }

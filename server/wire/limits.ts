@@ -117,3 +117,6 @@ export const queueUndeliveredCountMax = 10;
 export const jobIdSizeBytesMax = 128;
 /** Staleness of a bounded read that names none. */
 export const stalenessMsDefault = 5_000;
+
+/** Ends the message of a `value_too_large`. */
+export const valueSizeAdvice = "split the value, or raise --value-size-max (at most 16MiB)";

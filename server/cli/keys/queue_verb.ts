@@ -52,8 +52,8 @@ interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly prefix?: string;
 }
 
-const leaseHelp = "time until the item is redelivered (default 30s)";
-const idHelp = "item ID, as printed by the last take or extend";
+const leaseHelp = "time until the job is redelivered (default 30s)";
+const idHelp = "ID that was printed by the last take or extend";
 const jobIdHelp = "job ID, as printed by add or list";
 
 /** Adds `queue` and its subcommands. */
@@ -72,7 +72,7 @@ export function defineQueue(group: Command, io: CliIo): void {
       "--replace",
       "replace that job if it is waiting, or have it run once more if it is running",
     )
-    .option("--delay <duration>", "time before the item becomes available", duration)
+    .option("--delay <duration>", "time before the job becomes available", duration)
     .addOption(
       new Option("--due <time>", "when it becomes available, such as 2030-01-01T08:00:00Z")
         .conflicts("delay"),
@@ -108,14 +108,14 @@ export function defineQueue(group: Command, io: CliIo): void {
     });
   subcommand("take", "mail --wait 10s --lease 1m")
     .description(
-      "lease the next item. Prints its ID on one line and then its value, or fails with queue_empty",
+      "lease the next job. Prints its ID on one line and then its value, or fails with queue_empty",
     )
     .option("--lease <duration>", leaseHelp, duration)
-    .option("--wait <duration>", "wait up to this long for an item, at most 5m", duration)
-    .option("-l, --limit <n>", "lease up to this many items, and print a table", wholeNumber(1))
+    .option("--wait <duration>", "wait up to this long for a job, at most 5m", duration)
+    .option("-l, --limit <n>", "lease up to this many jobs, and print a table", wholeNumber(1))
     .action((queue: string, options: QueueOptions) => runTake(io, queue, options));
   subcommand("extend", "mail ID --lease 5m")
-    .description("extend the lease on an item and print its new ID")
+    .description("extend the lease on a job and print its new ID")
     .argument("<id>", idHelp)
     .option("--lease <duration>", leaseHelp, duration)
     .action(async (queue: string, id: string, options: QueueOptions) => {
@@ -124,7 +124,7 @@ export function defineQueue(group: Command, io: CliIo): void {
       await (options.output === "json" ? printJson(io, kept) : io.write(`${kept.id}\n`));
     });
   subcommand("ack", "mail ID")
-    .description("acknowledge and delete an item")
+    .description("acknowledge and delete a job")
     .argument("<id>", idHelp)
     .action(async (queue: string, id: string, options: QueueOptions) => {
       const ended = await clientOf(io, options).json(pathOf(bareName(queue), id), {
@@ -133,15 +133,15 @@ export function defineQueue(group: Command, io: CliIo): void {
       if (ended.deleted !== true) {
         throw new CliError(
           "not_found",
-          "No item has this ID: it was acknowledged, extended or redelivered",
+          "No job has this ID: it was acknowledged, extended or redelivered",
         );
       }
       await (options.output === "json" ? printJson(io, ended) : io.write("acknowledged\n"));
     });
   subcommand("release", 'mail ID --reason "mailbox full"')
-    .description("fail an attempt, so that the item is retried or dead-lettered")
+    .description("fail an attempt, so that the job is retried or dead-lettered")
     .argument("<id>", idHelp)
-    .option("--reason <text>", "shown on the next take and on the dead item")
+    .option("--reason <text>", "shown on the next take and on the dead job")
     .option("--delay <duration>", "time before the retry, instead of the backoff", duration)
     .option("--dead", "move it to the dead-letter queue now")
     .option("--interrupted", "do not count the attempt, and make the job available at once")
@@ -157,9 +157,9 @@ export function defineQueue(group: Command, io: CliIo): void {
       await (options.output === "json" ? printJson(io, released) : io.write(`${text}\n`));
     });
   subcommand("redrive", "mail")
-    .description("move dead items back to their queue, with all their attempts")
+    .description("move dead jobs back to their queue, with all their attempts")
     .option("-l, --limit <n>", "move only the oldest", wholeNumber(1))
-    .option("--id <id>", "move only this item of the dead-letter queue")
+    .option("--id <id>", "move only this job of the dead-letter queue")
     .action((queue: string, options: QueueOptions) => runRedrive(io, queue, options));
   subcommand("inspect", "mail welcome-42")
     .description("show the state of a job without leasing it")
@@ -195,8 +195,8 @@ export function defineQueue(group: Command, io: CliIo): void {
     .option("--prefix <prefix>", "only queues whose name starts with this")
     .action((queue: string | undefined, options: QueueOptions) => runStats(io, queue, options));
   subcommand("list", "mail/dead")
-    .description("list items in delivery order without leasing them")
-    .option("-l, --limit <n>", "maximum number of items", wholeNumber(1), 100)
+    .description("list jobs in delivery order without leasing them")
+    .option("-l, --limit <n>", "maximum number of jobs", wholeNumber(1), 100)
     .action((queue: string, options: QueueOptions) => runList(io, bareName(queue), options));
 }
 
@@ -209,7 +209,7 @@ async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise
   const response = await clientOf(io, options).send(`${pathOf(queue)}/take${query}`, request);
   const json = await response.text();
   if (response.status === 204) {
-    throw new CliError("queue_empty", `No item is available in ${JSON.stringify(queue)}`);
+    throw new CliError("queue_empty", `No job is available in ${JSON.stringify(queue)}`);
   }
   if (isJson) return await io.write(`${json.trimEnd()}\n`);
   if (limit !== undefined) {

@@ -26,6 +26,7 @@ import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { oldestDetails, versionstampText } from "../../wire/times.ts";
 import { leaseRefusal } from "../../wire/leases.ts";
+import { valueSizeAdvice } from "../../wire/limits.ts";
 
 /** Parts of a request that decide whether it is the same as an earlier one. */
 export interface RememberedParts {
@@ -161,16 +162,15 @@ export function refusalOf(
     }
     case "invalid": {
       // The reason is replicated, so it stays as older releases compute it.
-      const advice = result.reason.endsWith("the field is not inside an object")
-        ? "; in an array, name an existing element by its position, as in sizes.0.stock"
-        : "";
+      const advice = adviceFor(result.reason);
       const message = `Cannot apply a mutation: ${result.reason}${advice}`;
       return refusal("invalid_request", message, keyDetails(result.key));
     }
     case "patch_failed":
       return patchProblem(result);
     case "value_too_large": {
-      const message = "Cannot apply a mutation: the value would exceed the size limit";
+      const message =
+        `Cannot apply a mutation: the value would exceed the size limit; ${valueSizeAdvice}`;
       return refusal("value_too_large", message, keyDetails(result.key));
     }
     case "too_many_keys": {
@@ -249,4 +249,17 @@ function tooManyText(limit: number, command: Command | undefined): string {
     default:
       return `Cannot drop the partition: the limit is ${limit} drops per retention period; retry later`;
   }
+}
+
+/** Returns the end of the message for a mutation that does not fit the stored value, or "". */
+function adviceFor(reason: string): string {
+  if (reason.endsWith("the field is not inside an object")) {
+    return "; in an array, name an existing element by its position, as in sizes.0.stock";
+  }
+  if (reason.endsWith("the value is not a JSON number")) {
+    return "; to change a number in a document, give its field";
+  }
+  return /^Cannot (add|min|max): the value is \S+\//.test(reason)
+    ? "; store the number as application/json (ankylo put -t json)"
+    : "";
 }

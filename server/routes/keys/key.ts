@@ -36,6 +36,7 @@ import { whenNewer } from "./key_wait.ts";
 import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
 import { lease, leaseProblems } from "../../wire/leases.ts";
 import type { Json, TypeOf } from "../../wire/schema_types.ts";
+import { answerKeyProblem } from "./remedies.ts";
 
 /** Beginning of the paths of keys. */
 export const keyPathPrefix = "/v1/kv/";
@@ -75,6 +76,7 @@ export const keyRoutes = tagged("Keys", [
     forms: ["bytes"],
     others: { 304: "Not modified" },
     problems: [...readProblems, "key_not_found", "version_vacuumed"],
+    answerProblem: answerKeyProblem,
     handle(exchange, query) {
       const { context: { database }, deadlineMs } = exchange;
       const key = keyOfPath(exchange, keyPathPrefix, "read");
@@ -116,6 +118,7 @@ export const keyRoutes = tagged("Keys", [
     body: "bytes",
     answer: written,
     problems: [...keyWriteProblems, ...leaseProblems, "not_unique"],
+    answerProblem: answerKeyProblem,
     handle(exchange, { ttl: ttlMicros, keep_ttl: keepsTtl, lease }) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       const contentType = typeOfBody(exchange);
@@ -148,6 +151,7 @@ export const keyRoutes = tagged("Keys", [
     headers: ["If-Match", "Idempotency-Key"],
     answer: deleted,
     problems: keyWriteProblems,
+    answerProblem: answerKeyProblem,
     async handle(exchange) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       let condition = readCondition(exchange);

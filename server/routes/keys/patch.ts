@@ -24,7 +24,9 @@ import {
   readCondition,
 } from "./key.ts";
 import { reserveValues } from "../../middleware/measured_reads.ts";
+import { answerKeyProblem } from "./remedies.ts";
 
+const jsonType = "application/json";
 const representation = /(?:^|,)\s*return\s*=\s*("?)representation\1\s*(?:[;,]|$)/i;
 
 const mergeSchema = { type: "object", additionalProperties: true };
@@ -41,6 +43,7 @@ const jsonPatchSchema = {
     required: ["op", "path"],
   },
 };
+const eitherSchema = { title: "Patch", anyOf: [mergeSchema, jsonPatchSchema] };
 
 /** Route of patches. */
 export const patchRoutes = [workerRoute({
@@ -61,7 +64,8 @@ export const patchRoutes = [workerRoute({
   headers: ["If-Match", "Idempotency-Key", "Prefer"],
   body: "bytes",
   bodyTypes: {
-    [eitherPatchType]: { title: "Patch", anyOf: [mergeSchema, jsonPatchSchema] },
+    [jsonType]: eitherSchema,
+    [eitherPatchType]: eitherSchema,
     [mergeType]: mergeSchema,
     [patchType]: jsonPatchSchema,
   },
@@ -75,6 +79,7 @@ export const patchRoutes = [workerRoute({
     "patch_failed",
     "patch_too_complex",
   ],
+  answerProblem: answerKeyProblem,
   async handle(exchange, { upsert: isUpsert = false, ttl: ttlMicros }) {
     const { clock, config: { valueSizeBytesMax: sizeBytesMax } } = exchange.context;
     const key = keyOfPath(exchange, keyPathPrefix, "write");
@@ -122,9 +127,16 @@ export const patchRoutes = [workerRoute({
 
 function opOf(exchange: Exchange, isUpsert: boolean, body?: Uint8Array): Patch["op"] | undefined {
   let type = (exchange.header("content-type") ?? "").split(";", 1)[0].trim().toLowerCase();
-  if (type === eitherPatchType) {
+  if (type === eitherPatchType || type === jsonType) {
     // Skips white space and a byte order mark.
     const first = body?.find((byte) => byte > 0x20 && byte < 0x80);
+    // As a merge patch, anything else would replace the whole document.
+    if (type === jsonType && first !== undefined && !"{[".includes(String.fromCharCode(first))) {
+      throw unreadable(
+        { field: "the body" },
+        "send an object or an array, without encoding it twice",
+      );
+    }
     type = first === "[".charCodeAt(0) ? patchType : mergeType;
   }
   if (type === mergeType) return isUpsert ? "merge_upsert" : "merge";
@@ -137,7 +149,7 @@ function opOf(exchange: Exchange, isUpsert: boolean, body?: Uint8Array): Patch["
 function answerUnsupported(exchange: Exchange): Response {
   const response = exchange.problem(
     "unsupported_media_type",
-    `Cannot read the patch: its Content-Type must be ${mergeType} or ${patchType}`,
+    `Cannot read the patch: its Content-Type must be ${jsonType}, ${mergeType} or ${patchType}`,
     { header: "Content-Type" },
   );
   response.headers.append("accept-patch", acceptPatch);

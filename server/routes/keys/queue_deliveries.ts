@@ -51,6 +51,10 @@ const releaseFields = {
   refused: boolean,
 };
 const releaseSizeBytesMax = 1_048_576;
+const deliveryAlias = {
+  path: "/v1/queue/{queue}/{id}",
+  parameters: { id: "The id from the last take or extension" },
+};
 
 /** Returns the route that extends a job lease. */
 export function extendRoute(reclaimer: QueueReclaimer) {
@@ -58,11 +62,12 @@ export function extendRoute(reclaimer: QueueReclaimer) {
     method: "PUT",
     path: "/v1/queue/{queue}",
     operation: "keepItem",
+    alias: { ...deliveryAlias, operation: "extendJob" },
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    summary: "Extend the lease on an item",
-    parameters: { queue: "Queue name, a slash, and the item ID" },
+    summary: "Extend the lease on a job",
+    parameters: { queue: "Queue name, a slash, and the id from the last take or extension" },
     query: { for: time(1, queueHoldMsMax) },
     headers: ["Idempotency-Key"],
     answer: objectSchema("Kept", {
@@ -96,11 +101,12 @@ export function ackRoute(reclaimer: QueueReclaimer) {
     // The name in braces stands for the rest of the path.
     path: "/v1/queue/{queue}",
     operation: "endItem",
+    alias: { ...deliveryAlias, operation: "acknowledgeJob" },
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    summary: "Acknowledge and delete an item",
-    parameters: { queue: "Queue name, a slash, and the item ID" },
+    summary: "Acknowledge and delete a job",
+    parameters: { queue: "Queue name, a slash, and the id from the last take or extension" },
     headers: ["Idempotency-Key"],
     answer: deleted,
     problems: [...keyWriteProblems, "not_found", "key_too_large"],
@@ -135,13 +141,13 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer) {
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    summary: "End a failed attempt, so that the item is retried or dead-lettered",
+    summary: "End a failed attempt, so that the job is retried or dead-lettered",
     headers: ["Idempotency-Key"],
     body: { title: "ItemRelease", ...schemaOf(releaseFields) },
     answer: objectSchema("ReleasedItem", {
       id,
-      dead: described("boolean", "True if the item is now in the dead-letter queue"),
-      due: described("string", "When the item becomes available"),
+      dead: described("boolean", "True if the job is now in the dead-letter queue"),
+      due: described("string", "When the job becomes available"),
       versionstamp,
     }),
     problems: [...keyWriteProblems, "not_found", "key_too_large"],
@@ -167,7 +173,7 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer) {
         release(storeOf(exchange), held, { reason, delayMs, isDead, isInterrupted, isRefused }),
       )
         .catch(explainOutage(exchange, prefix));
-      if (released === undefined) throw lostItem("release the item");
+      if (released === undefined) throw lostItem("release the job");
       counts.releaseCount++;
       exchange.sawVersion(released.version, prefix + id);
       return exchange.answerObject({
@@ -183,7 +189,7 @@ export function releaseRoute(counts: QueueCounts, reclaimer: QueueReclaimer) {
 function lostItem(action: string): RequestError {
   return new RequestError(
     "not_found",
-    `Cannot ${action}: the item was acknowledged or redelivered`,
+    `Cannot ${action}: the job was acknowledged or redelivered`,
   );
 }
 
@@ -197,9 +203,9 @@ function queueOfKey(key: string): string {
 /** Returns the key of the item that a path names. @throws {RequestError} `forbidden`, `not_found`, `key_too_large`. */
 function itemKeyOf(exchange: Exchange): string {
   const { path, caller } = exchange;
-  const key = checkKey(percentDecode(path.slice(pathPrefix.length), "the item"));
+  const key = checkKey(percentDecode(path.slice(pathPrefix.length), "the job"));
   caller.rights.checkKey("write", key);
   if (parseItemName(key.slice(key.lastIndexOf("/") + 1)) !== undefined) return key;
-  const message = "Cannot find the item: the path does not end in an id";
+  const message = "Cannot find the job: the path does not end in an id";
   throw new RequestError("not_found", message + routeAdvice(exchange));
 }

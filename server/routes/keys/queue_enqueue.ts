@@ -55,6 +55,7 @@ import {
   queueBackoffMsMax,
   queueDelayMsMax,
   queuePauseCountMax,
+  valueSizeAdvice,
 } from "../../wire/limits.ts";
 import { isDeadQueue, parseDeliveryId, termsDefault } from "../../wire/queue_item.ts";
 import { momentHint, parseTime } from "../../wire/times.ts";
@@ -214,9 +215,9 @@ export function newJob(
   admitCommand(exchange, { kind: "put", key: prefix, value: stored });
   const limit = exchange.context.config.valueSizeBytesMax;
   if (stored.bytes.length <= limit) return job;
-  const message = `Cannot store an item of ${stored.bytes.length} bytes, including its attempts ` +
+  const message = `Cannot store a job of ${stored.bytes.length} bytes, including its attempts ` +
     `and backoff: the limit is ${limit}`;
-  throw new RequestError("value_too_large", message, { limit });
+  throw new RequestError("value_too_large", `${message}; ${valueSizeAdvice}`, { limit });
 }
 
 /** Reads an operation if it is an enqueue. @throws {RequestError} if it is invalid or forbidden. */

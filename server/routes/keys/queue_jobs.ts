@@ -180,18 +180,18 @@ export function redriveRoute(counts: QueueCounts) {
     traits: traits.dataWrite,
     workload: "batch",
     access: "token",
-    summary: "Move items from the dead-letter queue back to their queue",
+    summary: "Move jobs from the dead-letter queue back to their queue",
     parameters: {
-      limit: `Most items to move, oldest first; ${queueItemCountMax} by default`,
-      id: "Move only this item of the dead-letter queue",
-      before: "Move only items that were dead by then",
+      limit: `Most jobs to move, oldest first; ${queueItemCountMax} by default`,
+      id: "Move only this job of the dead-letter queue",
+      before: "Move only jobs that were dead by then",
     },
     query: { limit: integerText(1, queueItemCountMax), id: text, before: moment },
     answer: objectSchema("Redriven", {
       redriven: "integer",
       skipped: described("integer", "Jobs left dead because their ID is waiting or running"),
-      more: described("boolean", "True if further dead items match"),
-      before: described(versionstamp, "Pass it back, to leave out items that fail again"),
+      more: described("boolean", "True if further dead jobs match"),
+      before: described(versionstamp, "Pass it back, to leave out jobs that fail again"),
     }),
     problems: [...keyWriteProblems, "not_found", "key_too_large"],
     async handle(exchange, { limit = queueItemCountMax, id, before }) {
@@ -202,7 +202,7 @@ export function redriveRoute(counts: QueueCounts) {
       if (moved.count === 0) warnOfRemoteJobs(exchange, prefix, moved.remoteOwner);
       if (moved.count > 0) exchange.sawVersion(moved.version, prefix);
       if (id !== undefined && moved.count + moved.skippedCount === 0) {
-        throw new RequestError("not_found", "Cannot redrive: no dead item has this ID");
+        throw new RequestError("not_found", "Cannot redrive: no dead job has this ID");
       }
       return exchange.answerObject({
         redriven: moved.count,

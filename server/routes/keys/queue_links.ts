@@ -34,7 +34,7 @@ export const adoptRoute = route({
   parameters: {
     from: "Name of the cluster that runs the jobs",
     limit: `Most jobs to adopt; ${queueItemCountMax} by default`,
-    after: "Continue after this item",
+    after: "Continue after this job",
     force: "Adopt even if that cluster may still be running its jobs",
   },
   query: {
@@ -46,7 +46,7 @@ export const adoptRoute = route({
   answer: objectSchema("Adopted", {
     adopted: "integer",
     more: described("boolean", "True if further jobs may match"),
-    after: described("string|null", "Pass it back, to skip the items that were examined"),
+    after: described("string|null", "Pass it back, to skip the jobs that were examined"),
   }),
   problems: [...keyWriteProblems, "refused", "key_too_large"],
   async handle(exchange, { from, limit = queueItemCountMax, after, force: isForced = false }) {

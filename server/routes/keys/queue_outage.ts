@@ -34,7 +34,7 @@ export function lateError({ context: { cluster } }: MainExchange, prefix: string
   const cause = isLeaderless ? "a shard has no leader" : "the queue is overloaded";
   return new RequestError(
     isLeaderless ? "no_leader" : "overloaded",
-    `Cannot take an item in time: ${cause}; nothing was taken`,
+    `Cannot take a job in time: ${cause}; nothing was taken`,
   );
 }
 

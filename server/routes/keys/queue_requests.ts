@@ -33,7 +33,7 @@ export const pathPrefix = "/v1/queue/";
 export const holdMsDefault = 30_000;
 
 /** Schema of an item's ID. */
-export const id = described("string", "Item ID; changes with each lease");
+export const id = described("string", "Identifies a delivery; changes with each lease");
 
 /** Schema of a job's ID. */
 export const jobId = described("string", "Job ID; stays the same in every state");
@@ -70,7 +70,7 @@ export const itemProperties = {
   "jobId?": jobId,
   ...valueProperties,
   contentType: "string",
-  "reason?": described("string", "Why a worker last released the item"),
+  "reason?": described("string", "Why a worker last released the job"),
 } as const;
 
 /** The longest end that the key of an item has. */

@@ -46,13 +46,13 @@ const queueCountDefault = 100;
 const queueCountMax = 1_000;
 
 const statsProperties = {
-  ready: described("integer", "Items that a worker can take now"),
-  delayed: described("integer", "Items that wait for their delay, or for a retry after a release"),
-  leased: described("integer", "Items that are leased, or in the backoff after an expired lease"),
-  dead: described("integer", "Items in the dead-letter queue"),
-  "refused?": described("integer", "Waiting and leased items whose last run was refused, if any"),
-  remote: described("integer", "Items in any state that a linked cluster runs"),
-  oldestAgeMs: described("integer|null", "Time for which the first item has been ready"),
+  ready: described("integer", "Jobs that a worker can take now"),
+  delayed: described("integer", "Jobs that wait for their delay, or for a retry after a release"),
+  leased: described("integer", "Jobs that are leased, or in the backoff after an expired lease"),
+  dead: described("integer", "Jobs in the dead-letter queue"),
+  "refused?": described("integer", "Waiting and leased jobs whose last run was refused, if any"),
+  remote: described("integer", "Jobs in any state that a linked cluster runs"),
+  oldestAgeMs: described("integer|null", "Time for which the first job has been ready"),
   countedAt: described(
     "string",
     "Time of the oldest count used; those of a large queue are cached",
@@ -61,7 +61,7 @@ const statsProperties = {
 const listedItem = objectSchema("QueueItem", {
   ...itemProperties,
   tries: described("integer", "Delivery attempts so far"),
-  due: described("string", "When the item becomes available"),
+  due: described("string", "When the job becomes available"),
   state,
   "refusals?": refusals,
   "rerun?": rerun,
@@ -95,9 +95,9 @@ export function queueStatsRoutes(served: () => Iterable<string>) {
       ...reading,
       path: "/v1/queue/{queue}",
       operation: "getQueue",
-      summary: "Get the depth of a queue and the age of its oldest item",
+      summary: "Get the depth of a queue and the age of its oldest job",
       parameters: {
-        peek: "Also return this many items in delivery order, without leasing them",
+        peek: "Also return this many jobs in delivery order, without leasing them",
         fresh: "Count now, even if the queue is large",
       },
       query: { peek: integerText(1, queueItemCountMax), fresh: flag, exact: flag },

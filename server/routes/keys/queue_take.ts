@@ -88,11 +88,11 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer) {
     traits: { ...traits.dataWrite, isLongPoll: true },
     workload: "queue",
     access: "token",
-    summary: "Lease the next available items",
+    summary: "Lease the next available jobs",
     parameters: {
-      wait: "Long-poll up to this long for an item",
-      limit: "Most items to lease; the response is then a list",
-      ack: "IDs of items to acknowledge; the response is then a list, even an empty one",
+      wait: "Long-poll up to this long for a job",
+      limit: "Most jobs to lease; the response is then a list",
+      ack: "IDs of jobs to acknowledge; the response is then a list, even an empty one",
     },
     query: {
       for: time(1, queueHoldMsMax),
@@ -104,7 +104,7 @@ export function takeRoute(lines: QueueLines, reclaimer: QueueReclaimer) {
     answer: {
       anyOf: [taken, objectSchema("TakenItems", { items: listSchema(taken), "acks?": ackResults })],
     },
-    others: { 204: "No item is available" },
+    others: { 204: "No job is available" },
     problems: [...keyWriteProblems, "key_too_large"],
     async handle(exchange, query) {
       const { for: holdMs = holdMsDefault, wait: waitMs = 0, limit, ack: ids, exact: isExact } =

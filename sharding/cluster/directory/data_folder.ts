@@ -135,7 +135,8 @@ export async function lockDataFolder(
     return disk.lock(`${dataDirectory}/LOCK`);
   } catch (error) {
     if (!(error instanceof DiskError) || error.code !== "locked") throw error;
-    const message = `Cannot open ${dataDirectory}: another process has it open`;
+    const message = `Cannot open ${dataDirectory}: another process has it open, or this one has ` +
+      "opened it twice; stop that server first, or use another data directory";
     throw new StorageError("io", message, { cause: error });
   }
 }

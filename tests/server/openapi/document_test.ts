@@ -35,9 +35,12 @@ interface Operation {
 async function readDocument() {
   const text = await (await harness().send("GET", "/openapi.json?all_media_types")).text();
   const document = JSON.parse(text.replaceAll("#/components/schemas/", "#/$defs/"));
+  // An alias shares the example and the section of its route.
+  const aliases = harness().server.routes.map(({ alias }) => alias?.operation);
   const operations = Object.entries<Record<string, Operation>>(document.paths).flatMap((
     [path, methods],
-  ) => Object.entries(methods).map(([method, operation]) => ({ path, method, ...operation })));
+  ) => Object.entries(methods).map(([method, operation]) => ({ path, method, ...operation })))
+    .filter(({ operationId }) => !aliases.includes(operationId));
   const validate = (schema: { $ref: string }, value: unknown): void => {
     const { error } = z.fromJSONSchema({ ...schema, $defs: document.components.schemas }).safeParse(
       value,

@@ -23,7 +23,7 @@ Deno.test("the error for an unknown op lists the queue operations too", async ()
   const h = harness();
   const unknown = [{ op: "push", key: "a" }];
   const { detail } = await (await h.post("/v1/txn", { mutations: unknown })).json();
-  match(detail, /set or .* or enqueue or ack or cancel$/);
+  match(detail, /set, .*, enqueue, ack or cancel$/);
   const { results } = await (await h.post("/v1/batch", { operations: unknown })).json();
-  match(results[0].detail, /get or .* or enqueue$/);
+  match(results[0].detail, /get, .* or enqueue$/);
 });

@@ -77,7 +77,7 @@ Deno.test("PATCH refuses absent keys, values that are not JSON, and other patch 
         deepEqual(failureOf(reply), [409, "patch_failed", "not_json"]);
       }
     }
-    const refused = await client.merge("text", "{}", { "content-type": "application/json" });
+    const refused = await client.merge("text", "{}", { "content-type": "text/plain" });
     equal(refused.status, 415);
     for (const { headers } of [refused, await client.send("OPTIONS", "kv/text")]) {
       equal(headers.get("accept-patch"), acceptPatch);

@@ -11,9 +11,14 @@ import { v8OfJson } from "../../../../sharding/shard/documents/v8_values.ts";
 import { namesWholeValue } from "../../../../storage/mod.ts";
 import { placedCluster, restart } from "../../../sharding/router/placed_cluster.ts";
 import { ExactClient } from "../../../support/server/exact_client.ts";
-import { built, loneNode } from "../../../support/sharding/indexed_cluster.ts";
+import { built, loneNode, putAll } from "../../../support/sharding/indexed_cluster.ts";
 import { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { withNode } from "../../cli/harness.ts";
+import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
+import { reshard } from "../../../sharding/resharding/resharded_cluster.ts";
+import { dataDirectory, TestNode } from "../../../support/sharding/test_node.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
 const values: readonly (readonly [key: string, body: BodyInit, type?: string])[] = [
   ["a", "5"],
@@ -142,6 +147,40 @@ Deno.test("the path waits for the last member, and its unique index survives a r
   await client.calculate("add", "s/a", "1");
   equal((await client.calculate("add", "s/b", "1")).status, 200);
   await checkIndexes(cluster);
+});
+
+Deno.test("a unique index on whole values survives a restore and a split", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
+  await cluster.shipping();
+  const client = await filled(cluster);
+  await client.send("PUT /v1/admin/indexes?prefix=s/&fields=.", '{"unique":true}');
+  await built(cluster);
+  const to = await putAll(cluster, [["s/z", 51]]);
+  await cluster.run(4_000);
+  const disk = new MemoryDisk();
+  await restoreFolder({
+    store: cluster.store,
+    folder: `${cluster.state().past}/`,
+    disk,
+    to,
+    dataDirectory,
+    clock: new SystemClock(),
+    nodeName: "node1",
+    random: new SeededRandom(7),
+    logger: silentLogger,
+  });
+  await using restored = await TestNode.openOn(disk, {});
+  const { indexes } = await restored.database.catalog(restored.soon);
+  deepEqual(indexes.map((one) => [one.fields, one.isExact, one.wholeVersion > 0]), [[
+    ".",
+    true,
+    true,
+  ]]);
+  deepEqual((await restored.node.checkIndexes()).faults, []);
+
+  await reshard(cluster, { kind: "split", shard: 1 });
+  equal(await client.put("s/y", "51"), 409);
+  deepEqual(await client.keys("prefix=s/&where=.=51&index=."), ["s/z"]);
 });
 
 Deno.test("an index with dots in its names keeps the format of earlier releases", () => {

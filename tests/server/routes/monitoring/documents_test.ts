@@ -37,6 +37,9 @@ Deno.test("every route is described, and nothing else", async () => {
     if (response.status !== 501) routed.push(`${method.toLowerCase()} ${path}`);
     await response.body?.cancel();
   }
+  for (const { method, alias } of h.server.routes) {
+    if (alias) routed.push(`${method.toLowerCase()} ${alias.path}`);
+  }
   deepEqual(described.sort(), routed.sort());
 });
 
