@@ -76,7 +76,13 @@ export async function simulateSwitchover(
 
 /** Creates the indexes, and returns the ID of a lease with a key. */
 async function setUp(primary: Site): Promise<string> {
-  for (const index of [createIndex("user/", "id", true), createIndex(documentPrefix, "n")]) {
+  for (
+    const index of [
+      createIndex("user/", "id", true),
+      createIndex(documentPrefix, "n"),
+      createIndex("leased/", "."),
+    ]
+  ) {
     await primary.insist(({ database }, options) => database.run(index, options));
   }
   const lease = await putLeased(primary, { number: 0, ttlMs: 3e6 });
