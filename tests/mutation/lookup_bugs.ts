@@ -83,8 +83,8 @@ export const lookupBugs: readonly PlantedBug[] = [
   {
     name: "lookups: a value that lacks a field is taken for a document",
     ...step,
-    find: "Array.isArray(field) && !isNegated",
-    replace: "Array.isArray(field)",
+    find: "field.length > 0 && !isNegated",
+    replace: "field.length > 0",
     filter: "negated condition",
   },
   {

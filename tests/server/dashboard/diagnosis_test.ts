@@ -122,6 +122,13 @@ Deno.test({
           '"West","A",2,0.3,0.15',
         ]);
       });
+      await test.step("counters are totalled, and ranked by their column", async () => {
+        for (const [at, score] of [50, 5, 9].entries()) await api("PUT", `kv/score/${at}`, score);
+        await open("query?prefix=score/&run=1");
+        await sees(page, "tfoot", /Total\s*64/);
+        await page.getByRole("button", { name: "Value" }).click();
+        await sees(page, "tbody", /score\/1.*score\/2.*score\/0/);
+      });
       await test.step("an open folder has a count, and the warning of a write stays", async () => {
         await api("PUT", "kv/sale/3?ttl=1h", 1);
         await open("keys/sale/3");

@@ -30,8 +30,7 @@ const query = { prefix: "my docs/", where: ["n=2", "tags=x"] };
 const { data: page } = await api.GET("/v1/kv", { params: { query } });
 const entries = page?.entries?.map(({ key, value }) => [key, value]);
 const cursor: string | null | undefined = page?.cursor;
-// @ts-expect-error The response is typed.
-page?.entries?.[0].misspelt;
+export const isTyped: "misspelt" extends keyof NonNullable<typeof page> ? never : true = true;
 const { data: totals } = await api.GET("/v1/kv", { params: { query: { ...query, sum: "n" } } });
 
 const queue = "my team/mail";
