@@ -31,7 +31,9 @@ function merged(given: readonly JsonSchema[]): JsonSchema {
   return {
     type: "object",
     properties: Object.fromEntries(
-      names.map((name) => [name, merged(all.flatMap(({ properties }) => properties[name] ?? []))]),
+      names.map((
+        name,
+      ) => [name, merged(all.map(({ properties }) => properties[name]).filter(Boolean))]),
     ),
     required: names.filter((name) => all.every(({ required }) => required?.includes(name))),
   };
