@@ -12,6 +12,7 @@ import { type Clock, countBuffer, joinInSteps, runSteps } from "../../storage/en
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
 import { readWholeBody, takeBufferedBody } from "../wire/fast_request.ts";
+import { wasReset } from "../wire/stream_resets.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 import { valueSizeAdvice } from "../wire/limits.ts";
 
@@ -35,6 +36,8 @@ export interface BodyLimits {
 export interface BodyOwner {
   /** Set if the runtime serves the request over HTTP/2. */
   readonly http2?: object;
+  /** The requests in progress on its thread. */
+  readonly neighborCount?: number;
   readonly request: Request;
   /** Time of its arrival, on the monotonic clock. */
   readonly startedAtMs: number;
@@ -44,7 +47,7 @@ export interface BodyOwner {
   header(name: string): string | null;
   /** Returns the size of the largest body that fits within the memory limit. */
   fittingSizeBytes?(limits: BodyLimits): number;
-  /** Reserves memory for the body so far. If it has to wait, it waits for the largest size that the body can have. */
+  /** Reserves memory for the body so far. @param sizeBytesMax The largest size that the body can have. */
   reserveUpload?(sizeBytes: number, sizeBytesMax: number): Promise<void> | undefined;
   /** May delay the result of `read`. A callback, because a further promise is measurable on a put. */
   bodyReceived?(
@@ -138,8 +141,8 @@ export class BodyReader {
       chunks.push(bufferBytes > 1.25 * value.length ? new Uint8Array(value) : value);
       countBuffer(bufferBytes);
     }
-    if (signal !== undefined) await this.#clock.yield();
-    if (sizeBytes < declaredBytes || signal?.aborted) throw abortedByClient();
+    const isReset = signal !== undefined && await wasReset(signal, owner.neighborCount ?? 0);
+    if (sizeBytes < declaredBytes || isReset) throw abortedByClient();
     if (
       chunks.length === 1 && chunks[0].buffer.byteLength === sizeBytes && limits.isCrowded === true
     ) {

@@ -46,6 +46,7 @@ import {
   parseTimeout,
   sessionAbandoned,
 } from "./request_parsing.ts";
+import type { Delivery } from "./request_memory.ts";
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
@@ -67,8 +68,7 @@ export interface ExchangeHost<Context extends WorkerContext = WorkerContext> ext
 }
 
 /** The runtime's word on the client of a request. Each look at the address is a call into it. */
-export interface Connection {
-  readonly remoteAddr: { readonly hostname: string };
+export interface Connection extends Delivery {
   /** The common name of a verified client certificate. It names the token of a request without a secret. */
   readonly certifiedName?: string;
   /** Known only on the etcd port. */

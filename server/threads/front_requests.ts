@@ -14,6 +14,7 @@ import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { type Original, originals } from "../middleware/shared_body.ts";
 import { asUrgent, type Port } from "../wire/port.ts";
+import { wasReset } from "../wire/stream_resets.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -23,6 +24,8 @@ interface Question {
   readonly url: string;
   readonly headers: [string, string][];
   readonly address: string;
+  /** The client's port, if it uses HTTP/2. The note `response_sent` then follows the answer. */
+  readonly http2Port: number | undefined;
   readonly hasBody: boolean;
 }
 
@@ -38,6 +41,7 @@ interface Answer {
 /** Returns the function by which a front passes requests on. It rejects if the port is full or closed. */
 export function passRequests(
   port: Port,
+  requestCount: () => number = () => 0,
 ): (request: Request, connection?: Connection) => Promise<Response> {
   const bodies = new PortBodies(port);
   const shared = new Map<string, Response>();
@@ -46,12 +50,26 @@ export function passRequests(
     const { method, url, signal } = request;
     const id = ++lastId;
     const given = method === "GET" || method === "HEAD" ? null : request.body;
-    if (given !== null) bodies.offer(id, given);
+    // HTTP/2 has no `Host`.
+    const sent = request.headers.has("host") ? undefined : connection?.completed?.catch(() => {});
+    const mayBeReset = sent !== undefined && !request.headers.has("content-length");
+    if (given !== null) {
+      bodies.offer(id, given, () => mayBeReset && wasReset(signal, requestCount()));
+    }
     const onLeft = () => port.note("request_left", id);
     signal.addEventListener("abort", onLeft);
     try {
       const address = connection?.remoteAddr.hostname ?? "";
-      const head = { id, method, url, headers: [...request.headers], address, hasBody: !!given };
+      const http2Port = sent && connection?.remoteAddr.port;
+      const head = {
+        id,
+        method,
+        url,
+        headers: [...request.headers],
+        address,
+        http2Port,
+        hasBody: !!given,
+      };
       const answering = port.call<Answer>("request", head satisfies Question);
       if (signal.aborted) onLeft();
       const { body, sharedAs, ...init } = await answering;
@@ -68,6 +86,7 @@ export function passRequests(
     } finally {
       signal.removeEventListener("abort", onLeft);
       bodies.forget(id);
+      sent?.then(() => port.note("response_sent", id));
     }
   };
 }
@@ -79,8 +98,14 @@ export function answerRequests(port: Port, handle: Handler): void {
   const inWork = new Map<number, AbortController>();
   port.handle("request_left", (id: number) => inWork.get(id)?.abort());
   port.onClose(() => inWork.forEach((left) => left.abort()));
+  const unsent = new Map<number, () => void>();
+  port.handle("response_sent", (id: number) => {
+    unsent.get(id)?.();
+    unsent.delete(id);
+  });
+  port.onClose(() => unsent.forEach((onSent) => onSent()));
   port.handle("request", async (question: Question): Promise<Answer> => {
-    const { id, method, url, headers, address, hasBody } = question;
+    const { id, method, url, headers, address, http2Port, hasBody } = question;
     const left = new AbortController();
     inWork.set(id, left);
     try {
@@ -91,7 +116,11 @@ export function answerRequests(port: Port, handle: Handler): void {
       });
       // The runtime would fold `..` in the one, and refuse some of the other.
       Object.defineProperties(request, { url: { value: url }, method: { value: method } });
-      const response = await handle(request, { remoteAddr: { hostname: address } });
+      const response = await handle(request, {
+        remoteAddr: { hostname: address, port: http2Port },
+        ...http2Port !== undefined &&
+          { completed: new Promise<void>((onSent) => unsent.set(id, onSent)) },
+      });
       const head = { status: response.status, headers: [...response.headers] };
       const original = originals.get(response);
       if (original !== undefined) {
@@ -112,13 +141,17 @@ export function answerRequests(port: Port, handle: Handler): void {
   });
 }
 
+interface OfferedBody {
+  readonly stream: ReadableStream<Bytes>;
+  reader?: ReadableStreamDefaultReader<Bytes>;
+  /** Tells whether the stream has ended before the body did. */
+  isCut?(): boolean | Promise<boolean>;
+}
+
 /** The bodies that one side of a port offers and takes, by the ids of their requests. */
 class PortBodies {
   readonly #port: Port;
-  readonly #offered = new Map<
-    number,
-    { stream: ReadableStream<Bytes>; reader?: ReadableStreamDefaultReader<Bytes> }
-  >();
+  readonly #offered = new Map<number, OfferedBody>();
 
   constructor(port: Port) {
     this.#port = port;
@@ -127,8 +160,8 @@ class PortBodies {
     port.onClose(() => [...this.#offered.keys()].forEach((id) => this.#cancel(id)));
   }
 
-  offer(id: number, stream: ReadableStream<Bytes>): void {
-    this.#offered.set(id, { stream });
+  offer(id: number, stream: ReadableStream<Bytes>, isCut?: OfferedBody["isCut"]): void {
+    this.#offered.set(id, { stream, isCut });
     if (this.#port.isClosed) this.#cancel(id);
   }
 
@@ -153,7 +186,9 @@ class PortBodies {
     if (body === undefined) throw new Error("The body was interrupted");
     let piece: Bytes | undefined;
     try {
-      return piece = (await (body.reader ??= body.stream.getReader()).read()).value;
+      piece = (await (body.reader ??= body.stream.getReader()).read()).value;
+      if (piece === undefined && await body.isCut?.()) throw new Error("The body was interrupted");
+      return piece;
     } finally {
       if (piece === undefined) this.forget(id);
     }

@@ -104,6 +104,11 @@ const pollIntervalMs = 2;
 let polledAtMs = 0;
 let nextPoll: Promise<void> | undefined;
 
+/** Resolves after the runtime's next poll of its sockets, or after the wait for one that is in progress. */
+export function nextSocketPoll(): Promise<void> {
+  return nextPoll ??= awaitPoll();
+}
+
 /** Lets turns pass without the work of any job. A timer would leave the thread idle for 2 ms. */
 async function awaitPoll(): Promise<void> {
   for (let turn = 0; turn < turnsPerPoll; turn++) await new Promise((next) => setImmediate(next));
@@ -144,6 +149,6 @@ export class ServingClock extends SystemClock {
   override yield(): Promise<void> {
     if (performance.now() - polledAtMs < pollIntervalMs) return super.yield();
     // Each job resumes in its own callback. Otherwise all slices would begin at once, and the first job would use them up.
-    return (nextPoll ??= awaitPoll()).then(() => super.yield());
+    return nextSocketPoll().then(() => super.yield());
   }
 }

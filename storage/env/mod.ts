@@ -7,7 +7,7 @@
 export { buggify, coverageMark } from "./buggify.ts";
 export * from "./bytes.ts";
 export type { Clock, Deadline, Timer } from "./clock.ts";
-export { ServingClock, SystemClock } from "./clock_system.ts";
+export { nextSocketPoll, ServingClock, SystemClock } from "./clock_system.ts";
 export { filePool } from "./file_pool_deno.ts";
 export { DescriptorReserve, hasRoomForThread } from "./descriptors_deno.ts";
 export * from "./disk.ts";

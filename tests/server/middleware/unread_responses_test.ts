@@ -55,11 +55,12 @@ for (const query of ["prefix=k", "prefix=k&where=n%3E0"]) {
   });
 }
 
-// The test fills the pool of the main thread, which must therefore own the connection.
-for (const isStalled of [false, true]) {
+for (const [isStalled, workerCount] of [[false, 0], [true, 0], [true, 2]] as const) {
   Deno.test(
-    `a take is served behind those of a ${isStalled ? "stalled" : "new"} connection`,
-    withFronts(0, async () => {
+    `a take is served behind those of a ${
+      isStalled ? "stalled" : "new"
+    } connection, with ${workerCount} HTTP workers`,
+    withFronts(workerCount, async () => {
       using _size = residentSize(0);
       const h = harness({ memoryLimitBytes });
       for (let count = 0; count < 16; count++) await add(h, "x".repeat(1_000_000));
