@@ -26,6 +26,8 @@ export interface SubmitOptions extends Pick<RoleOptions, "roleOf"> {
   readonly deadlineMs?: number;
   readonly request?: RequestIdentity;
   readonly label?: string;
+  /** See `WriteOptions`. */
+  readonly budgetBytes?: number;
   /** Set if an earlier attempt may have been applied. No quota refuses it then. */
   readonly isInDoubt?: boolean;
   /**
@@ -39,15 +41,15 @@ export interface SubmitOptions extends Pick<RoleOptions, "roleOf"> {
 export function submit(
   exchange: RequestView,
   command: Command,
-  { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove, roleOf }: SubmitOptions =
-    {},
+  { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove, roleOf, budgetBytes }:
+    SubmitOptions = {},
 ): Promise<CommandResult> {
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   exchange.touched = command;
   admitCommand(exchange, command, isMove);
   const refusalOf = isInDoubt ? undefined : exchange.quotas.refusalOf;
   const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
-  const options = { deadlineMs, writer, label, request, refusalOf };
+  const options = { deadlineMs, writer, label, request, refusalOf, budgetBytes };
   const unmarked = isMove ? undefined : unmarkedWritesIn(command);
   const running = unmarked === undefined
     ? database.run(marked, options)

@@ -26,11 +26,10 @@ export const expansions = {
 /** The percentage of the pooled memory that each pool is guaranteed. It may borrow what the others leave unused. */
 const guaranteedPercents = {
   uploads: 8,
-  work: 27,
+  work: 29,
   queries: 4,
   responses: 10,
   http2_responses: 2,
-  etcd_reads: 2,
   etcd_connections: 4,
   etcd_watches: 8,
   // Covers its maximum, because a refusal can cost a client its leases.
@@ -107,7 +106,6 @@ export function memoryPlan(limitBytes: number): MemoryPlan {
       queries: part(2),
       responses: part(2),
       http2_responses: part(8),
-      etcd_reads: Math.max(total / 128, 4 * mebibyte),
       etcd_connections: Math.min(part(4), 2_048 * mebibyte),
       etcd_watches: total / 8,
       etcd_keep_alives: total / 12,

@@ -4,6 +4,8 @@
  * @module
  */
 import { hash } from "node:crypto";
+import { ignoring } from "../../storage/env/mod.ts";
+import { smallBodyBytes } from "../admission/controller.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
@@ -135,10 +137,16 @@ export class Call {
     return this.isJson ? jsonType : grpcType;
   }
 
-  /** Reads the only message of the request, and waits for admission. @throws {RequestError} */
+  /**
+   * Reads the only message of the request, and waits for admission.
+   *
+   * @param classify Selects the admission queue of a small message.
+   * @throws {RequestError}
+   */
   read<Message extends object>(
     name: MessageName,
     sizeBytesMax: number = smallRequestSizeBytesMax,
+    classify?: (message: Message) => void,
   ): Message | Promise<Message> {
     const { isJson } = this;
     const decode = (body: Uint8Array): Message => {
@@ -149,13 +157,20 @@ export class Call {
       }
       throw statusError("invalid_request", [Grpc.internal, "Expected exactly one gRPC message"]);
     };
+    let classified: Message | undefined;
+    this.exchange.resources.classify = classify && ((body): void => {
+      // An invalid message fails after its admission.
+      if (body.length <= smallBodyBytes) classified = ignoring(RequestError, () => decode(body));
+      if (classified !== undefined) classify(classified);
+    });
+    const finish = (body: Uint8Array): Message => classified ?? decode(body);
     const body = this.exchange.resources.readBody({
       // Base64 takes a third more.
       sizeBytesMax: isJson ? Math.ceil(sizeBytesMax * 4 / 3) : sizeBytesMax,
       code: "request_too_large",
       isFramed: !isJson,
     });
-    return body instanceof Promise ? body.then(decode) : decode(body);
+    return body instanceof Promise ? body.then(finish) : finish(body);
   }
 
   /** Decodes a message without its frame. @throws {RequestError} */

@@ -46,7 +46,6 @@ export async function snapshotFor(exchange: MainExchange, version?: number): Pro
     submit: (command) => submit(exchange, command, { deadlineMs }),
     // A queue is read one page of keys at a time.
     keep: () => {},
-    reads: exchange.memoryPools.etcd_reads,
     shared: sharedStateOf(exchange.context),
   };
   return new Snapshot(store, version ?? await currentRevision(store));

@@ -7,10 +7,11 @@ import { traits } from "../middleware/route_traits.ts";
 import { compactionField } from "../node/mod.ts";
 import { runCommand } from "../routes/keys/commands.ts";
 import { transactionSizeBytesMax } from "../wire/limits.ts";
-import type { Call, Method } from "./call.ts";
+import { type Call, type Method, smallRequestSizeBytesMax } from "./call.ts";
 import { etcdError, noLeaderError } from "./errors.ts";
 import type {
   DeleteRangeRequest,
+  KeySpan,
   PutRequest,
   RangeRequest,
   RequestOp,
@@ -46,7 +47,9 @@ export const kvMethods: readonly Method[] = [{
   workload: "kvRead",
   handle: (call) =>
     whenRead(
-      call.read<RangeRequest>("RangeRequest"),
+      call.read<RangeRequest>("RangeRequest", smallRequestSizeBytesMax, ({ serializable }) => {
+        call.exchange.resources.needsNoLeader = serializable === true;
+      }),
       (requestRange) =>
         readOneKey(call, requestRange, runAlone) ?? runAlone(call, { requestRange }),
     ),
@@ -66,7 +69,11 @@ export const kvMethods: readonly Method[] = [{
   traits: writing,
   workload: "transaction",
   async handle(call) {
-    const requestDeleteRange = await call.read<DeleteRangeRequest>("DeleteRangeRequest");
+    const requestDeleteRange = await call.read<DeleteRangeRequest>(
+      "DeleteRangeRequest",
+      smallRequestSizeBytesMax,
+      (requestDeleteRange) => classify(call, txnOf({ requestDeleteRange })),
+    );
     const store = new RequestStore(call.exchange);
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
     return await store.answer(call, "DeleteRangeResponse", async () => {
@@ -83,7 +90,11 @@ export const kvMethods: readonly Method[] = [{
   workload: "transaction",
   async handle(call) {
     const sizeBytesMax = Math.max(transactionSizeBytesMax, putSizeBytesMax(call));
-    const txn = await call.read<TxnRequest>("TxnRequest", sizeBytesMax);
+    const txn = await call.read<TxnRequest>(
+      "TxnRequest",
+      sizeBytesMax,
+      (txn) => classify(call, txn),
+    );
     const store = new RequestStore(call.exchange);
     return await store.answer(call, "TxnResponse", () => run(call, txn, store));
   },
@@ -122,6 +133,21 @@ function whenRead<Message>(
   handle: (message: Message) => Response | Promise<Response>,
 ): Response | Promise<Response> {
   return message instanceof Promise ? message.then(handle) : handle(message);
+}
+
+/** Selects the admission queue of a transaction. The memory plan bounds how many of those with ranges run at once. */
+function classify({ exchange: { resources } }: Call, txn: TxnRequest): void {
+  resources.needsNoLeader = isSerializable(txn);
+  if (hasRanges(txn)) resources.workload = "rangeTransaction";
+}
+
+function hasRanges({ compare, success, failure }: TxnRequest): boolean {
+  const isRange = (span: KeySpan | undefined): boolean =>
+    span !== undefined && span.rangeEnd.length > 0;
+  return compare.some(isRange) ||
+    [...success, ...failure].some(({ requestRange, requestDeleteRange, requestTxn }) =>
+      requestTxn ? hasRanges(requestTxn) : isRange(requestRange ?? requestDeleteRange)
+    );
 }
 
 /** Answers a Range or a Put. */

@@ -1,7 +1,7 @@
 /**
  * The database with the permissions, quotas and memory limits of one request.
  *
- * The size of a result is unknown until it has been read. So only a bounded number of reads run at once, and each
+ * The size of a result is unknown until it has been read. So a scan begins with a small page, and each
  * result then reserves its memory. A request that finds none drops what it has, waits, and starts again.
  *
  * @module
@@ -55,7 +55,6 @@ export class RequestStore implements Store {
   readonly database: Store["database"];
   readonly clock: Store["clock"];
   readonly shared: SharedState;
-  readonly reads: Store["reads"];
   /** The version of its commit, if any. */
   committedAt: number | undefined;
   encode: Store["encode"];
@@ -68,7 +67,6 @@ export class RequestStore implements Store {
     this.#exchange = exchange;
     ({ database: this.database, clock: this.clock } = exchange.context);
     this.shared = sharedStateOf(exchange.context);
-    this.reads = exchange.memoryPools.etcd_reads;
     this.#sizeBytesMax = Math.min(
       resultSizeBytesMax,
       exchange.resources.resultSizeBytesMax + entrySlackBytes,
@@ -146,6 +144,8 @@ export class RequestStore implements Store {
       return encodeEntries(kvs, call.isJson);
     };
     const fields = await resources.memory.retrying(() => {
+      // After a wait, no admission window bounds these reads. So the memory of the last attempt comes first.
+      this.keep(0);
       this.forget();
       return work();
     });

@@ -9,14 +9,7 @@
 import { ignore, withTimeLimit } from "../../storage/env/mod.ts";
 import { ShardError } from "../node/mod.ts";
 import type { TxnRequest } from "./requests.ts";
-import {
-  currentRevision,
-  isOneKey,
-  limitedRead,
-  Snapshot,
-  spanOf,
-  type Store,
-} from "./snapshot.ts";
+import { currentRevision, isOneKey, Snapshot, spanOf, type Store } from "./snapshot.ts";
 
 const leaderWaitMsMax = 500;
 const cutOffMs = 2_000;
@@ -57,7 +50,7 @@ export class SerializableReads {
     }
     // One shard may be readable at a version that the others have not closed.
     const key = range.start;
-    const { value, version } = await limitedRead(store, () => database.get(key, options));
+    const { value, version } = await database.get(key, options);
     return new Snapshot(store, Math.max(1, version), { known: { key, value } });
   }
 

@@ -17,7 +17,7 @@ import { type Call, frameHeadSizeBytes } from "./call.ts";
 import { encodeInSteps } from "./large_response.ts";
 import { answerInPieces, smallResultBytesMax } from "./request_store.ts";
 import type { KeyValue, PutRequest, RangeRequest, RequestOp } from "./requests.ts";
-import { compactionKey, currentRevision, keyOf, keyValueOf, limitedRead } from "./snapshot.ts";
+import { compactionKey, currentRevision, keyOf, keyValueOf } from "./snapshot.ts";
 import { contentTypeOf } from "./txn.ts";
 import { writeBytes, writeInteger } from "./watch_events.ts";
 
@@ -70,11 +70,7 @@ export function readOneKey(
   if (found !== undefined && found.version > 0) return answer(found);
   if (request.serializable) return undefined;
   return Promise.resolve(currentRevision({ database, deadlineMs })).then(async (at) => {
-    const reads = exchange.memoryPools.etcd_reads;
-    const { value } = await limitedRead(
-      { reads, deadlineMs },
-      () => database.get(key, { at, deadlineMs }),
-    );
+    const { value } = await database.get(key, { at, deadlineMs });
     return answer({ value, version: at });
   });
 }

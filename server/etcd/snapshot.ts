@@ -6,13 +6,7 @@
  *
  * @module
  */
-import {
-  type Clock,
-  latin1Bytes,
-  latin1Decode,
-  type MemoryPool,
-  Reservation,
-} from "../../storage/env/mod.ts";
+import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
@@ -26,7 +20,6 @@ import {
   type StoredValue,
   writeCountersOf,
 } from "../node/mod.ts";
-import { RequestError } from "../wire/errors.ts";
 import { etcdError } from "./errors.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
@@ -48,8 +41,6 @@ export interface Store {
   forget?(): void;
   /** How much more it may keep. */
   readonly freeBytes?: number;
-  /** Limits the reads in progress on the node. */
-  readonly reads?: MemoryPool;
   /** Orders the scans of large values. Side by side, they could all time out. */
   scanTurn?(): Promise<Disposable | undefined> | undefined;
   /** Orders the transactions that conflict. */
@@ -76,6 +67,8 @@ export const pageCountMax = 512;
 /** The size of one read of a range, unless a value is larger. */
 export const pageSizeBytesMax = 1_048_576;
 
+/** The first page starts with this much, without a reservation. Keeping its entries reserves enough for the rest. */
+const firstPageSizeBytes = 262_144;
 const firstKey = `${compactionKey}\0`;
 
 /** The state of the database at one version. */
@@ -104,7 +97,7 @@ export class Snapshot {
     const known = this.local?.known;
     const { value } = known?.key === key
       ? known
-      : await limitedRead(this.store, () => database.get(key, { at: this.version, deadlineMs }));
+      : await database.get(key, { at: this.version, deadlineMs });
     return value && { key, ...value };
   }
 
@@ -127,19 +120,19 @@ export class Snapshot {
     const options = { at: this.version, deadlineMs, keysOnly, reverse };
     using stack = new DisposableStack();
     let turn: Disposable | undefined;
-    for (
-      let rest = span, limit = Math.min(wanted, pageCountMax);
-      !isEmpty(rest);
-      limit = pageCountMax
-    ) {
-      const page = await limitedRead(
-        this.store,
-        () => database.scan(rest, { ...options, limit, sizeBytesMax: pageSizeBytesMax }),
-      );
+    let limit = Math.min(wanted, pageCountMax);
+    let sizeBytesMax = firstPageSizeBytes;
+    for (let rest = span; !isEmpty(rest);) {
+      const page = await database.scan(rest, { ...options, limit, sizeBytesMax });
       yield page.entries;
       if (!page.hasMore) return;
       await this.hold(span);
-      if (page.entries.length < limit) turn ??= stack.use(await this.store.scanTurn?.());
+      const missingCount = limit - page.entries.length;
+      const isPart = rest === span && missingCount > 0 &&
+        page.entries[0].bytes.length < firstPageSizeBytes;
+      if (missingCount > 0 && !isPart) turn ??= stack.use(await this.store.scanTurn?.());
+      limit = isPart ? missingCount : pageCountMax;
+      sizeBytesMax = pageSizeBytesMax - (isPart ? firstPageSizeBytes : 0);
       await this.store.clock.yield();
       const { key } = page.entries[page.entries.length - 1];
       rest = reverse ? { ...rest, end: key } : { ...rest, start: `${key}\0` };
@@ -149,20 +142,6 @@ export class Snapshot {
   [Symbol.dispose](): void {
     for (const hold of this.#holds.values()) hold.release();
   }
-}
-
-/** Runs a read whose result has no memory reserved yet. */
-export async function limitedRead<Result>(
-  { reads, deadlineMs }: Pick<Store, "reads" | "deadlineMs">,
-  read: () => Promise<Result>,
-): Promise<Result> {
-  using page = reads && new Reservation(reads);
-  if (
-    page?.tryGrow(pageSizeBytesMax) === false && !await page.grow(pageSizeBytesMax, { deadlineMs })
-  ) {
-    throw new RequestError("overloaded", "Too many reads are running; retry later");
-  }
-  return await read();
 }
 
 /** Returns the revision that a linearizable read of all keys sees. Naming the range keeps it above 0. */

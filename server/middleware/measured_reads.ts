@@ -25,22 +25,16 @@ export interface MeasuredValues {
 
 /** What an entry adds to a response beside its value. */
 export const entryOverheadBytes = 64;
-/** An unavailable shard must leave time for the work on the others. */
-const measuringMsMax = 1_000;
 
 /** Waits for the memory of some values, and returns their size. @throws {RequestError} `overloaded`, `unauthorized`. */
 export async function reserveValues(exchange: Exchange, values: MeasuredValues): Promise<number> {
-  const { resources, caller: { rights }, context: { clock, database } } = exchange;
+  const { resources, caller: { rights }, context: { database } } = exchange;
   const { returned = [], examined = [], addedBytes = 0 } = values;
   const { memory = resources.memory, deadlineMs = exchange.deadlineMs } = values;
   // A wait would reveal the size of a forbidden key.
   const keys = [...returned, ...examined].filter((key) => rights.has("read", key));
   const sizeBytesMax = readSizeBytesMax(exchange);
-  const nowMs = clock.monotonicMs();
-  const storedBytes = await database.measure(keys, {
-    sizeBytesMax,
-    deadlineMs: nowMs + Math.min(measuringMsMax, (deadlineMs - nowMs) / 4),
-  });
+  const storedBytes = await database.measure(keys, { sizeBytesMax, deadlineMs });
   const sizeBytes = Math.min(
     storedBytes + addedBytes + entryOverheadBytes * returned.length,
     sizeBytesMax,
@@ -50,7 +44,8 @@ export async function reserveValues(exchange: Exchange, values: MeasuredValues):
 }
 
 /**
- * Waits for more memory if the values have grown much since they were measured, or come from an idempotency record.
+ * Waits for more memory if the values are much larger than measured: they have grown, their shard was unavailable, or
+ * they come from an idempotency record.
  *
  * @throws {RequestError} `outcome_unknown` if the request has written, because a refusal would invite a repeat.
  */
@@ -61,7 +56,7 @@ export function reserveExcess(
   const { resources, resources: { memory } } = exchange;
   const sizeBytes = Math.min(foundBytes, readSizeBytesMax(exchange));
   if (sizeBytes <= Math.max(2 * measuredBytes, memory.uncountedBytes)) return undefined;
-  return memory.retrying(() => memory.needForValues(sizeBytes)).catch((error) => {
+  return memory.waitWithValues(sizeBytes).catch((error) => {
     if (resources.isRefusable || !(error instanceof RequestError)) throw error;
     throw new RequestError(
       "outcome_unknown",

@@ -26,13 +26,12 @@ const policies: Partial<Record<PoolName, Partial<PoolOptions>>> = {
     // It counts the bytes of `responses` again, and for as long as a stalled connection is open.
     spareBytes: () => Infinity,
   },
-  etcd_reads: { isShared: () => false },
   etcd_deleted_keys: { isShared: () => false },
 };
 
 /** The pools of requests. The others serve etcd's streams, which cannot wait, and which most nodes do not have. */
 const requestPools: ReadonlySet<PoolName> = new Set(
-  ["uploads", "work", "queries", "responses", "http2_responses", "etcd_reads"],
+  ["uploads", "work", "queries", "responses", "http2_responses"],
 );
 
 /** Returns pools that follow the current plan. @param isShared Tells whether there are several tenants. */

@@ -262,6 +262,7 @@ export class FrontDatabase implements WorkerDatabase {
       writeData(out, options.label);
       writeData(out, options.roles);
       writeData(out, options.request);
+      writeData(out, options.budgetBytes);
       writeData(out, refusal && plainError(refusal));
     }, readData<CommandResult>);
   }

@@ -182,6 +182,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       label: readData<string | undefined>(question),
       roles: readData<ItemRoles | undefined>(question),
       request: readData<RequestIdentity | undefined>(question),
+      budgetBytes: readData<number | undefined>(question),
       refusalOf: refusing(readData(question)),
     };
     const isRead = command.kind === "transaction" && command.mutations.length === 0;

@@ -255,7 +255,10 @@ export class LocalDatabase implements Database, ShardReader {
 
   measure(keys: readonly string[], options: MeasureOptions): Promise<number> {
     const { valueSizeBytesMax } = this.#config;
-    return measureValues(keys, options, { database: this, clock: this.#clock, valueSizeBytesMax });
+    return measureValues({ keys, sizeBytesMax: options.sizeBytesMax, valueSizeBytesMax }, {
+      ...this.#context(options),
+      reads: this,
+    });
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
@@ -552,13 +555,31 @@ export class LocalDatabase implements Database, ShardReader {
 
   #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
-    options: Pick<ReadOptions, "deadlineMs" | "at">,
+    options: Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">,
   ): Promise<CommandResult> {
     const unsupported = command.checks.some(isHolderCheck) &&
       this.#features.refusal("holderChecks");
     if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
     const sizeBytesMax = Math.min(readsSizeBytesMax, this.#config.resultSizeBytesMax ?? Infinity);
+    if (options.budgetBytes !== undefined) {
+      const giveUp = (): Promise<CommandResult> =>
+        Promise.resolve({
+          outcome: "invalid",
+          key: keys[0],
+          reason: "the values are not in memory",
+        });
+      if (isPlaced(this.#config.placed)) return giveUp();
+      const request = { command, keys, sizeBytesMax: Math.min(sizeBytesMax, options.budgetBytes) };
+      return this.atVersion(
+        { ...options, keys },
+        (at, context) =>
+          tryGets(
+            (cached) => dispatch(transactionRead, { ...request, at }, { ...context, cached }),
+            giveUp,
+          ),
+      );
+    }
     return this.#readKeys(
       { ...options, keys },
       (at, context) => dispatch(transactionRead, { command, keys, at, sizeBytesMax }, context),

@@ -148,7 +148,8 @@ export function floodsOf(limitMebibytes: number): Record<string, MemoryLoad> {
     ),
     // Each response counts all keys, which alone takes seconds on a node that cannot cache them.
     etcdFlood: { ...flood(8, etcdLoads.etcdRanges.request), timeoutSeconds: 20 },
-    writeFlood: flood(1, memoryLoads.puts.request),
+    // Starting and refusing so many uploads alone takes seconds on a slow machine.
+    writeFlood: { ...flood(1, memoryLoads.puts.request), timeoutSeconds: 20 },
   };
 }
 

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { sumBy } from "../../../storage/env/mod.ts";
 import { readsOf } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -56,5 +55,7 @@ export function scanPage(
 }
 
 function sizeOf({ entries }: ScanResult): number {
-  return sumBy(entries, ({ key, bytes }) => key.length + bytes.length);
+  let sizeBytes = 0;
+  for (const { key, bytes } of entries) sizeBytes += key.length + bytes.length;
+  return sizeBytes;
 }

@@ -5,6 +5,7 @@
  */
 import { hasNumber, traitsOf } from "../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps, sumBy } from "../../../storage/env/mod.ts";
+import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   answerInSlices,
@@ -43,7 +44,7 @@ import {
 import { versionstampText } from "../../wire/times.ts";
 import { checkFields, explainLostLock, readChecks } from "./checks.ts";
 import { warnOfBrokenJson } from "./append_warnings.ts";
-import { identityInSteps } from "./commands.ts";
+import { committedOf, identityInSteps } from "./commands.ts";
 import {
   ackSchema,
   cancelSchema,
@@ -70,8 +71,12 @@ import { responseNumber } from "../../wire/numbers.ts";
 import { leaseProblems } from "../../wire/leases.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
-import { reserveExcess, reserveValues } from "../../middleware/measured_reads.ts";
 import { warnOfEndlessWindows } from "./window_warnings.ts";
+import {
+  entryOverheadBytes,
+  reserveExcess,
+  reserveValues,
+} from "../../middleware/measured_reads.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -174,16 +179,8 @@ export const transactionRoutes = [workerRoute({
       })),
       clock,
     );
-    const examined = command.mutations.filter(isAck).map(({ key }) => key);
-    const measuredBytes = command.reads.length + examined.length === 0
-      ? 0
-      : await reserveValues(exchange, { returned: command.reads, examined });
-    const result = await runEnqueuing(exchange, command, { request, label: fields.label })
+    const result = await runReserved(exchange, command, { request, label: fields.label })
       .catch(explainUnreadable(exchange, command.checks, explainLostLock(command.checks)));
-    if (command.reads.length > 0) {
-      const foundBytes = sumBy(result.reads, (found) => found?.bytes.length ?? 0);
-      await reserveExcess(exchange, { measuredBytes, foundBytes });
-    }
     const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
     if (replacing !== undefined) await replacing;
     const endless = warnOfEndlessWindows(exchange, command.mutations, () => result.version);
@@ -193,6 +190,48 @@ export const transactionRoutes = [workerRoute({
     return answerCommitted(exchange, command, result, { isExact });
   },
 })];
+
+/** Runs a transaction with memory for the values that it reads. */
+async function runReserved(
+  exchange: Exchange,
+  command: Transaction,
+  options: Parameters<typeof runEnqueuing>[2],
+): Promise<CommittedWithJobs> {
+  const { checks, mutations, reads: returned } = command;
+  const examined = mutations.filter(isAck).map(({ key }) => key);
+  if (returned.length + examined.length === 0) {
+    return await runEnqueuing(exchange, command, options);
+  }
+  const isRepeatable = mutations.length === 0 && options.request === undefined;
+  if (isRepeatable && !checks.some((check) => "range" in check)) {
+    const small = await readUnmeasured(exchange, command);
+    if (small !== undefined) return small;
+  }
+  const measuredBytes = await reserveValues(exchange, { returned, examined });
+  const result = await runEnqueuing(exchange, command, options);
+  await reserveExcess(exchange, { measuredBytes, foundBytes: sizeOfReads(result) });
+  return result;
+}
+
+/** Runs a read-only transaction if it is too small for a reservation. Measuring it would double its cost. */
+function readUnmeasured(
+  exchange: Exchange,
+  given: Transaction,
+): Promise<CommittedWithJobs | undefined> {
+  const { memory } = exchange.resources;
+  const command = { ...given, mutations: [] };
+  return memory.retrying(async () => {
+    const result = await submit(exchange, command, { budgetBytes: memory.uncountedBytes });
+    if (result.outcome === "invalid") return undefined;
+    const read = committedOf(exchange, command, result);
+    memory.needForValues(sizeOfReads(read) + entryOverheadBytes * read.reads.length);
+    return read;
+  });
+}
+
+function sizeOfReads({ reads }: CommittedWithJobs): number {
+  return sumBy(reads, (found) => found?.bytes.length ?? 0);
+}
 
 function answerCommitted(
   exchange: Exchange<TypeOf<typeof committed>>,

@@ -71,7 +71,7 @@ export interface Database extends RoleSource {
     keys: readonly string[],
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }>;
-  /** Returns the recent total size of some keys' values. One that is not read in time counts as the largest possible. */
+  /** Returns the recent total size of some keys' values. Those of an unavailable shard count as empty. */
   measure(keys: readonly string[], options: MeasureOptions): Promise<number>;
   /** Reads a part of a range. A long read lets other requests run in between. */
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult>;
@@ -159,6 +159,11 @@ export interface WriteOptions {
   readonly label?: string;
   /** The roles of the values that are written under the names of queue items; `job` by default. */
   readonly roles?: ItemRoles;
+  /**
+   * Only for a transaction without mutations, range checks or `request`. It is `invalid` unless its values are in this
+   * node's memory, and within this size.
+   */
+  readonly budgetBytes?: number;
   /**
    * Returns the error for a command that must not be applied now; the same one each time. It fails with that, unless
    * it is the repeat of a request whose answer is remembered.

@@ -11,6 +11,7 @@ import { getCall, historyRead, recordRead, remembersRead } from "./key.ts";
 import { rangeChangesRead } from "./range_changes.ts";
 import type { RangeAt, RangeRead } from "./range_read.ts";
 import { countRead, scanRead } from "./scan.ts";
+import { sizesCall } from "./sizes.ts";
 import { valuesRead } from "./values.ts";
 import { leasesRead } from "./leases.ts";
 
@@ -37,5 +38,6 @@ const methodReads = [
 /** The peer calls that every node serves for these reads. */
 export const readCalls: readonly ShardCall<never, unknown>[] = [
   getCall,
+  sizesCall,
   ...[...methodReads, ...Object.values(rangeReads)].map(({ call }) => call),
 ];

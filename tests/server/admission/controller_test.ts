@@ -158,38 +158,49 @@ Deno.test("admission: a small upload passes a queue of large ones", async () => 
   await Promise.all(silent);
 });
 
-Deno.test("admission: a slow upload over HTTP/2 counts with the bytes that have arrived", async () => {
+Deno.test("admission: a slow upload over HTTP/2 counts its read buffer, or the bytes that have arrived", async () => {
   const h = harness();
+  let count = 0;
   const slow = await flood(() => {
-    const body = new ReadableStream({ start: (stream) => stream.enqueue(new Uint8Array(1_000)) });
+    const arrived = new Uint8Array(count++ % 2 === 0 ? 1_000 : 100_000);
+    const body = new ReadableStream({ start: (stream) => stream.enqueue(arrived) });
     return put(h, "k", multiplexed, { body });
   }, 200);
-  await pass(h, 1_000);
-  equal(h.server.memory.uploads.usedBytes, 200 * 1_000);
+  equal(h.server.memory.uploads.usedBytes, 100 * (65_536 + 100_000));
   equal((await put(h, "k", multiplexed, { body: new Uint8Array(500_000) })).status, 200);
   await pass(h, 6_000);
   ok((await Promise.all(slow)).every(({ status }) => status === 408));
   equal(h.server.memory.uploads.usedBytes, 0);
 });
 
+Deno.test("admission: in a crowded pool, HTTP/2 uploads reserve ahead for only a second", async () => {
+  const h = harness({ bodySizeBytesInFlightMax: 70_000_000 });
+  const silent = await flood(() => upload(h, () => {}, multiplexed), 150);
+  ok(h.server.memory.uploads.usedBytes > 20_000_000);
+  await pass(h, 1_000);
+  equal(h.server.memory.uploads.usedBytes, 150 * 65_536);
+  await pass(h, 6_000);
+  await Promise.all(silent);
+});
+
 Deno.test("admission: over HTTP/2 an upload is read or refused at once", async () => {
   const h = harness({ bodySizeBytesInFlightMax: 70_000_000 });
   const calls = heldUp(h, "run");
   const chunk = new Uint8Array(500_000);
-  let readCount = 0;
-  const sent = await flood(() =>
-    upload(h, (controller) => {
-      readCount++;
-      controller.enqueue(chunk);
-      controller.close();
-    }, multiplexed), 150 * servingCount());
-  ok(readCount >= 70 && readCount <= 140, `${readCount} bodies`);
+  const http2 = { remoteAddr: { hostname: "127.0.0.1", port: 1 }, completed: Promise.resolve() };
+  const init = { method: "PUT", headers: multiplexed, body: chunk };
+  const sent = await flood(
+    async () => await h.handle(new Request("http://127.0.0.1/v1/kv/k", init), http2),
+    200 * servingCount(),
+  );
   let refusedCount = 0;
   for (const one of sent) one.then(({ status }) => status === 429 && refusedCount++);
   await settled();
-  equal(refusedCount, sent.length - readCount);
+  const keptCount = sent.length - refusedCount;
+  ok(keptCount >= 60 && keptCount <= 157, `${keptCount} bodies`);
+  equal(h.server.memory.uploads.usedBytes, keptCount * chunk.length);
   calls.open();
-  await sent[40];
+  await settled();
   await pass(h, 4_800);
   const statuses = (await Promise.all(sent)).map(({ status }) => status);
   deepEqual(new Set(statuses), new Set([200, 429]));

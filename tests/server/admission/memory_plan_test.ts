@@ -1,5 +1,5 @@
 import { Reservation } from "../../../storage/env/mod.ts";
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
 import { guaranteedBytes, memoryPlan, poolNames } from "../../../server/config/memory_plan.ts";
 import { frontCountOf } from "../../../server/threads/front_count.ts";
@@ -126,7 +126,7 @@ Deno.test("a small node reads no more for a batch or a transaction than its limi
   );
 });
 
-Deno.test("Database.measure() adds up values to its limit, and assumes the worst of those that it cannot read in time", async () => {
+Deno.test("Database.measure() adds up values to its limit, and fails if it cannot read them in time", async () => {
   await using node = await TestNode.open({ valueSizeBytesMax: 4_096 });
   const { database } = node;
   const options = { deadlineMs: Infinity, sizeBytesMax: 1_000_000 };
@@ -136,7 +136,19 @@ Deno.test("Database.measure() adds up values to its limit, and assumes the worst
   equal(await database.measure(Array(600).fill("k"), { ...options, sizeBytesMax: 2_500 }), 2_500);
   database.getNow = () => undefined;
   equal(await database.measure(["k", "absent"], options), 1_000);
-  equal(await database.measure(["k", "absent"], { ...options, deadlineMs: -1 }), 8_192);
+  await rejects(database.measure(["k"], { ...options, deadlineMs: -1 }), {
+    code: "deadline_exceeded",
+  });
+});
+
+Deno.test("a read-only transaction gives up beyond its budget", async () => {
+  await using node = await TestNode.open({});
+  const { database } = node;
+  const options = { deadlineMs: Infinity };
+  await database.run(putText("k", "x".repeat(1_000)), options);
+  const outcomeOf = async (reads: string[]) =>
+    (await database.run(transaction({ reads }), { ...options, budgetBytes: 1_500 })).outcome;
+  deepEqual([await outcomeOf(["k"]), await outcomeOf(["k", "k"])], ["committed", "invalid"]);
 });
 
 Deno.test("gets that start together on a small node read their values in turns", async () => {

@@ -68,12 +68,12 @@ Deno.test("a body does not keep the large buffers of its small reads", async () 
 });
 
 Deno.test("received bodies fill the memory for large ones, not for small ones", async () => {
-  const h = harness({ bodySizeBytesInFlightMax: 64 * mebibyte });
+  const h = harness({ valueSizeBytesMax: 2 * mebibyte, bodySizeBytesInFlightMax: 64 * mebibyte });
   const { body, stop } = stalled(64 * mebibyte);
   const waiting = sendBatch(h, body, 64 * mebibyte);
   const large = () => {
-    const headers = { "content-length": "1000000" };
-    return h.send("PUT", "/v1/kv/large", { body: new Uint8Array(1_000_000), headers });
+    const headers = { "content-length": "2000000" };
+    return h.send("PUT", "/v1/kv/large", { body: new Uint8Array(2_000_000), headers });
   };
   const small = { body: new Uint8Array(65_536), headers: { "content-length": "65536" } };
   await settled();

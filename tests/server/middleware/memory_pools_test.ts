@@ -262,3 +262,19 @@ Deno.test("the parts of a page have one version, even if the first one is vacuum
     );
   }
 });
+
+Deno.test("values that were not measured count while they wait, and only so many may wait", async () => {
+  const h = await withValue();
+  h.database.measure = () => Promise.resolve(0);
+  const others = new Reservation(h.server.memory.work, "alice");
+  others.resize(workSizeBytesInFlightMax);
+  const sent = [];
+  for (let count = 0; count < 20; count++) {
+    sent.push(batch(h, alice).then(async (response) => (await response.bytes(), response)));
+    await settled();
+  }
+  equal(others.pool.usedBytes, others.sizeBytes + 13 * valueBytes);
+  deepEqual(await statusesOf(h, sent.slice(13)), new Set([504]));
+  others.resize(0);
+  deepEqual(await statusesOf(h, sent.slice(0, 13)), new Set([200]));
+});
