@@ -51,6 +51,8 @@ export class FolderStore implements ObjectStore {
   readonly #options: FolderStoreOptions;
   /** By path, the directories that this process has prepared for writing, or is preparing. */
   readonly #made = new Map<string, Promise<void>>();
+  /** The directories that this process has begun to create, and whose names may not be durable yet. */
+  readonly #unsynced = new Set<string>();
   /** By path, the number of deletes after which a directory may be empty. */
   readonly #leftCounts = new Map<string, number>();
   /** The temporary files that this process is writing. */
@@ -204,7 +206,11 @@ export class FolderStore implements ObjectStore {
     const making = this.#makeFolder(folder);
     this.#made.set(folder, making);
     // The next put tries again.
-    making.catch(() => this.#made.delete(folder));
+    making.catch((error) => {
+      this.#made.delete(folder);
+      // An operator may now create it in a parent that this process can never sync.
+      if (error instanceof DiskError && error.code === "denied") this.#unsynced.delete(folder);
+    });
     return making;
   }
 
@@ -212,12 +218,14 @@ export class FolderStore implements ObjectStore {
     const disk = this.#disk;
     const parent = parentOf(folder);
     const isInside = folder.length > this.#directory.length;
-    const isNew = !disk.exists(folder);
+    if (!disk.exists(folder)) this.#unsynced.add(folder);
+    const isNew = this.#unsynced.has(folder);
     if (parent !== "" && (isInside || isNew)) await this.#ensureFolder(parent);
     // A standby may have the permission to write only some of the subdirectories.
     if (isNew || isInside) disk.createDirectory(folder);
     // An existing directory is synced too, because its creator may have crashed before the sync.
     if (parent !== "" && (isInside || isNew)) await disk.syncDirectory(parent);
+    this.#unsynced.delete(folder);
     if (folder.length >= this.#directory.length) this.#removeLeftParts(folder);
   }
 
