@@ -10,11 +10,12 @@
  */
 export const gateSeedCounts = { cluster: 64, switchover: 70 } as const;
 
-/** The percentage of a sweep's simulation time for each simulator. The kinds of dense run divide theirs equally. */
+/** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
   cluster: 42,
   switchover: 13,
-  dense: 21,
+  dense: 18,
+  plural: 3,
   workload: 6,
   engine: 4,
   membership: 2,

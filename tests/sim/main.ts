@@ -26,6 +26,7 @@ const { values } = parseArgs({
     tokens: { type: "boolean" },
     switchover: { type: "boolean" },
     dense: { type: "string" },
+    plural: { type: "string" },
     gate: { type: "boolean" },
     trace: { type: "boolean" },
     seed: { type: "string" },

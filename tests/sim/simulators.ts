@@ -14,6 +14,7 @@ import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
 import { faultNames } from "./nemesis.ts";
+import { pluralKinds, simulatePlural } from "./plural/plural_kinds.ts";
 import { simulate } from "./simulate.ts";
 import { simulateEngine } from "./simulate_engine.ts";
 import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
@@ -25,7 +26,7 @@ export interface SeedReport {
   readonly cluster?: ClusterReport;
 }
 
-/** One simulator, or one kind of dense run. */
+/** One simulator, or one kind of dense or plural run. */
 export interface Simulator {
   readonly name: string;
   /** The options of `deno task sim` that select it. */
@@ -107,6 +108,12 @@ export const simulators: readonly Simulator[] = [
       if (reshardedCount > 0) counts.set("splits and merges", reshardedCount);
       return { counts };
     },
+  })),
+  ...Object.entries(pluralKinds).map(([name, kind], _, kinds): Simulator => ({
+    name: `plural: ${name}`,
+    flags: ["--plural", name],
+    weight: sweepPercentages.plural / kinds.length,
+    run: async (seed) => ({ counts: await simulatePlural(seed, kind) }),
   })),
 ];
 

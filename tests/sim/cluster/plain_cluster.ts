@@ -36,6 +36,8 @@ export interface PlainLayout extends
   readonly joining?: readonly MemberRole[];
   /** Of all members, in order. */
   readonly zones?: readonly string[];
+  /** Returns the settings in which a member differs. Each member then has a `world` of its own. */
+  overridesOf?(name: string, role: MemberRole): Partial<MemberWorld>;
 }
 
 /** Without a layout, three or five nodes with one or three shards, depending on the seed. */
@@ -57,6 +59,7 @@ export class PlainCluster {
       joining = [],
       zones = [],
       leaderLayout,
+      overridesOf,
       ...fixed
     } = layout ?? {};
     this.#leaderLayout = leaderLayout;
@@ -81,8 +84,9 @@ export class PlainCluster {
     };
     this.members = [...roles, ...joining].map((role, index) => {
       const join = index < roles.length ? undefined : () => founders[0].address;
-      return new SimMember(world, {
-        name: `n${index + 1}`,
+      const name = `n${index + 1}`;
+      return new SimMember(overridesOf ? { ...world, ...overridesOf(name, role) } : world, {
+        name,
         role,
         zone: zones[index],
         join,

@@ -53,6 +53,8 @@ export interface MemberWorld {
   readonly protocolVersion?: number;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
+  /** Archives with fixed settings, in place of `archive`. */
+  readonly archives?: readonly ArchiveTarget[];
   /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
   tokensOf?(name: string): readonly AccessToken[];
   /** Returns the cluster secrets of a member that starts. They only name tokens: this network has no handshake. */
@@ -356,7 +358,7 @@ export class SimMember {
       options: this.#nextOptions(),
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
-      archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
+      archives: this.world.archive ? [this.world.archive.target()] : this.world.archives ?? [],
       usage: usageOf && (() => usageOf(this)),
       links: this.world.links?.(this, clock),
       cluster: {
