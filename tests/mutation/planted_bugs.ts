@@ -64,6 +64,8 @@ import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 import { swarmBugs } from "./swarm_bugs.ts";
+import { failedCallBugs } from "./failed_call_bugs.ts";
+import { pluralBugs } from "./plural_bugs.ts";
 import { upgradeBugs } from "./upgrade_bugs.ts";
 import { switchoverBugs } from "./switchover_bugs.ts";
 
@@ -676,6 +678,8 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...standbyBugs,
   ...switchoverBugs,
   ...upgradeBugs,
+  ...failedCallBugs,
+  ...pluralBugs,
   ...failoverBugs,
   ...http2Bugs,
   ...linkAdminBugs,

@@ -9,7 +9,7 @@ import { fetchRoute } from "../../storage/archive/archive_route.ts";
 import type { ObjectStore } from "../../storage/archive/object_store.ts";
 import { SegmentMerge } from "../../storage/archive/segment_merge.ts";
 import { openScratch } from "../../storage/archive/scratch.ts";
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, KeyRing } from "../../storage/env/mod.ts";
 import { EntryKind, linkSpaces } from "../../storage/mod.ts";
 import { MemoryDisk } from "./storage/memory_disk.ts";
 
@@ -29,15 +29,18 @@ export interface RestoredState {
 
 /** Restores the state at a version. Without values if the archive does not lead there. */
 export async function restoredState(
-  { store, folder, clock }: {
+  { store, folder, clock, keys }: {
     readonly store: ObjectStore;
     /** The past, with a "/" at its end. */
     readonly folder: string;
     readonly clock: Clock;
+    /** The keys of encrypted tables. */
+    readonly keys?: KeyRing;
   },
   to: number,
 ): Promise<RestoredState> {
-  const scratch = openScratch({ disk: new MemoryDisk(), directory: "/restore" });
+  const disk = Object.assign(new MemoryDisk(), { keys });
+  const scratch = openScratch({ disk, directory: "/restore" });
   const route = await fetchRoute({ store, folder, from: 0, to }, { scratch });
   const values = new Map<string, RestoredValue>();
   if (route.reached < to) return { ...route, values };

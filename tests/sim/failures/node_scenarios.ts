@@ -1,0 +1,97 @@
+/**
+ * Scenarios of whole nodes, which also cover their metadata files and the reactions to a component's failure.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import type { Node } from "../../../server/node/node.ts";
+import { MemoryHub } from "../../consensus/memory_transport.ts";
+import type { Scenario } from "./enumerator.ts";
+import type { Machine } from "./machine.ts";
+import { checkNode, deadline, openNode, type WriteFacts, writeThrough } from "./nodes.ts";
+
+const layout = { shardCount: 2 };
+
+/** Creates a node with two shards, commits across them, flushes, compacts and replaces the Raft log. */
+export const nodeLife: Scenario<WriteFacts> = {
+  prepare: () => Promise.resolve({ versions: [] }),
+  async run(machine, { versions }) {
+    const node = await machine.step(() => openNode(machine, { layout }));
+    await writeThrough(machine, { node, versions, last: 2 });
+    await machine.step(() => node.flush());
+    await machine.step(() => node.vacuum());
+    await machine.step(() => node.purgeLog(deadline(machine)));
+    await writeThrough(machine, { node, versions, last: 3 });
+    await machine.step(() => node.close());
+  },
+  async checkDisk(machine, { versions }) {
+    await checkNode(machine, { node: await openNode(machine, { layout }), versions });
+  },
+};
+
+/** A learner returns after the leader has truncated its log, and needs a Raft snapshot. */
+export const raftSnapshot: Scenario<WriteFacts & { hasSeenSnapshot: boolean }> = {
+  async prepare(machine) {
+    const [node, learner] = await openPair(machine);
+    const versions: number[] = [];
+    await writeThrough(machine, { node, versions, last: 1 });
+    await caughtUp(machine, [node, learner]);
+    await learner.close();
+    await writeThrough(machine, { node, versions, last: 4 });
+    await machine.clock.sleep(1_000);
+    await node.flush();
+    await node.purgeLog(deadline(machine));
+    await node.close();
+    return { versions, hasSeenSnapshot: false };
+  },
+  async run(machine, facts) {
+    machine.isExposed = false;
+    const nodes = await openPair(
+      machine,
+      (event) => facts.hasSeenSnapshot ||= event.startsWith("raft_snapshot"),
+    );
+    machine.isExposed = true;
+    await machine.step(() => caughtUp(machine, nodes));
+    machine.isExposed = false;
+    ok(facts.hasSeenSnapshot, "The learner has needed no snapshot");
+    await writeThrough(machine, { ...facts, node: nodes[0], last: 5 });
+    await Promise.all(nodes.map((node) => node.close()));
+  },
+  async checkDisk(machine, { versions }) {
+    const nodes = await openPair(machine);
+    await caughtUp(machine, nodes);
+    for (const node of nodes) await checkNode(machine, { node, versions });
+  },
+};
+
+async function openPair(
+  machine: Machine,
+  onEvent?: (event: string) => void,
+): Promise<readonly Node[]> {
+  const hub = new MemoryHub(machine.clock, { delayMs: 1 });
+  const nodes: Node[] = [];
+  for (const role of ["data", "learner"] as const) {
+    const cluster = {
+      ...role === "data" ? { founders: [{ name: role, address: role }] } : { join: "data" },
+      transport: hub.transport(role),
+      introduction: () => ({ role, zone: "", peerAddress: role, apiUrl: "" }),
+    };
+    nodes.push(
+      await openNode(machine, {
+        nodeName: role,
+        cluster,
+        logger: { log: (_, event) => onEvent?.(event) },
+      }),
+    );
+  }
+  return nodes;
+}
+
+async function caughtUp(machine: Machine, [leader, learner]: readonly Node[]): Promise<void> {
+  const { deadlineMs } = deadline(machine);
+  const indexOf = ({ parts }: Node): number => parts.shards[0]?.replica.appliedIndex ?? 0;
+  while (indexOf(learner) < indexOf(leader)) {
+    ok(machine.clock.monotonicMs() < deadlineMs, "The learner does not catch up");
+    await machine.clock.sleep(20);
+  }
+}
