@@ -58,9 +58,11 @@ export async function simulateStandbys(draws: Draws): Promise<void> {
   await until(world, () => archives.every((archive) => statusOf(archive)?.isProtected));
   const standbys: Standby[] = [];
   for (const archive of archives) {
-    const rounds = draws.some("standbys of an archive", [0, 2, 3]);
+    const rounds = draws.some("standbys of an archive", [0, 2, 3]).sort();
+    // Few seeds of the gate have several standbys, so the two orders alternate.
+    if ((draws.seed + archives.indexOf(archive)) % 2 === 0) rounds.reverse();
     const members = await Array.fromAsync(rounds, () => follow(world, { archive }));
-    // The archive lists them by ID, so the draw alone decides which comes first.
+    // The archive lists them by ID, which is random.
     const idOf = ({ node }: SimMember): string => node.cluster.identity.clusterId;
     members.sort((left, right) => idOf(left) < idOf(right) ? -1 : 1);
     standbys.push(...members.map((member, at) => ({ archive, member, pauseRound: rounds[at] })));
