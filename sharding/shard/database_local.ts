@@ -80,6 +80,7 @@ import { type RangeAt, readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { readsSizeBytesMax, rememberedReadsSizeBytesMax } from "./commands/transaction.ts";
+import { runWithLargeReads } from "./writes/large_reads.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
 import { withoutPositions } from "./documents/positions.ts";
@@ -400,6 +401,28 @@ export class LocalDatabase implements Database, ShardReader {
     command: Extract<Command, { kind: "transaction" }>,
     options: WriteOptions,
   ): Promise<CommandResult> {
+    const { valueSizeBytesMax, hasSeveralShards } = this.#config;
+    const { request, deadlineMs } = options;
+    const isKeyed = request !== undefined;
+    const mayExceedDecision =
+      command.reads.length * valueSizeBytesMax >= rememberedReadsSizeBytesMax &&
+      (isKeyed ? hasSeveralShards?.() : command.mutations.length > 0);
+    if (!mayExceedDecision) return this.#runOnce(command, options);
+    const nothing = { kind: "transaction", checks: [], mutations: [], reads: [] } as const;
+    return runWithLargeReads(command, {
+      isKeyed,
+      write: (one) => this.#runOnce(one, options),
+      check: ({ checks }) => this.#runOnce({ ...nothing, checks }, { deadlineMs }),
+      read: ({ reads }, limitBytes) =>
+        this.#readTransaction({ ...nothing, reads }, { deadlineMs }, limitBytes),
+      hasTimeLeft: () => this.#clock.monotonicMs() < deadlineMs,
+    });
+  }
+
+  #runOnce(
+    command: Extract<Command, { kind: "transaction" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
     if (hasRanges(command.checks)) return this.#ranges.run(command, options);
     return options.request === undefined && command.mutations.length === 0
       ? this.#readTransaction(command, options)
@@ -556,12 +579,13 @@ export class LocalDatabase implements Database, ShardReader {
   #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
     options: Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">,
+    limitBytes: number = readsSizeBytesMax,
   ): Promise<CommandResult> {
     const unsupported = command.checks.some(isHolderCheck) &&
       this.#features.refusal("holderChecks");
     if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
-    const sizeBytesMax = Math.min(readsSizeBytesMax, this.#config.resultSizeBytesMax ?? Infinity);
+    const sizeBytesMax = Math.min(limitBytes, this.#config.resultSizeBytesMax ?? Infinity);
     if (options.budgetBytes !== undefined) {
       const giveUp = (): Promise<CommandResult> =>
         Promise.resolve({
