@@ -223,7 +223,9 @@ export class PassedRequests {
     if (isNamed || status as number >= 400) headers.set("x-request-id", requestId);
     else headers.delete("x-request-id");
     // An older node sends none.
-    if (!headers.has("cache-control")) headers.set("cache-control", "no-cache");
+    if (exchange.request.method !== "PUT" && !headers.has("cache-control")) {
+      headers.set("cache-control", "no-cache");
+    }
     const init = { status: status as number, headers };
     if (bodyId !== 0) {
       const endsAtClosing = !headers.has("content-length");
