@@ -174,6 +174,8 @@ export const protocolSince = {
   itemRoles: 19,
   /** The path `.` in queries, checks and indexes (`sharding/shard/documents/whole_value.ts`). */
   wholeValues: 19,
+  /** A cross-shard transaction reports its first failing mutation (`sharding/shard/commands/part.ts`). */
+  failurePositions: 19,
 } as const;
 
 /** The name of a protocol feature. */

@@ -266,7 +266,7 @@ function openControl(
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
-    // With placed shards, `mayHaveRounds` keeps older nodes out even where this is unknown.
+    // With placed shards, `mayHaveStepsWith` keeps older nodes out even where this is unknown.
     hasArrayPathIndexes: () => hasArrayPathIndexes(router.replica.horizons.catalog),
     hasWholeValueIndexes: () => hasWholeValueIndexes(router.replica.horizons.catalog),
     hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
@@ -277,12 +277,9 @@ function openControl(
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
       knownOlderMember({ ...given, machine }, "reconciliation") === undefined,
-    mayHaveRounds: (): boolean =>
+    mayHaveStepsWith: (feature): boolean =>
       (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
-      knownOlderMember({ ...given, machine }, "rounds") === undefined,
-    mayHaveExpiringReadLocks: (): boolean =>
-      (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
-      knownOlderMember({ ...given, machine }, "expiringReadLocks") === undefined,
+      knownOlderMember({ ...given, machine }, feature) === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

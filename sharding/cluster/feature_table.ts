@@ -319,21 +319,21 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     }],
     message: untilSupported("create a unique index with several fields"),
   },
-  rounds: {
-    policy: "all",
-    uses: [{
-      mayBeInUse: (parts) => parts.mayHaveRounds?.(),
-      joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
-    }],
-  },
-  expiringReadLocks: {
-    policy: "all",
-    uses: [{
-      mayBeInUse: (parts) => parts.mayHaveExpiringReadLocks?.(),
-      joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
-    }],
-  },
+  rounds: inCrossShardSteps("rounds"),
+  expiringReadLocks: inCrossShardSteps("expiringReadLocks"),
+  failurePositions: inCrossShardSteps("failurePositions"),
 };
+
+/** Returns the row of a feature that cross-shard transactions use as soon as all members support it. */
+function inCrossShardSteps(feature: Feature): FeatureRule {
+  return {
+    policy: "all",
+    uses: [{
+      mayBeInUse: (parts) => parts.mayHaveStepsWith?.(feature),
+      joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
+    }],
+  };
+}
 
 /** Returns the columns of a feature whose first use is committed to the meta group. */
 function recorded(

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
+import type { ClusterTime, Feature, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
 import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./directory/identity.ts";
@@ -129,10 +129,8 @@ export interface ClusterParts {
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */
   mayHaveDeclaredRules?(): boolean;
-  /** Returns whether the logs may hold rounds of transactions. They begin unasked once all members support them. */
-  mayHaveRounds?(): boolean;
-  /** The same for prepares whose read locks expire. */
-  mayHaveExpiringReadLocks?(): boolean;
+  /** Returns whether the logs may hold steps of cross-shard transactions that need a feature. */
+  mayHaveStepsWith?(feature: Feature): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

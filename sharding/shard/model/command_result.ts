@@ -24,6 +24,7 @@
  *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result
  *  17 deferred:          nothing
  *  18 patch_failed:      see patch_failure.ts
+ *  19 before the failure of a part: varint position of its mutation | the failure (peer protocol 19)
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -133,6 +134,9 @@ export type AppliedResult =
   /** Nothing was done: the member has to be evaluated again, in the next round. */
   | { readonly outcome: "deferred" };
 
+/** The result of a part. A failure may have the position of its mutation in the whole transaction. */
+export type PartResult = CommandResult & { readonly position?: number };
+
 /** The result of a command whose plan of claims is wrong. */
 export type Unclaimed = Extract<AppliedResult, { readonly outcome: "unclaimed" }>;
 
@@ -167,6 +171,8 @@ const outcomeCodes = {
   patch_failed: 18,
 } as const;
 
+const positionCode = 19;
+
 const leaseRefusals = [
   "lease_not_found",
   "lease_not_owned",
@@ -199,9 +205,21 @@ export function isLeaseRefusal(reason: string): reason is LeaseRefusal {
   return leaseRefusals.some((known) => known === reason);
 }
 
+/** Returns a failure with the position of its mutation, if that is known. */
+export function withPosition(failure: CommandResult, position: number | undefined): PartResult {
+  return position === undefined ? failure : { ...failure, position };
+}
+
 /** Appends a result. Never called with a mismatch. */
-export function encodeResult(out: ByteWriter, result: AppliedResult): void {
+export function encodeResult(
+  out: ByteWriter,
+  result: AppliedResult & Pick<PartResult, "position">,
+): void {
   invariant(result.outcome !== "request_mismatch", "A mismatch is not remembered");
+  if (result.position !== undefined) {
+    out.u8(positionCode);
+    out.varint(result.position);
+  }
   out.u8(outcomeCodes[result.outcome]);
   switch (result.outcome) {
     case "blocked":
@@ -331,6 +349,10 @@ export function asClientResult(result: AppliedResult): CommandResult {
 function decodeOutcome(reader: ByteReader): AppliedResult {
   const outcome = reader.u8();
   switch (outcome) {
+    case positionCode: {
+      const position = reader.varint();
+      return withPosition(asClientResult(decodeOutcome(reader)), position);
+    }
     case outcomeCodes.blocked:
       return { outcome: "blocked" };
     case outcomeCodes.deferred:

@@ -59,9 +59,14 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
   ["compoundUnique", /several fields/, () => ({ hasCompoundUnique: yes })],
-  ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],
-  ["expiringReadLocks", /cross-shard transactions/, () => ({ mayHaveExpiringReadLocks: yes })],
+  ["rounds", /cross-shard transactions/, () => withSteps("rounds")],
+  ["expiringReadLocks", /cross-shard transactions/, () => withSteps("expiringReadLocks")],
+  ["failurePositions", /cross-shard transactions/, () => withSteps("failurePositions")],
 ];
+
+function withSteps(used: Feature): Partial<ClusterParts> {
+  return { mayHaveStepsWith: (feature) => feature === used };
+}
 
 async function joining(use: (parts: ClusterParts) => object) {
   const { parts, channel } = await FakeCluster.open();

@@ -1,23 +1,23 @@
 import { deepEqual, throws } from "node:assert/strict";
 import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
+import type { CommandResult } from "../../../../sharding/shard/model/command_result.ts";
 import {
-  asClientResult,
-  type CommandResult,
-} from "../../../../sharding/shard/model/command_result.ts";
-import {
+  addPositions,
   cutTransaction,
   decodePart,
+  decodePartAnswer,
+  encodePartAnswer,
   joinAnswers,
 } from "../../../../sharding/shard/commands/part.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
-import {
-  entryHeaderSizeBytes,
-  writeEntryHeader,
-} from "../../../../sharding/shard/commands/entry_header.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { command } from "../arbitraries.ts";
-import { draftValueSizeBytesMax, putText } from "../../../support/sharding/entry_building.ts";
+import {
+  buildEntry,
+  draftValueSizeBytesMax,
+  putText,
+} from "../../../support/sharding/entry_building.ts";
 import * as fc from "../../../support/fast_check.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
@@ -37,6 +37,7 @@ Deno.test("A transaction that is cut, run in parts and joined answers as the who
       const out = new ByteWriter();
       encodeCommand(out, given, { valueSizeBytesMax: draftValueSizeBytesMax });
       const parts = cutTransaction(new ByteReader(out.copy(), 2), shardOf);
+      addPositions(parts, given, shardOf);
       const answers = [...parts].map(([shard, { bytes, places }]) => {
         const part = decodePart(new ByteReader(bytes));
         if (part.kind !== "transaction") throw new Error(part.kind);
@@ -47,32 +48,24 @@ Deno.test("A transaction that is cut, run in parts and joined answers as the who
         // Its own copy of the state: a part must not see what another one writes.
         const own = new AppliedStore();
         for (const [at, key] of present.entries()) own.run(at + 1, putText(key, "1"));
-        return { result: runPart(own, version, bytes), places };
+        const answer = new ByteWriter();
+        encodePartAnswer(answer, { result: prepared(own, version, bytes), places });
+        return decodePartAnswer(new ByteReader(answer.copy()));
       });
       const joined = joinAnswers(answers, { version, keyCountMax: Infinity });
       const [wanted] = whole.run(version, given);
-      deepEqual(comparable(joined), comparable(wanted));
+      deepEqual(joined, wanted);
     }),
     { numRuns: 500 },
   );
 });
 
-/** Runs a part as if it were a command of its own. */
-function runPart(store: AppliedStore, version: number, part: Uint8Array): CommandResult {
-  const payload = new ByteWriter();
-  payload.reserve(entryHeaderSizeBytes);
-  payload.u32(part.length + 1);
-  payload.u8(1);
-  payload.bytes(part);
-  const entry = payload.copy();
-  writeEntryHeader(entry, 0, { base: version, windowEnd: version, watermark: 0 });
-  return asClientResult(store.apply(entry).results[0]);
-}
-
-/** A command with several mistakes names one of them. */
-function comparable(result: CommandResult): unknown {
-  const isMistake = result.outcome === "invalid" || result.outcome === "value_too_large";
-  return isMistake ? "mistake" : asClientResult(result);
+function prepared(store: AppliedStore, version: number, part: Uint8Array): CommandResult {
+  const attempt = { name: "a".repeat(16), requestId: new Uint8Array(16), firstKey: "a" };
+  const command = { kind: "prepare", attempt, isPatient: false, part } as const;
+  const [answer] = store.apply(buildEntry({ base: version }, [{ command }])).results;
+  if (answer.outcome !== "prepared") throw new Error(answer.outcome);
+  return answer.result;
 }
 
 Deno.test("decodePart() refuses what no part can be", () => {
