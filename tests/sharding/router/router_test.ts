@@ -303,9 +303,8 @@ function rangeDeletion(range: { start: string; end: string }): () => Command {
   return () => ({ kind: "delete_range", range, keyCountMax: 2 });
 }
 
-/** Returns a result without its versions. Of several refusals, any may be the answer. */
+/** Returns a result without its versions. */
 function shown(result: CommandResult): unknown {
-  if (result.outcome === "invalid") return result.outcome;
   if (result.outcome !== "committed") return result;
   const { deletedCount, numbers, reads } = result;
   const values = reads.map((value) => value && new TextDecoder().decode(value.bytes));
@@ -407,4 +406,14 @@ Deno.test("A watch hears of the expiry of a value that came while another shard 
   await hear(await committed(node, putText(one, "last")));
   watch.close();
   deepEqual(kinds, ["set", "expire", "set", "expire", "set"]);
+});
+
+Deno.test("A cross-shard transaction counts a key once towards the limit on locks", async () => {
+  await using node = await TestNode.open({}, { shardCount });
+  const checks = Array.from({ length: 22_001 }, (_, at) => ({ key: keys[at % 8], version: null }));
+  await committed(
+    node,
+    transaction({ checks, mutations: [{ op: "set", key: keys[0], value: text("a") }] }),
+  );
+  equal(await node.text(keys[0]), "a");
 });
