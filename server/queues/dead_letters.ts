@@ -123,15 +123,24 @@ export async function redrive(
   const range = key === undefined
     ? { start: itemsOf(dead).start, end: keyAfter(dead, dueMax) }
     : { start: key, end: `${key}\0` };
+  // A job is due slightly before the commit that makes it dead.
+  const diedLater = ({ due, entry }: Job): boolean =>
+    entry.version > dueMax && due >= dueMax - 2 * choiceCountOf(store);
+  const revivals = new Map<string, Promise<unknown>>();
   const progress = await changeJobs(store, {
     prefix: dead,
     range,
     limit,
     // Items that are due later are leased.
-    isChosen: (job) => job.due <= dueMax,
+    isChosen: (job) => job.due <= dueMax && !diedLater(job),
     change(job, place) {
       const due = now - 2 * choiceCountOf(store) * (limit - 1 - place);
-      return revive(store, job, { prefix, due });
+      const start = (): ReturnType<typeof revive> => revive(store, job, { prefix, due });
+      // Of several jobs with one ID, the oldest gets it.
+      const { jobId = job.id } = job.terms;
+      const revival = revivals.get(jobId)?.then(start) ?? start();
+      revivals.set(jobId, revival);
+      return revival;
     },
   });
   counts.redriveCount += progress.count;

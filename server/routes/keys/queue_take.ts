@@ -160,20 +160,29 @@ async function takeInLine(
   const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();
   const heldMicros = holdMs * 1_000;
   const isPatient = waitMs > 0;
+  const empty = Promise.withResolvers<void>();
   const taker: Taker = {
     ...{ heldMicros, countMax, store, isPatient, tag, resolve, reject },
     startedAtMs: exchange.startedAtMs,
+    onEmpty: empty.resolve,
     expire: () => reject(lateError(exchange, prefix)),
   };
   const take = () => {
     line.join(taker);
     return promise;
   };
+  const poll = async (): Promise<void> => {
+    const { startedAtMs, deadlineMs, context: { clock } } = exchange;
+    if (await inTime(exchange, startedAtMs + waitMs, take()) !== "over") return;
+    // A short wait can end before the queue has been read, and must not report it as empty.
+    const readByMs = (startedAtMs + deadlineMs) / 2;
+    if (clock.monotonicMs() >= readByMs) return;
+    await inTime(exchange, readByMs, Promise.race([promise, empty.promise]));
+  };
   return await (waitMs === 0
     ? line.untilDeadline(taker, take())
     : exchange.resources.wait(async () => {
-      const endsAtMs = exchange.startedAtMs + waitMs;
-      const failure = await inTime(exchange, endsAtMs, take()).then(
+      const failure = await poll().then(
         () => {},
         (error) => ({ error }),
       );

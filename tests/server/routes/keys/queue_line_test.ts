@@ -4,7 +4,7 @@
  * @module
  */
 import { Reservation } from "../../../../storage/env/mod.ts";
-import { afterWaiting } from "../../../support/server/held_calls.ts";
+import { afterWaiting, heldUp } from "../../../support/server/held_calls.ts";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { hourMicros, TestNode } from "../../../support/sharding/test_node.ts";
 import { keysIn } from "../../../sharding/router/placed_cluster.ts";
@@ -13,7 +13,7 @@ import { application } from "../../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../../support/server/harness.ts";
 import { ManualClock } from "../../../support/manual_clock.ts";
 import { itemName, newSerial, withTerms } from "../../../../server/wire/queue_item.ts";
-import { add, end, settled, take } from "../../../support/server/queue_client.ts";
+import { add, end, json, settled, take } from "../../../support/server/queue_client.ts";
 
 Deno.test("an item that nobody ends goes to another worker, and no more to the first", async () => {
   const h = harness();
@@ -328,4 +328,26 @@ Deno.test("a worker that is still in line at its deadline gets 429 and takes not
   equal((await patient)?.value, "b");
   const next = await take(h);
   deepEqual([next?.value, next?.tries], ["c", 1]);
+});
+
+Deno.test("a take whose wait ends before its first read still gets a ready item", async () => {
+  const h = harness();
+  await add(h, "a");
+  const scans = heldUp(h, "scan");
+  const taking = take(h, "?wait=20ms");
+  await settled();
+  h.clock.advance(1_500);
+  await settled();
+  scans.open();
+  equal((await taking)?.value, "a");
+});
+
+Deno.test("a redrive leaves a job alone that has died just after its before", async () => {
+  const h = harness();
+  await add(h, "a");
+  const body = { id: (await take(h))?.id, dead: true };
+  const { before } = await json(h, "POST /v1/queues/jobs/redrive");
+  await json(h, "POST /v1/queues/jobs/release", { body });
+  equal((await json(h, `POST /v1/queues/jobs/redrive?before=${before}`)).redriven, 0);
+  equal((await json(h, "POST /v1/queues/jobs/redrive")).redriven, 1);
 });
