@@ -20,6 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0 # The differential test runs the previous release
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:

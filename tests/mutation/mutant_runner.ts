@@ -7,7 +7,7 @@
  */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { runTests, simulatorFlags, type TestRun } from "../gate/test_run.ts";
 import { defaultSeed, type RunSettings } from "../support/run_settings.ts";
 import type { Kill } from "./kills.ts";
@@ -60,6 +60,7 @@ const controlMsMax = 1_800_000;
 
 /** The part of the tree that tests need. */
 const copied = [
+  "CHANGELOG.md",
   "client",
   "consensus",
   "deno.json",
@@ -108,6 +109,8 @@ export function fits(root: string, bug: PlantedBug): boolean {
 function copyTree(): string {
   const root = fs.mkdtempSync(join(tmpdir(), "ankylo-mutant-"));
   for (const name of copied) fs.cpSync(name, join(root, name), { recursive: true });
+  // The differential test reads the previous release from the history.
+  fs.symlinkSync(resolve(".git"), join(root, ".git"));
   return root;
 }
 

@@ -10,6 +10,13 @@ const jobs = ["tests/server/routes/keys/queue_jobs_test.ts"];
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
   {
+    name: "queues: a job that is replaced while it runs loses its retry policy",
+    file: "server/queues/reruns.ts",
+    find: "...termsOf(retry), jobId",
+    replace: "...termsOf(undefined), jobId",
+    tests: ["tests/fuzz/differential/differential_test.ts"],
+  },
+  {
     name: "queues: a take redelivers the expired job that it acknowledges",
     file: "server/routes/keys/queue_take_acks.ts",
     find: "?? 0) < soon",

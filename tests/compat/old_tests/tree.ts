@@ -6,9 +6,9 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
-import { fileURLToPath } from "node:url";
 import project from "../../../deno.json" with { type: "json" };
 import { bridgesOf, currentTests } from "./bridges.ts";
+import { archiveOf, git, root } from "./history.ts";
 import type { Release } from "./releases.ts";
 
 /** A folder in which the tests of a release run. */
@@ -18,19 +18,11 @@ export interface Tree {
   readonly testPaths: readonly string[];
 }
 
-const root: string = fileURLToPath(new URL("../../../", import.meta.url));
-
 /** Replaces `.tmp/compat/VERSION`. The path is fixed, so that Deno reuses its compiled code. */
-export function buildTree({ version, revision }: Release): Tree {
-  const folder = `${root}.tmp/compat/${version}`;
-  let archive: Uint8Array;
-  try {
-    // Tests run the manual's examples.
-    archive = git("archive", revision, "tests", "docs");
-  } catch (cause) {
-    const advice = "In a shallow clone, run git fetch --unshallow --tags";
-    throw new Error(`Cannot read release ${version} at ${revision}. ${advice}`, { cause });
-  }
+export function buildTree(release: Release): Tree {
+  const folder = `${root}.tmp/compat/${release.version}`;
+  // Tests run the manual's examples.
+  const archive = archiveOf(release, ["tests", "docs"]);
   rmSync(folder, { recursive: true, force: true });
   const listed = git("ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!docs");
   for (const path of new TextDecoder().decode(listed).split("\0").slice(0, -1)) {
@@ -63,8 +55,4 @@ function writeBridges(folder: string, paths: readonly string[]): void {
     JSON.stringify({ imports, scopes: { "./tests/": redirects } }),
   );
   Deno.writeTextFileSync(`${folder}/deno.json`, JSON.stringify({ ...project, importMap }));
-}
-
-function git(...args: string[]): Uint8Array {
-  return execFileSync("git", args, { cwd: root, maxBuffer: 2 ** 30 });
 }

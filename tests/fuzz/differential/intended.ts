@@ -1,0 +1,93 @@
+/**
+ * The intended differences between setups, each with its reason. Any other difference is a fault.
+ *
+ * @module
+ */
+import type { Declaration } from "./declarations.ts";
+import { partAt, type Step } from "./step.ts";
+
+/** A difference from the default node. */
+export interface Intended {
+  readonly reason: string;
+  /** Matches the names of the setups; all by default. */
+  readonly setups?: RegExp;
+  /** Parts of responses that are not compared, as in `getLease.body.token`, or `putKey.body.CODE.key` in an error. */
+  readonly hides?: RegExp;
+  /** Selects requests that are removed from the sequence, because their effects differ. */
+  readonly omits?: (step: Step) => boolean;
+}
+
+/** Routes that get no requests, by reason. The patterns match `TAG OPERATION`. */
+const excludedRoutes: Readonly<Record<string, RegExp>> = {
+  "They describe or change the setup itself":
+    /^(Backup|Cluster|Monitoring|Documentation) |Tokens?$|Audit/,
+  "They need a second cluster": /Links?$/,
+  "They report on one node's files and tasks": / (getHolders|listJobs|startCheck|startIndexCheck)$/,
+};
+
+/** Returns whether requests are generated for a route. */
+export function isGenerated({ tag, operation }: Declaration): boolean {
+  return !Object.values(excludedRoutes).some((pattern) => pattern.test(`${tag} ${operation}`));
+}
+
+/** `canonical.ts` removes versions, times and unspecified orders. Inputs that a release does not declare are omitted. */
+export const intendedDifferences: readonly Intended[] = [
+  {
+    reason: "Framing depends on the HTTP version, and on the lengths of cursors and times",
+    hides: /\.headers\.(content-length|transfer-encoding|connection|keep-alive)$/,
+  },
+  {
+    reason: "These name the node or the shard that did the work",
+    hides: /\.headers\.ankylo-(node|shard)$|^getHistory\.body\.versions\.\d+\.node$/,
+  },
+  {
+    reason: "A node without data passes responses on without compressing them",
+    setups: /router/,
+    hides: /\.headers\.(content-encoding|vary)$/,
+  },
+  {
+    reason: "Histories and leases name the token",
+    setups: /recommended/,
+    hides: /^(getHistory|getLease|listLeases)\.body.*\.token$/,
+  },
+  {
+    reason: "Plans, statistics and sizes are estimates from each shard's files and samples",
+    hides: new RegExp(
+      "^listKeys.body.(plan|estimated|cost|rivals|examined|matched|statistics|advice|advisedIndex)$|" +
+        "^getStatistics.body$|^start(Vacuum|Analyze).body.result$|Quotas?.body.*used$|" +
+        "Index(es)?.body.*(entries|sizeBytes|usedAt)$|body.*progress$",
+    ),
+  },
+  {
+    reason:
+      "A unique index names one of the duplicates as an example, and shards search in parallel",
+    setups: /shards|threads/,
+    hides:
+      /^createIndex\.body\.reason$|\.holders$|\.not_unique\.(detail|key|keyBase64|field|values)$/,
+  },
+  {
+    reason: "These warnings need a further read, which a node skips if it is busy or slow",
+    hides: /\.warnings\.(json_as_text|append_breaks_json|merge_\w+|window_ignored|unknown_field)$/,
+  },
+  {
+    reason: "0.6.0 warns of a body that a route does not read",
+    setups: /previous/,
+    hides: /\.warnings\.body_ignored$/,
+  },
+  {
+    reason: "0.6.0 refuses an unread body that would restrict a write",
+    setups: /previous/,
+    omits: ({ inputs = [], body }) =>
+      inputs.includes("undeclared body") && partAt(body, "where") !== undefined,
+  },
+  {
+    reason: "0.6.0 adds the path . for the whole value",
+    setups: /previous/,
+    omits: ({ query, body }) => /"-?\.[">]/.test(JSON.stringify([query, body])),
+  },
+  {
+    reason: "Messages may be reworded; programs rely on codes and fields",
+    setups: /previous/,
+    hides: /\.detail$/,
+  },
+];
