@@ -43,10 +43,18 @@ const optionalBodies: readonly string[] = [
   "runClusterVerb",
 ];
 
-/** Returns the document of some routes. @param options.hasAllTypes Lists every media type. */
+/** The variants of the document. */
+export interface DocumentOptions {
+  /** Lists every media type. */
+  readonly hasAllTypes?: boolean;
+  /** Merges the shapes of a response. It is not the default, because programs narrow their union. */
+  readonly isFlat?: boolean;
+}
+
+/** Returns the document of some routes. */
 export function openApiDocument(
   routes: readonly Route[],
-  { hasAllTypes = false }: { readonly hasAllTypes?: boolean } = {},
+  options: DocumentOptions = {},
 ): OpenApiDocument {
   const schemas: Record<string, object> = {};
   const paths: Record<string, Record<string, unknown>> = {};
@@ -57,7 +65,7 @@ export function openApiDocument(
     for (const route of alias === undefined ? [declared] : [declared, { ...declared, ...alias }]) {
       paths[route.path] ??= {};
       paths[route.path][route.method.toLowerCase()] = withReferences(
-        operationOf(route, { hasAllTypes, example: examples[operation] }),
+        operationOf(route, { ...options, example: examples[operation] }),
         schemas,
       );
     }
@@ -112,8 +120,7 @@ function needsToken({ access }: Route): boolean {
 
 function operationOf(
   route: Route,
-  { hasAllTypes, example }: {
-    readonly hasAllTypes: boolean;
+  { hasAllTypes = false, isFlat, example }: DocumentOptions & {
     readonly example?: typeof examples[string];
   },
 ): object {
@@ -125,7 +132,7 @@ function operationOf(
       content: forms[0] === "bytes"
         ? storedContent(example?.response, hasAllTypes)
         : contentOf(forms.filter((form) => hasAllTypes || form !== "ndjson"), {
-          schema: hasAllTypes ? answer : answer && flattenedUnion(answer),
+          schema: isFlat && answer ? flattenedUnion(answer) : answer,
           line,
           example: example?.response,
         }),

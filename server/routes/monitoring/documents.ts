@@ -24,14 +24,15 @@ export function documentRoutes(others: readonly Route[]): readonly Route[] {
       parameters: {
         all_media_types: "List every media type of values, patches and lists. By default, only " +
           "those are listed that client generators handle without configuration",
+        flat: "Describe a response that has several shapes as one object with optional fields",
       },
-      query: { all_media_types: flag },
+      query: { all_media_types: flag, flat: flag },
       forms: ["json"],
-      handle: (exchange, { all_media_types: hasAllTypes }) =>
+      handle: (exchange, { all_media_types: hasAllTypes, flat: isFlat }) =>
         exchange.response.build(
           200,
           "application/json",
-          JSON.stringify(openApiDocument(all, { hasAllTypes })),
+          JSON.stringify(openApiDocument(all, { hasAllTypes, isFlat })),
         ),
     }),
     route({
