@@ -84,6 +84,8 @@ class LockKey {
   readonly key: string;
   readonly leaseMs: number;
   version: string | undefined;
+  /** Takes whose responses came too late. The count outlasts an expiry of the key between two of them. */
+  lateCount = 0;
   readonly #connection: Connection;
   readonly #operation: object;
   /** Set once a renewal has failed that may have changed the version. */
@@ -229,7 +231,7 @@ async function acquire(
 /** Takes a free lock. @throws {AnkyloError} `conflict` if it is held. */
 async function take(db: Client, lock: LockKey, { signal, timeout }: LockOptions): Promise<Instant> {
   try {
-    for (let lateCount = 0; lateCount <= lateCountMax; lateCount++) {
+    for (; lock.lateCount <= lateCountMax; lock.lateCount++) {
       signal?.throwIfAborted();
       const sent = instant();
       // An aborted request might still take the lock, and block the others for a whole lease.
@@ -243,6 +245,7 @@ async function take(db: Client, lock: LockKey, { signal, timeout }: LockOptions)
       // After a late answer the lease may be over, or would be before its first renewal.
       if (elapsedMs(sent) <= lock.leaseMs / 2) return sent;
     }
+    lock.lateCount = 0;
     throw new AnkyloError("unavailable", "Cannot lock: responses are too slow for the lease");
   } catch (error) {
     await lock.release(db);

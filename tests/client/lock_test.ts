@@ -34,6 +34,22 @@ Deno.test("a lock is given up if every answer takes longer than its lease", asyn
   await rejects(db.lock("a", () => {}, { lease: "1ms" }), { code: "unavailable" });
 });
 
+Deno.test("a lock is given up if its key expires before every response arrives", async () => {
+  using _ = steppedTime();
+  const inner = memory();
+  await using other = connect("http://test", { fetch: inner, ...patient });
+  const endless = new AbortController();
+  const { asked, fetch } = recorded(async (input, init) => {
+    if (asked.length > 100) endless.abort();
+    const response = await inner(input, init);
+    await other.delete("lock/a");
+    return response;
+  });
+  await using db = connect("http://test", { fetch, ...patient });
+  const options = { lease: "1ms", signal: endless.signal } as const;
+  await rejects(db.lock("a", () => {}, options), { code: "unavailable" });
+});
+
 /** Queues three waiters behind a holder, and checks their order. */
 async function servesInOrder(db: Client): Promise<void> {
   await db.set("lock/job", "held", { ttl: "1h" });
