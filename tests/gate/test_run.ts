@@ -22,6 +22,8 @@ export interface TestOptions extends ProcessOptions {
   readonly settings: RunSettings;
   /** As in `deno test --filter`. */
   readonly filter?: string;
+  /** Further flags of `deno test`. */
+  readonly flags?: readonly string[];
 }
 
 /** As in `deno task sim`. Simulations create much short-lived garbage, and no core is free to collect it. */
@@ -54,13 +56,13 @@ export async function runTestFiles(
 
 /** Runs Deno with arguments that lead to `deno test`. */
 export async function runTests(args: readonly string[], options: TestOptions): Promise<TestRun> {
-  const { settings, filter } = options;
+  const { settings, filter, flags = [] } = options;
   using cleanup = new DisposableStack();
   const [report, log] = [".xml", ".ndjson"].map((suffix) =>
     cleanup.adopt(Deno.makeTempFileSync({ prefix: "ankylo_", suffix }), Deno.removeSync)
   );
   const ended = await runProcess(
-    ["deno", ...args, `--junit-path=${report}`, ...filter ? [`--filter=${filter}`] : []],
+    ["deno", ...args, ...flags, `--junit-path=${report}`, ...filter ? [`--filter=${filter}`] : []],
     { ...options, env: { ...options.env, ...environmentOf(settings), ANKYLO_TEST_SAMPLES: log } },
   );
   const results = readResults(Deno.readTextFileSync(report));
