@@ -47,6 +47,7 @@ import { cipherBugs } from "./cipher_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
+import { leakBugs } from "./leak_bugs.ts";
 import { leaseBugs } from "./lease_bugs.ts";
 import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
@@ -688,6 +689,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...accessBugs,
   ...rightsBugs,
   ...cutBugs,
+  ...leakBugs,
   ...auditBugs,
   ...keysBugs,
   ...apiBugs,

@@ -44,6 +44,7 @@ import { Timeline } from "./timeline.ts";
 import { drawWatcher, runWatcher } from "./watchers.ts";
 import type { Watcher } from "./watchers.ts";
 import { Workload } from "./workload.ts";
+import { judgeLeaks } from "./leak_judge.ts";
 
 /** Result of one seed. */
 export interface SimulationReport extends Readonly<LifeCounts> {
@@ -194,6 +195,9 @@ async function runLife(world: World): Promise<void> {
     await settleWatches(stage);
     await scheduler.until(Promise.all(watchers));
     settled = await settleExpiry(stage);
+    if (node.fatal === undefined) {
+      await scheduler.until(judgeLeaks([{ name: "The node", node: node.node }], scheduler));
+    }
     await scheduler.until(quiet(node.node.close()));
   }
   endLife(world, { stage, ending, watchLagMsMax, settled });

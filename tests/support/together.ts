@@ -21,6 +21,8 @@ export function testFiles(folder: string): string[] {
 
 /** Registers the tests of several files in this isolate, each reported with its own path. */
 export async function loadTests(paths: readonly string[]): Promise<void> {
+  // It loads the server, which the other users of this module do not need.
+  await import("./leak_check.ts");
   await resolveModules(paths.map((path) => new URL(path, root).href));
   for (const path of paths) await importTests(new URL(path, root).href, path);
 }

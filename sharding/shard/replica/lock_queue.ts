@@ -31,6 +31,10 @@ export class LockQueue {
   readonly #ofChecks = new Set<QueuePlace>();
   #enteredCount = 0;
 
+  get size(): number {
+    return this.#places.size;
+  }
+
   enter(touched: Footprint): QueuePlace {
     const place = { touched, number: this.#enteredCount++ };
     this.#places.add(place);

@@ -43,7 +43,8 @@ Deno.test("a pool borrows only what the others leave unused, and keeps its guara
   const { memory: { work, responses }, admission } = harness({ memoryLimitBytes }).server;
   const { plan } = admission.memory;
   equal(work.capacityBytes, plan.poolBytesMax.work);
-  new Reservation(responses).resize(plan.parts.pools);
+  using taken = new Reservation(responses);
+  taken.resize(plan.parts.pools);
   equal(work.capacityBytes, Math.floor(guaranteedBytes(plan, "work")));
 });
 
@@ -93,7 +94,8 @@ Deno.test("a node without free memory refuses data requests until it has some", 
 Deno.test("a body that is refused while it arrives is cancelled, so that its client can finish sending", async () => {
   using _ = residentSize(0);
   const h = harness({ memoryLimitBytes });
-  new Reservation(h.server.memory.uploads).resize(15_000_000);
+  using taken = new Reservation(h.server.memory.uploads);
+  taken.resize(15_000_000);
   let cancelCount = 0;
   const sent = [0, 1].map(() =>
     h.send("POST", "/v1/batch", {

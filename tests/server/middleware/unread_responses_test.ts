@@ -13,10 +13,13 @@ import { residentSize } from "../../support/resident_size.ts";
 
 const memoryLimitBytes = 2 ** 30;
 
-/** Sends a request on an HTTP/2 connection whose client reads nothing. */
+/** Sends a request on an HTTP/2 connection whose client reads nothing, and stays until the server stops. */
 async function overHttp2(h: Harness, port: number, method: string, path: string) {
   const remoteAddr = { hostname: "127.0.0.1", port };
-  const connection = { remoteAddr, completed: new Promise<void>(() => {}) };
+  const completed = new Promise<void>((resolve) =>
+    h.closing.signal.addEventListener("abort", () => resolve())
+  );
+  const connection = { remoteAddr, completed };
   return await h.handle(new Request(`http://127.0.0.1${path}`, { method }), connection);
 }
 
@@ -43,7 +46,7 @@ for (const query of ["prefix=k", "prefix=k&where=n%3E0"]) {
     using _size = residentSize(0);
     const h = harness({ memoryLimitBytes, answerSizeBytesInFlightMax: 2 ** 22 });
     await put(h, "k", JSON.stringify({ n: 1, text: "x".repeat(100_000) }), "application/json");
-    const stalled = fill(h.server, "responses", "");
+    using stalled = fill(h.server, "responses", "");
     const sent = Array.from({ length: 60 }, (_, at) => overHttp2(h, at, "GET", `/v1/kv?${query}`));
     equal((await begun(h, sent)).length, 0);
     stalled.resize(stalled.sizeBytes - 350_000);
@@ -64,7 +67,7 @@ for (const [isStalled, workerCount] of [[false, 0], [true, 0], [true, 2]] as con
       using _size = residentSize(0);
       const h = harness({ memoryLimitBytes });
       for (let count = 0; count < 16; count++) await add(h, "x".repeat(1_000_000));
-      if (isStalled) fill(h.server, "http2_responses", "127.0.0.1 1");
+      using _stalled = isStalled ? fill(h.server, "http2_responses", "127.0.0.1 1") : undefined;
       const take = (port: number) =>
         begun(h, [overHttp2(h, port, "POST", "/v1/queue/jobs/take?for=1h")]);
       let takenCount = 0;
@@ -91,7 +94,7 @@ Deno.test("the last page of a list keeps its version while it waits for memory",
     return hold(...args);
   };
   const { cursor } = await (await h.send("GET", "/v1/kv?prefix=k&limit=1")).json();
-  const stalled = fill(h.server, "responses", "");
+  using stalled = fill(h.server, "responses", "");
   const sent = [overHttp2(h, 1, "GET", `/v1/kv?cursor=${cursor}&limit=1000`)];
   await begun(h, sent);
   ok(stalled.pool.hasWaiters);

@@ -109,7 +109,8 @@ Deno.test("eventual reads do not queue behind lists that wait for a leader", asy
 Deno.test("lists that wait for memory leave their admission window to small ones", async () => {
   const h = harness({ tokens, workSizeBytesInFlightMax: 2 ** 26 });
   await send(h, { method: "PUT", path: "/v1/kv/large", body: new Uint8Array(600_000) });
-  new Reservation(h.server.memory.work, "same").resize(2 ** 26);
+  using taken = new Reservation(h.server.memory.work, "same");
+  taken.resize(2 ** 26);
   const waiting = Array.from({ length: 40 }, () => send(h, get("/v1/kv?prefix=large")));
   await serveAll(h);
   h.clock.advance(5_000);

@@ -114,7 +114,7 @@ Deno.test("small jobs and empty queues need no memory beside large jobs that are
   const h = harness();
   for (let count = 0; count < 100; count++) await add(h, "x".repeat(1_000));
   await add(h, large, "?delay=1h");
-  takeAllMemory(h);
+  using _ = takeAllMemory(h);
   equal((await json(h, `POST ${queue}/take?limit=200`)).items.length, 100);
   equal(await take(h, "?limit=200"), undefined);
 });
@@ -131,7 +131,8 @@ Deno.test("a job whose extension was refused for memory stays with its worker", 
   const rival = take(h);
   for (let count = 0; count < 5; count++) await settled();
   // Its response is small, so unread responses do not delay it.
-  new Reservation(h.server.memory.responses).resize(2 ** 52);
+  using unread = new Reservation(h.server.memory.responses);
+  unread.resize(2 ** 52);
   equal((await h.send("PUT", path)).status, 200);
   h.clock.advance(1_000);
   equal(await rival, undefined);

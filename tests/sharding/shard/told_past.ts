@@ -31,11 +31,15 @@ class ToldPast {
    * Number of versions that the rule of each prefix keeps, and since when; 0 without such a rule.
    */
   readonly #counts = new Map<string, { count: number; since: number }>();
-  #holds: SnapshotHold[] = [];
+  readonly #holds: SnapshotHold[] = [];
 
   constructor(test: TestNode, seed: number) {
     this.test = test;
     this.#random = new SeededRandom(seed);
+  }
+
+  releaseHolds(): void {
+    for (const hold of this.#holds.splice(0)) hold.release();
   }
 
   /** Does one thing out of all that can be done. */
@@ -75,7 +79,7 @@ class ToldPast {
         return;
       case 9:
         if (this.#random.below(3) > 0) return;
-        this.#holds = [];
+        this.releaseHolds();
         return await test.restart();
       case 10:
         this.#holds.push(test.database.hold({ kind: "cursor", owner: "test" }));
@@ -191,4 +195,5 @@ export async function tellsThePast(seed: number, stepCount: number): Promise<voi
     await past.step();
     if (step % 5 === 0) await past.check();
   }
+  past.releaseHolds();
 }

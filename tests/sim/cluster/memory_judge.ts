@@ -1,13 +1,13 @@
 /**
- * Checks at the end of a run that requests which wait for memory get their turn, and that all memory is returned.
+ * Checks at the end of a run that requests which wait for memory get their turn, and that all resources are returned.
  *
  * @module
  */
-import { deepEqual, ok } from "node:assert/strict";
+import { ok } from "node:assert/strict";
 import type { Scheduler } from "../scheduler.ts";
 import { readingTransaction, statusOf } from "./faults/overload_faults.ts";
-import { poolsOfNodes } from "./http_door.ts";
 import type { SimMember } from "./sim_member.ts";
+import { judgeLeaks } from "../leak_judge.ts";
 
 /** Outlasts the requests that clients have abandoned. */
 const returnedMsMax = 70_000;
@@ -28,17 +28,5 @@ export async function judgeMemory(
     !statuses.includes(429) || scheduler.nowMs < startMs + 50_000,
     "A request never got its memory",
   );
-  const endMs = scheduler.nowMs + returnedMsMax;
-  while (members.flatMap(reservedOn).length > 0 && scheduler.nowMs < endMs) {
-    await scheduler.run(130);
-  }
-  deepEqual(members.flatMap(reservedOn), [], "Memory stays reserved");
-}
-
-function reservedOn({ name, node }: SimMember): string[] {
-  if (node === undefined) return [];
-  const forwarded = { usedBytes: node.statistics().memory.forwardedBytes };
-  return Object.entries({ ...poolsOfNodes.get(node), forwarded })
-    .filter(([, { usedBytes }]) => usedBytes > 0)
-    .map(([pool, { usedBytes }]) => `${name} has ${usedBytes} bytes in ${pool}`);
+  await scheduler.until(judgeLeaks(members, scheduler));
 }

@@ -14,6 +14,7 @@ import { type FaultTable, note } from "../nemesis.ts";
 import { mendCluster } from "./cluster_nemesis.ts";
 import { cut } from "./faults/fault.ts";
 import { expectProgress } from "./lasting_faults.ts";
+import { judgeLeaks } from "../leak_judge.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 import { isResharded } from "./resharding_operator.ts";
 import { clusterLimits } from "./run_kind.ts";
@@ -73,6 +74,7 @@ export async function simulateMembership(seed: number, tell?: TellLine): Promise
     mendCluster(cluster);
     await scheduler.run(3_000);
   }
+  await scheduler.until(judgeLeaks(members, scheduler));
   return outcomes;
 }
 

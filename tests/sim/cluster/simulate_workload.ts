@@ -19,6 +19,7 @@ import { clusterLimits } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 import { waitUntil } from "./workload_tools.ts";
 import { type Workload, workloadNames, workloads } from "./workloads.ts";
+import { judgeLeaks } from "../leak_judge.ts";
 
 /** Begins a fault at a member. `mendCluster` ends it. */
 type Strike = (member: SimMember, cluster: PlainCluster, stage: ClusterStage) => unknown;
@@ -103,5 +104,6 @@ export async function simulateWorkload(
   const own = running.judge && await scheduler.until(running.judge(), waitMsMax);
   const common = await judgeCluster(members, { notes: stage.notes, watchers }, scheduler);
   deepEqual(stage.notes.wrongs, []);
+  await scheduler.until(judgeLeaks(members, scheduler));
   return { ...common, ...own };
 }

@@ -28,6 +28,7 @@ import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { eventually, pause, type World } from "./world.ts";
 import { type Step, Way } from "./way.ts";
+import { judgeLeaks } from "../leak_judge.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {
@@ -153,6 +154,7 @@ export async function onStage(
     const playing = Promise.all(sites.map(begin)).then(() => play(stage));
     await scheduler.until(Promise.race([playing, wrong]), runMsMax);
     ok(world.wrongs.length === 0, world.wrongs[0]);
+    await scheduler.until(judgeLeaks(sites.flatMap(({ members }) => members), scheduler));
     return { counts, simulatedMs: scheduler.nowMs, fingerprint: trace.crc };
   } finally {
     for (const site of sites) site.kill();

@@ -28,6 +28,7 @@ import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import type { Stage } from "./stage.ts";
 import { SwitchoverClients } from "./switchover_clients.ts";
+import { judgeLeaks } from "../leak_judge.ts";
 
 /** Rare paths that delay no call by much, so that runs without faults can take them too. */
 const harmlessPaths =
@@ -69,6 +70,8 @@ export async function simulateSwitchover(
     await sites.until(() => standby.hasReplayed());
     const stage: Stage = { sites, plan, clients, primary, standby, note, trace };
     await Promise.race([play(stage, lease, new Restores(stage, store)), clients.failure]);
+    const members = [...stage.primary.members, ...stage.standby.members];
+    await judgeLeaks(members.map(([name, { node }]) => ({ name, node })), sites.scheduler);
   });
   count("simulated seconds", Math.round(sites.clock.monotonicMs() / 1_000));
   return counts;

@@ -10,6 +10,7 @@ import type { Handler } from "../../../server/middleware/page_access.ts";
 import { type RequestPipeline, RequestServer } from "../../../server/pipeline/serve.ts";
 import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
+import "../leak_check.ts";
 
 /** The number of HTTP workers that requests go through. */
 export const ways = { frontCount: Number(Deno.env.get("ANKYLO_FRONTS")) || 0 };

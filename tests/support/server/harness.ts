@@ -22,6 +22,8 @@ import type { Clock, LogFields, Logger, LogLevel } from "../../../storage/env/mo
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
 import { type Application, application } from "./application.ts";
+import { heldByPipeline } from "../held_resources.ts";
+import { checkAfterTest } from "../leak_check.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { MemoryCluster } from "./memory_cluster.ts";
 import { MemoryDatabase } from "./memory_database.ts";
@@ -187,6 +189,18 @@ export function harness(
     advance(ms);
     built.fronts?.deliver();
   };
+  checkAfterTest(() => {
+    const held = [
+      ...built.servers.flatMap(heldByPipeline),
+      ...[...database.holds].map(({ holder }) => `a snapshot of ${holder.kind}`),
+      ...[...database.watches].map(() => "a watch of the database"),
+    ];
+    if (held.length === 0) return held;
+    // Ends the streams that the test has left open, and lets its unread responses time out.
+    closing.abort();
+    clock.advance(30_000);
+    return held;
+  });
   const send = async (method: string, path: string, init: RequestInit = {}) =>
     await built.handle(new Request(`http://127.0.0.1${path}`, { ...init, method }), connection);
   const post = (path: string, body: unknown, headers: Record<string, string> = {}) =>

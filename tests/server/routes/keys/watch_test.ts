@@ -200,13 +200,16 @@ Deno.test("a new watch begins at the time of versions, whatever the clock of its
 Deno.test("a watch whose first state cannot be held is closed", async () => {
   const h = harness();
   const watch = h.database.watch.bind(h.database);
-  let closedCount = 0;
-  h.database.watch = (request) => Object.assign(watch(request), { close: () => closedCount++ });
+  let openedCount = 0;
+  h.database.watch = (request) => {
+    openedCount++;
+    return watch(request);
+  };
   h.database.hold = () => {
     throw new ShardError("version_vacuumed", "Cannot hold");
   };
   await problem(await h.send("GET", "/v1/watch?initial"), 410, "version_vacuumed");
-  equal(closedCount, 1);
+  deepEqual([openedCount, h.database.watches.size], [1, 0]);
 });
 
 Deno.test("a partitioned node refuses new and resumed watches", async () => {

@@ -27,6 +27,7 @@ import { requests } from "./requests.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import { Traffic } from "./traffic.ts";
 import { shardProgress } from "../../../support/server/node_inspection.ts";
+import { judgeLeaks } from "../../leak_judge.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {
@@ -73,6 +74,7 @@ export async function simulateDense(
     await judgeCluster(members, { notes, watchers: [] }, scheduler);
     ok(notes.wrongs.length === 0, notes.wrongs[0]);
     ok(notes.outcomes.has("answered"), "No request was answered");
+    await scheduler.until(judgeLeaks(members, scheduler));
     const reshardedCount = reshardedCountOf(members[0]);
     return { outcomes: notes.outcomes, reshardedCount };
   } finally {

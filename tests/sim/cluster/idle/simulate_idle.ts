@@ -13,6 +13,7 @@ import { crc32 } from "node:zlib";
 import type { MemberRole } from "../../../../server/node/mod.ts";
 import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";
 import { type FaultTable, note } from "../../nemesis.ts";
+import { judgeLeaks } from "../../leak_judge.ts";
 import { Scheduler } from "../../scheduler.ts";
 import { type ClusterStage, noClusterNotes } from "../cluster_clients.ts";
 import { compareReplicas, noClusterCounts } from "../cluster_judge.ts";
@@ -110,6 +111,7 @@ export async function simulateIdle(
     await step(`The recovery from round ${number} (${name})`, serving(cluster));
   }
   const comparedReplicaCount = await step("The comparison", compare(cluster));
+  await step("The leak check", judgeLeaks(members, scheduler));
   return {
     ...noClusterCounts(),
     seed,

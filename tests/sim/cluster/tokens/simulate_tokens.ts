@@ -20,6 +20,7 @@ import type { SimMember } from "../sim_member.ts";
 import type { TellLine } from "../trace.ts";
 import { drawConfiguration } from "../../configuration.ts";
 import { root, TokenCluster, tokensPath } from "./token_cluster.ts";
+import { judgeLeaks } from "../../leak_judge.ts";
 
 interface Secret {
   readonly name: string;
@@ -108,6 +109,7 @@ export async function simulateTokens(seed: number, tell?: TellLine): Promise<Map
       const wanted = { good: 200, ended: 401, "in doubt": statuses[0] }[state];
       deepEqual(statuses, statuses.map(() => wanted), `In the end ${name} is ${state}`);
     }
+    await judgeLeaks(cluster.members, cluster.world.scheduler);
   });
   for (const order of ["create", "rotate", "revoke"]) {
     ok(stage.counts.has(`${order} 200`), `No ${order} was answered`);

@@ -1,0 +1,100 @@
+/**
+ * A running node releases everything that cancelled requests have held.
+ *
+ * @module
+ */
+import type { RouteDescription } from "../../../server/middleware/route.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { escaped, rootToken } from "../../conformance/caller.ts";
+import { Nodes } from "../../conformance/nodes.ts";
+import { heldByRunningNode } from "../../support/held_resources.ts";
+import { untilReleased } from "../../support/leak_check.ts";
+import { combinations, isLongRun, testSeed } from "../../support/share.ts";
+import { textKey } from "../kv_connect/kv_client.ts";
+import { cancelMethods, cancelPoints, sendAndCancel } from "./cancelling_client.ts";
+import { type PlantedNode, plantedNode, plantLease, writeKeys } from "./planted_node.ts";
+import { etcdLeaseId } from "./protobuf_requests.ts";
+import { requestsOf } from "./requests.ts";
+import { Vocabulary } from "./vocabulary.ts";
+
+const setups: Readonly<Record<string, Record<string, string>>> = {
+  "four shards": { shards: "4" },
+  "HTTP workers": { httpWorkers: "2" },
+};
+
+/** Small requests and responses reserve no memory. */
+const uploadedValue = { n: 1, text: "u".repeat(70_000) };
+const storedValue = { n: 1, text: "s".repeat(900_000) };
+
+for (const [setup, flags] of Object.entries(setups)) {
+  Deno.test(`cancelled requests of every route leave nothing behind, with ${setup}`, {
+    ignore: !isLongRun,
+  }, async () => {
+    await using nodes = new Nodes();
+    const planted = await plantedNode(nodes, { flags, isLinked: flags.shards === undefined });
+    const { root, known } = planted;
+    known.leases.push(await plantLease(root, { area: "b", etcdId: etcdLeaseId }));
+    // No wait ends by itself while the test looks.
+    const overrides = { value: [{ n: 1 }, uploadedValue], wait: ["5m"] };
+    const words = new Vocabulary(new SeededRandom(testSeed), known, overrides);
+    let isChanged = true;
+    for (const route of planted.routes.toSorted((a, b) => rankOf(a) - rankOf(b))) {
+      if (isChanged && route.workload !== undefined) await writeLargeValues(planted);
+      isChanged = route.traits.retry !== "always";
+      await cancelRequests(planted, { route, words });
+    }
+  });
+}
+
+/** Reads come first, and routes that change the setup come last. */
+function rankOf({ access, operation, traits }: RouteDescription): number {
+  if (access === undefined || /revoke/i.test(operation)) return 2;
+  return traits.retry === "always" ? 0 : 1;
+}
+
+async function writeLargeValues({ root }: PlantedNode): Promise<void> {
+  await writeKeys(root);
+  for (const key of ["db/b/k", `db/b/${textKey("k")}`]) {
+    await root.http(`PUT /v1/kv/${escaped(key)}`, { body: storedValue });
+  }
+}
+
+async function cancelRequests(
+  planted: PlantedNode,
+  { route, words }: { route: RouteDescription; words: Vocabulary },
+): Promise<void> {
+  const { random } = words;
+  const requests = requestsOf(route, words);
+  const ways = combinations({ point: cancelPoints, method: cancelMethods });
+  await using connections = new AsyncDisposableStack();
+  for (let round = 0; round <= requests.length / 64; round++) {
+    const clients = await Promise.all(ways.map(({ point, method }, at) => {
+      // The first request is the plainest, and so the most likely to succeed.
+      const isPlain = round === 0 && point === "in the response" && requests[0].port === "api";
+      const request = requests[isPlain ? 0 : random.below(requests.length)];
+      const mayWait = /wait=|lock\/lock|campaign|observe/i.test(request.target);
+      const headers = { ...request.headers, authorization: `Bearer ${rootToken}` };
+      return sendAndCancel({ ...request, headers }, {
+        port: Number(new URL(request.port === "api" ? planted.root.url : planted.etcdUrl).port),
+        point: mayWait && point === "in the response" ? "during the work" : point,
+        method,
+        random: random.fork(`${route.operation} ${round} ${at}`),
+      });
+    }));
+    for (const client of clients) connections.use(client);
+  }
+  await untilReleased(() => heldBy(planted).map((held) => `${held} after ${route.operation}`));
+}
+
+function heldBy({ node, server }: PlantedNode): string[] {
+  // A list keeps its snapshot for a minute, because the client may ask for the next page on another connection.
+  for (const { id, kind } of node.database.holders()) {
+    if (kind === "cursor") node.database.releaseHolder(id);
+  }
+  server.fronts?.gather();
+  const ofWorkers = server.fronts?.gauges.flatMap(Object.entries) ?? [];
+  return [
+    ...heldByRunningNode(node),
+    ...ofWorkers.filter(([, count]) => count > 0).map(([name]) => `${name} of an HTTP worker`),
+  ];
+}
