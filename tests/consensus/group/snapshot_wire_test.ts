@@ -13,7 +13,7 @@ import {
   snapshotOptions,
   snapshotOptionsDefault,
 } from "../../../consensus/group/snapshot_wire.ts";
-import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import { ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
 import { expectedInvariant } from "../../support/invariants.ts";
 
@@ -83,3 +83,12 @@ for (const key of Object.keys(snapshotOptionsDefault)) {
     throws(() => snapshotOptions({ [key]: 0 }), expectedInvariant(/Cannot use/));
   });
 }
+
+Deno.test("decodeSnapshotAnswer() bounds the number of parts", () => {
+  const membership = { voters: [1], votersOutgoing: [], learners: [], witnesses: [] };
+  const empty = { transferId: 1, index: 1, term: 1, membership, head: new Uint8Array(), parts: [] };
+  const out = new ByteWriter();
+  out.bytes(encodeSnapshotAnswer(empty).subarray(0, -1));
+  out.varint(2 ** 40);
+  throws(() => decodeSnapshotAnswer(out.view()), /Too many parts/);
+});

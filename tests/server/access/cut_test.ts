@@ -220,3 +220,20 @@ Deno.test("Deno KV refuses a key outside, and a range unless all of it may be re
   }
   equal(await read(inside, `${outside}\xff`), 403);
 });
+
+Deno.test("a long stream has each key of a token's prefixes once, in both directions", async () => {
+  await using served = await serve(await loneNode(2));
+  // Each prefix takes several pieces.
+  const large = ["a", "c"].flatMap((prefix) => numbersTo(60).map((at) => `${prefix}/large${at}`));
+  for (const key of large) await putAll(served.cluster, [[key, { text: "x".repeat(8_000) }]]);
+  const keys = [...own, ...large].sort();
+  for (const prefer of ["", "plain-types"]) {
+    for (const isReverse of [false, true]) {
+      const headers = { accept: "application/x-ndjson", prefer };
+      const { text } = await served.send("ac", { path: `/v1/kv?reverse=${isReverse}`, headers });
+      const listed = text.trim().split("\n").flatMap((line) => JSON.parse(line).key ?? []);
+      deepEqual(listed, isReverse ? keys.toReversed() : keys);
+    }
+  }
+  deepEqual(refusalOf(await served.list("ac", "start=b/1&end=b/3")), refused);
+});

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { operationCountOf } from "../../../server/middleware/route_traits.ts";
 import { PassedRequest } from "../../../server/forwarding/passed_requests.ts";
 import type { MadeToken } from "../../../server/node/mod.ts";
@@ -7,6 +7,7 @@ import { type Harness, harness, problem } from "../../support/server/harness.ts"
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { grant } from "./made_tokens.ts";
 import type { RouteTraits } from "../../../server/middleware/route_traits.ts";
+import { Rates } from "../../../server/access/rates.ts";
 
 type Token = Record<string, string>;
 
@@ -162,4 +163,15 @@ Deno.test("Rates counts the items that a take or a redrive moves, not its limit"
   equal(await post("/v1/queues/jobs/redrive"), 200);
   equal(await post("/v1/queue/jobs/take?limit=500"), 200);
   equal(await drain(h, headers), 2);
+});
+
+Deno.test("Rates keeps a token's debt while it forgets the full buckets of others", async () => {
+  const h = harness(config);
+  await token(h, "slow", { requestsPerSecond: 1 });
+  const [slow] = h.cluster.access.tokens;
+  let nowMs = 0;
+  const rates = new Rates({ monotonicMs: () => nowMs });
+  rates.charge(slow, 100);
+  for (; nowMs < 10_000; nowMs++) rates.take({ ...slow, id: `other${nowMs}` });
+  throws(() => rates.take(slow), { code: "overloaded" });
 });

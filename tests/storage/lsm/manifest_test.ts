@@ -240,3 +240,15 @@ Deno.test("Manifest reports a failed sync as sync_failed", async () => {
     manifest.close();
   }
 });
+
+Deno.test("readManifest() takes an emptied or unreadable manifest for corruption, not for an empty tree", async () => {
+  for (const bodies of [[], [Uint8Array.of(1)]]) {
+    const disk = new MemoryDisk();
+    (await started(disk)).close();
+    const file = disk.open(`${directory}/MANIFEST-000001`, "create");
+    const writer = new FrameWriter(file, { fileNumber: 1, position: 0 });
+    for (const body of bodies) writer.append(body, logMarkNone);
+    file.close();
+    throws(() => readManifest({ disk, directory }), { code: "corruption" });
+  }
+});

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { EntryKind, versionMax } from "../../../storage/model/cursor.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { ByteWriter, latin1Bytes } from "../../../storage/env/mod.ts";
 import { Memtable } from "../../../storage/memtable/memtable.ts";
 import {
   checkGiver,
@@ -11,6 +11,7 @@ import {
 } from "../../../storage/mvcc/range_content.ts";
 import { appliedNothing } from "../../../storage/mvcc/applied_state.ts";
 import { numbersTo } from "../../support/share.ts";
+import { crc32 } from "node:zlib";
 
 const all: ContentRequest = {
   index: 9,
@@ -82,4 +83,12 @@ Deno.test("checkGiver() wants the last flush at or before the entry, and the ent
   throws(() => checkGiver(all, { applied, durableIndex: 10 }), { code: "version_vacuumed" });
   const behind = { ...applied, index: 8 };
   throws(() => checkGiver(all, { applied: behind, durableIndex: 4 }), { code: "version_vacuumed" });
+});
+
+Deno.test("decodePiece() refuses an empty piece that promises more, which would never end a repair", () => {
+  const out = new ByteWriter();
+  out.u8(0);
+  out.u32(crc32(out.view()));
+  const request = { index: 1, lastVersion: 1, start: "a", startVersion: versionMax, end: "b" };
+  throws(() => decodePiece(out.view(), request), { code: "corruption", message: /empty/ });
 });

@@ -11,6 +11,9 @@ import {
 import { fill, namesEnding } from "../../support/storage/snapshot_fixture.ts";
 import { tableOf } from "../../support/storage/table_meta_fixture.ts";
 import { expectedInvariant } from "../../support/invariants.ts";
+import { ByteWriter } from "../../../storage/env/mod.ts";
+import { crc32 } from "node:zlib";
+import { encodeEdit } from "../../../storage/lsm/version_edit.ts";
 
 const head = {
   applied: { ...appliedNothing, index: 7, term: 2, lastVersion: 70 },
@@ -76,4 +79,19 @@ Deno.test("a snapshot keeps its tables through merges until it is released", asy
   ok(disk.exists(`${directory}/CURRENT`));
   await engine.close();
   equal(disk.openFileCount, 0);
+});
+
+Deno.test("decodeHead() refuses an intact header that describes only a part of a tree", () => {
+  const [format] = encodeHead({ applied: appliedNothing, tables: [] });
+  for (
+    const part of [{ isFull: false, applied: appliedNothing }, { isFull: true, applied: undefined }]
+  ) {
+    const out = new ByteWriter();
+    out.u8(format);
+    out.bytesPrefixed(
+      encodeEdit({ ...part, nextTableNumber: 1, pointers: [], removed: [], added: [] }),
+    );
+    out.u32(crc32(out.view()));
+    throws(() => decodeHead(out.view()), { code: "corruption" });
+  }
 });

@@ -1,9 +1,9 @@
-import { finishSteps } from "../../../../storage/env/mod.ts";
+import { finishSteps, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import type { Footprint } from "../../../../sharding/shard/commands/footprint.ts";
 import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { LockKind, Locks } from "../../../../sharding/shard/commands/locks.ts";
-import { StorageError } from "../../../../storage/mod.ts";
+import { EntryKind, lockSpace, StorageError } from "../../../../storage/mod.ts";
 import { ModelStore } from "../../../support/sharding/model_store.ts";
 import { isInRange } from "../watch/in_range.ts";
 import * as fc from "../../../support/fast_check.ts";
@@ -152,4 +152,12 @@ Deno.test("Locks.isBlocked() keeps a stamped key and a range that it may fall in
   finishSteps(stamping.add(attemptOf("s", 1, none), keys, { store: new ModelStore(), version: 1 }));
   equal(stamping.isBlocked({ ...none, range }), true);
   equal(stamping.isBlocked({ ...none, range: { ...range, start: "log\x03" } }), false);
+});
+
+Deno.test("Locks refuses a stored lock without its transaction, and then holds back every version", () => {
+  const [store, locks] = [new ModelStore(), new Locks()];
+  store.write(`${lockSpace}${"t".repeat(16)}key`, 1, EntryKind.value, Uint8Array.of(1), 0, 1);
+  throws(() => locks.reload(store), MalformedBytesError);
+  throws(() => locks.check(store), MalformedBytesError);
+  equal(locks.oldestVersion, 1);
 });

@@ -229,3 +229,9 @@ Deno.test("writerNames() reads a third line as the cluster, with or without a la
   deepEqual(writerNames("n/t\n\nwest"), names);
   deepEqual(writerNames("n/t\nrefund\nwest"), { ...names, label: "refund" });
 });
+
+Deno.test("valueExpiry() does not read an expiry from the bytes behind a truncated value", () => {
+  // Every flag is set, and the zeros would mean that the value has expired.
+  const block = Uint8Array.of(0xff, ...new Uint8Array(16));
+  for (let end = 1; end < 9; end++) throws(() => valueExpiry(block, 0, end), MalformedBytesError);
+});
