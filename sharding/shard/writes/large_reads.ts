@@ -36,18 +36,18 @@ export async function runWithLargeReads(
   target: LargeReadsTarget,
 ): Promise<CommandResult> {
   const sizeBytesMax = target.isKeyed ? rememberedReadsSizeBytesMax : readsSizeBytesMax;
-  const result = await target.write(command).catch(keepTooLarge);
-  if (!(result instanceof ShardError) && precedesReadLimit(result)) return result;
+  const result = await target.write(command);
+  if (precedesReadLimit(result)) return result;
   do {
     const read = await target.read(command, sizeBytesMax);
     if (read.outcome !== "committed") {
       // One shard evaluates checks, reads and mutations in this order, and reports the first failure.
       const checked = await target.check(command);
-      return checked.outcome === "committed" ? read : checked;
+      // The checks held when the result was recorded, which may have been long before this retry.
+      const hasHeld = target.isKeyed && checked.outcome === "check_failed";
+      return hasHeld || checked.outcome === "committed" ? read : checked;
     }
-    if (target.isKeyed || !(result instanceof ShardError || exceedsDecision(result))) {
-      return result instanceof ShardError ? Promise.reject(result) : result;
-    }
+    if (target.isKeyed || !exceedsDecision(result)) return result;
     const repeated = await writeWithChecks(command, read.reads, target);
     if (repeated !== undefined) return repeated;
   } while (target.hasTimeLeft());
@@ -88,10 +88,4 @@ function precedesReadLimit({ outcome }: CommandResult): boolean {
 function exceedsDecision(result: CommandResult): boolean {
   return result.outcome === "invalid" &&
     result.reason === readsExcessReason(rememberedReadsSizeBytesMax);
-}
-
-/** Returns the error of a command that does not fit into a log entry, and throws any other. */
-function keepTooLarge(error: unknown): ShardError {
-  if (error instanceof ShardError && error.code === "request_too_large") return error;
-  throw error;
 }

@@ -77,3 +77,38 @@ Deno.test("large reads are repeated while their values change, until the deadlin
   deepEqual(result.reads.map((read) => read?.version), [3, 3]);
   await rejects(runWithLargeReads(command, target), { code: "contended" });
 });
+
+for (const shardCount of [1, 8]) {
+  Deno.test(`a retry gets its first result after its reads have grown, on ${shardCount} shards`, (test) =>
+    withApp(new MemoryDisk(), async (app) => {
+      const send = async (key: string, body: object) => {
+        const headers = {
+          "content-type": "application/json",
+          "ankylo-timeout": "2m",
+          "idempotency-key": key,
+        };
+        const init = { method: "POST", headers, body: JSON.stringify(body) };
+        return await (await app.request("/v1/txn", init)).json();
+      };
+      const pages = (length: number): string[] =>
+        Array.from({ length }, (_, at) => `page/${at % 24}`);
+      const requests = new Map<string, { body: object; first: unknown }>();
+      const begin = async (key: string, count: number, code?: string) => {
+        const checks = [{ key: "flag", versionstamp: null }];
+        const body = { checks, mutations: [{ op: "add", key, value: 1 }], reads: pages(count) };
+        const first = await send(`${key}-${count}`, body);
+        equal(first.code, code);
+        requests.set(`${key}-${count}`, { body, first });
+      };
+      // The reads of the second will exceed a log entry.
+      for (const count of [18, 72]) await begin("counter", count);
+      for (const key of pages(24)) {
+        await send(key, { mutations: [{ op: "set", key, value: key.padEnd(1e6) }] });
+      }
+      await begin("late", 18, "invalid_request");
+      await send("flag", { mutations: [{ op: "set", key: "flag", value: 1 }] });
+      for (const [key, { body, first }] of requests) {
+        await test.step(key, async () => deepEqual(await send(key, body), first));
+      }
+    }, shardCount));
+}
