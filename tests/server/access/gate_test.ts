@@ -3,7 +3,7 @@ import { admitCommand } from "../../../server/access/gate.ts";
 import { Rights } from "../../../server/access/rights.ts";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
 import { itemName, itemType, withTerms } from "../../../server/wire/queue_item.ts";
-import type { RightLevel } from "../../../server/node/mod.ts";
+import { type RightLevel, ShardError } from "../../../server/node/mod.ts";
 import { application } from "../../support/server/application.ts";
 import { cli, withNode as withServer } from "../cli/harness.ts";
 import {
@@ -596,4 +596,13 @@ Deno.test("the routes of jobs need a permission on their queue", async () => {
   for (const queue of ["news/jobs", "secret/jobs"]) {
     equal((await send("POST", `/v1/queues/${queue}/adopt?from=east`)).status, 403);
   }
+});
+
+Deno.test("a write to the key of a job does not run if the job cannot be read", async () => {
+  const h = harness();
+  h.database.getNow = () => undefined;
+  h.database.get = () => Promise.reject(new ShardError("no_leader", "Cannot read"));
+  const key = `jobs/${itemName({ due: 1, serial: "0".repeat(8), tryCount: 0 })}`;
+  await problem(await h.send("PUT", `/v1/kv/${key}`, { body: "x" }), 503, "no_leader");
+  deepEqual((await (await h.send("GET", "/v1/kv")).json()).entries, []);
 });

@@ -1,8 +1,8 @@
-import { finishSteps, MalformedBytesError } from "../../../../storage/env/mod.ts";
+import { ByteWriter, finishSteps, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import type { Footprint } from "../../../../sharding/shard/commands/footprint.ts";
 import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
-import { LockKind, Locks } from "../../../../sharding/shard/commands/locks.ts";
+import { isTouched, LockKind, Locks } from "../../../../sharding/shard/commands/locks.ts";
 import { EntryKind, lockSpace, StorageError } from "../../../../storage/mod.ts";
 import { ModelStore } from "../../../support/sharding/model_store.ts";
 import { isInRange } from "../watch/in_range.ts";
@@ -59,6 +59,7 @@ Deno.test("Locks.isWritten() knows the stamped key of a commit whose version is 
   ];
   finishSteps(locks.add(held, keys, { store, version: 1 }));
   const later = stampedKey("log", 9);
+  deepEqual([later, stampedKey("lo", 9)].map((one) => locks.writtenAbove(one)), [1, Infinity]);
   deepEqual(["log", later, stampedKey("lo", 9)].map((one) => locks.isWritten(one)), [
     false,
     true,
@@ -160,4 +161,22 @@ Deno.test("Locks refuses a stored lock without its transaction, and then holds b
   throws(() => locks.reload(store), MalformedBytesError);
   throws(() => locks.check(store), MalformedBytesError);
   equal(locks.oldestVersion, 1);
+});
+
+Deno.test("Locks refuses a stored range lock of a newer release", () => {
+  const [store, out] = [new ModelStore(), new ByteWriter()];
+  out.u64(1);
+  out.bytes(new Uint8Array(16));
+  out.latin1Prefixed("a");
+  out.latin1Prefixed("");
+  out.u8(0xff);
+  store.write(lockSpace + "t".repeat(16), 1, EntryKind.value, out.view(), 0, out.length);
+  throws(() => new Locks().reload(store), { code: "unsupported_format" });
+});
+
+Deno.test("isTouched() lets a range without a start begin at the first key", () => {
+  for (const [start, isOverlap] of [[undefined, true], ["a", true], ["b", false]] as const) {
+    equal(isTouched({ end: "b" }, { writes: [], range: { start, end: "c" } }), isOverlap);
+    equal(isTouched({ start, end: "c" }, { writes: [], range: { end: "b" } }), isOverlap);
+  }
 });
