@@ -31,9 +31,14 @@ async function main(): Promise<boolean> {
     await runProcess(["deno", "task", "test", ...flags], { onLine: print }),
     ...await runLongTests([...new Set(paths)], { settings, flags }),
   ];
+  // Tests that run the client under another configuration replace its transpiled code, which the report needs.
+  await runProcess(["sh", "-c", "deno cache -q --lock=deno.lock --frozen client/*.ts"]);
   const report = `${root}coverage/lcov.info`;
   const merged = await runProcess(["deno", "coverage", "--lcov", `--output=${report}`, profiles]);
   if (!merged.succeeded) throw new Error(`Cannot merge the profiles: ${merged.output}`);
+  for (const line of merged.output.split("\n")) {
+    if (line.includes("Missing transpiled") && !line.includes("/tests/")) print(line);
+  }
   print(coverageTable(Deno.readTextFileSync(report), root));
   const succeeded = runs.every((run) => run.succeeded);
   if (!succeeded) print("error: Some tests failed, so the figures may be too low");
