@@ -32,7 +32,9 @@ export function defaultFetch(url: string, init: RequestInit): Promise<Response> 
   if (isBun || url.startsWith("https:")) {
     if (/\/v1\/watch(\?|$)/.test(url)) return sendAlone(url, init);
     if (/[?&]wait=/.test(url)) return sendPoll(url, init);
-    if (canKeepDenoPool && init.body && uploadCount < uploadCountMax) return sendUpload(url, init);
+    if (init.body && uploadCount < uploadCountMax && canKeepDenoPool()) {
+      return sendUpload(url, init);
+    }
   }
   return send(url, init, isAvoided(url) ? spareFor(url) : undefined);
 }

@@ -26,8 +26,13 @@ const deno = (globalThis as { Deno?: unknown }).Deno as DenoRuntime | undefined;
 const loopbackUrl = /^https?:\/\/(localhost|127(\.\d+){3}|\[::1\]|0\.0\.0\.0)(:\d+)?\//i;
 let direct: { readonly client?: HttpClient } | undefined;
 
-/** True on Deno, except in `deno test`, whose resource sanitizer reports a pool that stays open. */
-export const canKeepDenoPool: boolean = deno?.test?.name === "noopTest";
+/**
+ * Returns true if a permanent pool is known to be harmless. The resource sanitizer of `deno test` would report it, and
+ * a program's wrapper of `fetch` might prefer it to its own client, which may hold a certificate.
+ */
+export function canKeepDenoPool(): boolean {
+  return deno?.test?.name === "noopTest" && String(fetch).includes("lazyFetch");
+}
 
 /** Returns a new pool for an origin; undefined on other runtimes. */
 export function denoPool(origin: string): Pool | undefined {
