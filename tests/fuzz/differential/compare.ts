@@ -25,6 +25,8 @@ export interface Difference {
   readonly steps: readonly Step[];
   readonly text: string;
   readonly isInternalError: boolean;
+  /** Set for a timeout or an overload, which counts only if it occurs in every run. */
+  readonly isTransient: boolean;
 }
 
 const shrinkMs = 120_000;
@@ -37,17 +39,19 @@ export async function differenceIn(
   const { reference, setup } = pair;
   const inputs = ({ declarations }: Setup): Set<string> => new Set(declarations.flatMap(inputsOf));
   const undeclared = inputs(reference).difference(inputs(setup));
-  const all = generated.map(({ step }) => step).filter(({ id }) => id > 0);
-  const steps = all.filter((step) =>
+  const all = generated.filter(({ step }) => step.id > 0);
+  const steps = all.filter(({ step, reply }) =>
     !step.inputs?.some((input) => undeclared.has(input)) &&
-    !intendedFor(setup).some(({ omits }) => omits?.(step))
-  );
+    !intendedFor(setup).some(({ omits }) => omits?.(step, reply))
+  ).map(({ step }) => step);
   const found = await replay(steps, pair, steps.length === all.length ? generated : undefined);
   if (found === undefined || found.isInternalError) return found;
   // On a busy machine, an election or load shedding can fail any request.
   for (let count = 0; count < 2; count++) {
     const again = await replay(steps, pair);
-    if (again?.isInternalError || again?.step.id === found.step.id) return again;
+    const recurs = again?.step.id === found.step.id;
+    if (again?.isInternalError || recurs && (!found.isTransient || count === 1)) return again;
+    if (found.isTransient && !recurs) break;
   }
   print(`Not repeatable on "${setup.name}": ${stepText(found.step)}\n  ${found.text}`);
   return undefined;
@@ -86,7 +90,14 @@ async function replay(
     const isInternalError = reply.status === 500;
     if (isInternalError) lines.push(`An internal error:\n${setup.log}`);
     if (lines.length > 0) {
-      return { step, isInternalError, steps: steps.slice(0, at + 1), text: lines.join("\n  ") };
+      const isTransient = /"status":(0|429|50[34])\b/.test(JSON.stringify([left, right]));
+      return {
+        step,
+        isInternalError,
+        isTransient,
+        steps: steps.slice(0, at + 1),
+        text: lines.join("\n  "),
+      };
     }
   }
   return undefined;

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Declaration } from "./declarations.ts";
-import { partAt, type Step } from "./step.ts";
+import { partAt, type Reply, type Step } from "./step.ts";
 
 /** A difference from the default node. */
 export interface Intended {
@@ -14,7 +14,7 @@ export interface Intended {
   /** Parts of responses that are not compared, as in `getLease.body.token`, or `putKey.body.CODE.key` in an error. */
   readonly hides?: RegExp;
   /** Selects requests that are removed from the sequence, because their effects differ. */
-  readonly omits?: (step: Step) => boolean;
+  readonly omits?: (step: Step, expected: Reply) => boolean;
 }
 
 /** Routes that get no requests, by reason. The patterns match `TAG OPERATION`. */
@@ -64,6 +64,19 @@ export const intendedDifferences: readonly Intended[] = [
     setups: /shards|threads/,
     hides:
       /^createIndex\.body\.reason$|\.holders$|\.not_unique\.(detail|key|keyBase64|field|values)$/,
+  },
+  {
+    reason: "The limits on work protect each shard, so several shards accept more of it",
+    setups: /shards|threads/,
+    omits: (_, { body }) =>
+      /work exceeds|examine over|old and new values|values come to more|it has more than (?!10000)/
+        .test(String(partAt(body, "detail"))),
+  },
+  {
+    reason:
+      "Only one shard counts headers towards the 16 MiB of recorded reads; a stricter count elsewhere would break programs",
+    setups: /shards|threads/,
+    omits: (_, { body }) => /reads come to more than 16777216/.test(String(partAt(body, "detail"))),
   },
   {
     reason: "These warnings need a further read, which a node skips if it is busy or slow",

@@ -24,8 +24,12 @@ if (!(minutes >= 0 && firstSeed >= 0 && Number.isSafeInteger(firstSeed)) || name
 
 await using running = new AsyncDisposableStack();
 const reference = running.use(await Setup.start("default"));
-const setups: Setup[] = [];
-for (const name of names) setups.push(running.use(await Setup.start(name)));
+const starts = names.map(async (name) =>
+  running.use(await Setup.start(name, minutes > 0 ? "20s" : undefined))
+);
+// If one fails, the others must be running before they can be stopped.
+await Promise.allSettled(starts);
+const setups = await Promise.all(starts);
 const endMs = performance.now() + minutes * 60_000;
 let [seed, requestCount, failureCount] = [firstSeed, 0, 0];
 do {

@@ -90,7 +90,10 @@ class Client {
       const response = await fetch(url + target, { ...request, client, redirect: "manual" });
       const session = response.headers.get("Ankylo-Session") ?? "";
       if (response.ok && session > this.#session) this.#session = session;
-      if (![429, 503].includes(response.status) || performance.now() > endMs) return response;
+      // The client's own requests are safe to repeat even if they were applied.
+      const mayRepeat = [429, 503].includes(response.status) ||
+        response.status === 504 && step.id <= 0;
+      if (!mayRepeat || performance.now() > endMs) return response;
       const copy = new Response(await response.bytes(), response);
       if ((await copy.clone().text()).includes("retry_scope_changed")) return copy;
     }
@@ -143,7 +146,9 @@ class Client {
       }
     }
     const { leases } = await this.#call("GET", "/v1/leases");
-    for (const { id } of leases as Fields[]) await this.#call("DELETE", `/v1/leases/${id}`);
+    for (const { id } of leases as Fields[]) {
+      await this.send({ id: 0, operation: "", method: "DELETE", path: `/v1/leases/${id}` });
+    }
     while ((await this.#call("DELETE", "/v1/kv", { prefix: "«ns»", limit: 5_000 })).more);
   }
 

@@ -55,12 +55,17 @@ export class Setup {
   readonly #folder: string = Deno.makeTempDirSync({ prefix: "ankylo_differential_" });
   readonly #processes: RunningProcess[] = [];
 
-  private constructor(name: SetupName) {
+  /** Flags that keep a busy machine from causing elections. */
+  readonly #patient: readonly string[];
+
+  private constructor(name: SetupName, electionTimeout: string) {
+    this.#patient = ["--election-timeout", electionTimeout, "--clock-offset-max", "1m"];
     this.name = name;
   }
 
-  static async start(name: SetupName): Promise<Setup> {
-    const setup = new Setup(name);
+  /** @param electionTimeout A cluster takes up to twice as long to start. */
+  static async start(name: SetupName, electionTimeout = "4s"): Promise<Setup> {
+    const setup = new Setup(name, electionTimeout);
     try {
       const { url, client } = setup.endpoint = await setup.#start();
       const headers = { authorization: `Bearer ${rootToken}` };
@@ -103,7 +108,7 @@ export class Setup {
       case "placed shards":
         return plain((await this.#pair(["--shards", "4", "--replicas", "1"]))[0]);
       case "data threads":
-        return plain(await this.#node(["--shards", "4", "--data-threads", "2"]));
+        return plain(await this.#node(["--shards", "4", "--data-threads", "2", ...this.#patient]));
       case "HTTP workers":
         // With a connection for each request, consecutive requests reach different threads.
         return plain(await this.#node(["--http-workers", "2"]), { poolMaxIdlePerHost: 0 });
@@ -115,8 +120,8 @@ export class Setup {
       }
       case "router": {
         const peer = `127.0.0.1:${freePorts(1)[0]}`;
-        await this.#node(["--peer-listen", peer, ...patient]);
-        const flags = ["--name", "router", "--role", "router", "--join", peer, ...patient];
+        await this.#node(["--peer-listen", peer, ...this.#patient]);
+        const flags = ["--name", "router", "--role", "router", "--join", peer, ...this.#patient];
         return plain(await this.#node(flags));
       }
       case "recommended HTTP/1.1":
@@ -145,7 +150,7 @@ export class Setup {
     return Promise.all(peers.map((peer, at) =>
       this.#node([
         ...["--name", `node${at + 1}`, "--peer-listen", peer, "--cluster", members],
-        ...["--bootstrap-wait", "0s", ...patient, ...flags],
+        ...["--bootstrap-wait", "0s", ...this.#patient, ...flags],
       ])
     ));
   }
@@ -176,6 +181,3 @@ export class Setup {
     return { url, client, token };
   }
 }
-
-/** Flags that keep a busy machine from causing elections. */
-const patient: readonly string[] = ["--election-timeout", "4s", "--clock-offset-max", "1m"];
