@@ -42,6 +42,7 @@ import {
   piggybackMs,
   readFrame,
 } from "./frames.ts";
+import { HeldResponses } from "./held_responses.ts";
 import { LaneSelector } from "./lane_selector.ts";
 import {
   decodeMany,
@@ -147,6 +148,7 @@ export class PeerChannel {
   readonly #gatherer: FrameGatherer;
   readonly #many = new ManyGatherer((target, many) => this.#addMany(target, many));
   readonly #lanes: LaneSelector;
+  readonly #held: HeldResponses;
   readonly #sentCalls: SentCalls;
   readonly #receivedCalls = new ReceivedCalls();
   readonly #requests = new Slab();
@@ -177,6 +179,10 @@ export class PeerChannel {
     this.#clock = clock;
     this.#logger = logger;
     this.#lanes = new LaneSelector(clock);
+    this.#held = new HeldResponses(
+      clock,
+      (target, frame) => this.#trySend(target, frame, "bulk", true),
+    );
     // The time tells apart two processes that start with the same seed.
     const incarnation = random.below(2 ** 20) * 2 ** 32 + clock.wallMicros() % 2 ** 32;
     this.#sentCalls = new SentCalls(clock, incarnation);
@@ -417,6 +423,7 @@ export class PeerChannel {
     this.#gatherer.flushAll();
     this.#isClosed = true;
     this.#sentCalls.close();
+    this.#held.close();
     await this.#transport.close();
   }
 
@@ -450,15 +457,21 @@ export class PeerChannel {
   }
 
   #send(frame: Uint8Array, { target, lane, callNumbers }: Gathering, isTransferred: boolean): void {
-    if (!this.#isClosed && this.#transport.send(target, frame, lane, isTransferred)) {
-      this.#counts.sentFrameCount++;
-      this.#counts.sentBytes += frame.length;
-      return;
-    }
+    if (this.#trySend(target, frame, lane, isTransferred)) return;
+    // A call that is reported as not sent must never arrive.
+    const mayWait = lane === "bulk" && callNumbers.length === 0 && !this.#isClosed;
+    if (mayWait && this.#held.hold(target, frame)) return;
     this.#counts.droppedFrameCount++;
     for (const number of callNumbers) {
       this.#sentCalls.fail(target, number, "unreachable", "its frame was not sent");
     }
+  }
+
+  #trySend(target: NodeId, frame: Uint8Array, lane: Lane, isTransferred: boolean): boolean {
+    if (this.#isClosed || !this.#transport.send(target, frame, lane, isTransferred)) return false;
+    this.#counts.sentFrameCount++;
+    this.#counts.sentBytes += frame.length;
+    return true;
   }
 
   #receive(source: NodeId, frame: Uint8Array): void {
@@ -648,6 +661,7 @@ export class PeerChannel {
     this.#lanes.forget(nodeId);
     this.#gatheredAtMs.delete(nodeId);
     this.#gatherer.discard(nodeId);
+    this.#held.discard(nodeId);
     this.#sentCalls.lost(nodeId);
     for (const observer of this.#observers) observer.down?.(nodeId);
   }

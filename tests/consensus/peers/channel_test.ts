@@ -386,3 +386,20 @@ for (const [what, entryBehind] of wrong) {
       deepEqual(await cluster.settled(), ["a", "b"]);
     }));
 }
+
+Deno.test("PeerChannel sends large responses once a full queue has room, up to a limit", async () => {
+  const pair = await new Pair().start();
+  const transport = pair.transports[1];
+  const send = transport.send.bind(transport);
+  transport.send = () => false;
+  pair.b.handle("read", (_, [id]) => Promise.resolve(new Uint8Array(24e6).fill(id)));
+  const calls = [1, 2, 3].map((id) =>
+    pair.a.call(2, "read", Uint8Array.of(id), pair.deadline()).then(
+      (body) => body.at(-1),
+      ({ code }) => code,
+    )
+  );
+  await pair.pass(100);
+  transport.send = send;
+  deepEqual(await pair.scheduler.until(Promise.all(calls)), [1, 2, "outcome_unknown"]);
+});
