@@ -58,7 +58,10 @@ export function explainUnreadable(
     const failed = (error.details?.failedChecks as readonly number[])
       .flatMap((at) => checks[at] ?? []).filter(readsValue).slice(0, explainedCountMax);
     if (failed.length === 0) return rethrow(error);
-    return Promise.all(failed.map((check) => explain(exchange, check))).then(() => rethrow(error));
+    return Promise.all(failed.map((check) => unreadableValueOf(exchange, check))).then((values) => {
+      for (const [at, value] of values.entries()) if (value) warn(exchange, failed[at].key, value);
+      return rethrow(error);
+    });
   };
 }
 
@@ -112,17 +115,21 @@ async function checkedByReads(exchange: Exchange, checks: readonly Check[]): Pro
   return examined;
 }
 
-/** A failure of the read only loses the warning. */
-async function explain(exchange: Exchange, { key, where }: ValueCheck): Promise<void> {
+/** Returns the value of a check if its conditions cannot read it. */
+async function unreadableValueOf(
+  exchange: Exchange,
+  { key, where }: ValueCheck,
+): Promise<StoredValue | undefined> {
   const { database, clock } = exchange.context;
   const deadlineMs = briefDeadlineMs(clock.monotonicMs(), exchange.deadlineMs);
   try {
     const { value } = await database.get(key, { deadlineMs });
-    if (value === undefined) return;
+    if (value === undefined) return undefined;
     const document = await runSteps(checkedDocument(where, value), clock);
-    if (document === undefined) warn(exchange, key, value);
+    return document === undefined ? value : undefined;
   } catch {
     // A failed read only loses the warning.
+    return undefined;
   }
 }
 
