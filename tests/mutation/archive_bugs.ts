@@ -133,8 +133,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("folder_store"),
     name: "a folder of an archive that could not be made once is never made",
-    find: "making.catch(() => this.#made.delete(folder));",
-    replace: "making.catch(() => {});",
+    find: "making.catch((error) => {\n      this.#made.delete(folder);",
+    replace: "making.catch((error) => {",
   },
   {
     ...source("encrypted_store"),
