@@ -2,7 +2,8 @@
  * The command `import`: brings writes of an archive into a shard that follows it, at their own versions.
  *
  * ```
- * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release, 4 takeover;
+ * u64 worker | u64 number | u64 from | u64 to | [u8 7, if the catalog has an index on whole values]
+ * | u8 end: 0 none, 1 cut, 2 step, 3 release, 4 takeover;
  * + 8 with `historyFrom`; + 128 with a catalog
  * (+ 64 if that has exact indexes, so that an older release stops instead of misreading them)
  * | [u64 historyFrom] | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
@@ -37,6 +38,7 @@ import {
   hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
+  hasWholeValueIndexes,
   indexSpace,
   linkSpace,
   mergeCatalogChanges,
@@ -101,6 +103,8 @@ export interface Import {
 
 // On disk since format 1: never renumber.
 const ends = ["none", "cut", "step", "release", "takeover"] as const;
+/** An invalid end before peer protocol 19, so an older replica stops. The byte of the end has no free bit. */
+const wholeValuePrefix = 7;
 const historyFlag = 0x08;
 const catalogFlag = 0x80;
 /** The key spaces whose entries the worker derives from the archived writes. */
@@ -115,6 +119,7 @@ export const importing: CommandKind<Import> = {
 
   encode(out, { worker, number, from, to, end, historyFrom, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
+    if (hasWholeValueIndexes(catalog)) out.u8(wholeValuePrefix);
     out.u8(
       ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag) |
         (historyFrom === undefined ? 0 : historyFlag) |
@@ -138,7 +143,8 @@ export const importing: CommandKind<Import> = {
     const number = reader.u64();
     const from = reader.u64();
     const to = reader.u64();
-    const code = reader.u8();
+    const first = reader.u8();
+    const code = first === wholeValuePrefix ? reader.u8() : first;
     const end = ends[code & (historyFlag - 1)];
     if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
     const history = (code & historyFlag) !== 0 && { historyFrom: reader.u64() };
