@@ -277,8 +277,10 @@ export class QueryPieces implements Pieces {
   /** Reads the first piece before the response begins, because it may exceed the bounds of an order or cause a warning. */
   async begin(): Promise<void> {
     const { resources, deadlineMs } = this.#exchange;
-    // Without an order, the first piece has the same time as the others.
-    const endMs = this.#request.query.order.length > 0 ? deadlineMs : undefined;
+    const isOrdered = this.#request.query.order.length > 0;
+    // Without an order, the first piece is like the others: it has their time, and does not wait for memory.
+    if (!isOrdered) this.#memory.startStream();
+    const endMs = isOrdered ? deadlineMs : undefined;
     this.#first = await resources.memory.retrying(() => this.next(endMs));
     this.#memory.startStream();
   }

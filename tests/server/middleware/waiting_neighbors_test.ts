@@ -116,3 +116,17 @@ Deno.test("lists that wait for memory leave their admission window to small ones
   h.clock.advance(5_000);
   for (const { status } of await Promise.all(waiting)) equal(status, 429);
 });
+
+Deno.test("an unordered stream starts beside stalled ones that fill the pool of queries", async () => {
+  const h = harness({ tokens, querySizeBytesInFlightMax: 2 ** 22 });
+  const body = new TextEncoder().encode(JSON.stringify({ n: 1, text: "x".repeat(100_000) }));
+  const headers = { "content-type": "application/json" };
+  await send(h, { method: "PUT", path: "/v1/kv/a", body, headers });
+  using stalled = new Reservation(h.server.memory.queries, "same");
+  stalled.resize(2 ** 22);
+  const sent = send(h, { ...get("/v1/kv?where=n=1"), headers: { accept: "application/x-ndjson" } });
+  await settled();
+  equal(stalled.pool.hasWaiters, false);
+  ok((await (await sent).text()).includes('"key":"a"'));
+  equal(stalled.pool.usedBytes, stalled.sizeBytes);
+});
