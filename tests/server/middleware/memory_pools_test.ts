@@ -278,3 +278,24 @@ Deno.test("values that were not measured count while they wait, and only so many
   others.resize(0);
   deepEqual(await statusesOf(h, sent.slice(0, 13)), new Set([200]));
 });
+
+Deno.test("values that wait for stalled responses leave work memory to others", async () => {
+  const h = await withValue();
+  const { work, responses } = h.server.memory;
+  h.database.measure = () => Promise.resolve(0);
+  const stalled = new Reservation(responses, "alice");
+  stalled.resize(responses.capacityBytes);
+  using margin = new Reservation(responses, "alice");
+  ok(margin.tryPass(1));
+  margin.resize(responses.capacityBytes / 8);
+  const sent = [];
+  for (let count = 0; count < 20; count++) {
+    sent.push(batch(h, alice).then(async (response) => (await response.bytes(), response)));
+    await settled();
+  }
+  const other = new Reservation(work, "bob");
+  ok(other.tryGrow(work.capacityBytes / 4), `${work.usedBytes} of ${work.capacityBytes} bytes`);
+  other.resize(0);
+  stalled.resize(0);
+  deepEqual(await statusesOf(h, sent), new Set([200, 504]));
+});
