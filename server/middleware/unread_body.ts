@@ -84,7 +84,10 @@ async function checkBody(
   const content = await contentOf(exchange, bytes);
   if (isEmpty(content)) return;
   const query = new URLSearchParams(exchange.query);
+  // REST libraries send the entry that they have fetched. Its versionstamp is not a condition.
+  const isEntry = fieldsOf(content).some(([name]) => name === "value" || name === "valueBase64");
   for (const field of exchange.isRead ? [] : fieldsOf(content)) {
+    if (isEntry && field[0] === "versionstamp") continue;
     const remedy = remedyFor(field, route, query);
     if (remedy === undefined) continue;
     const name = excerpt(field[0]).toWellFormed();

@@ -157,3 +157,17 @@ Deno.test("a listener notices the body of a GET, and one without a length", asyn
     }
   });
 });
+
+Deno.test("a delete accepts the fetched entry as its body", async () => {
+  const h = harness();
+  for (const type of ["application/json", "text/plain", "application/octet-stream"]) {
+    await h.send("PUT", "/v1/kv/s/1", { body: "null", headers: { "content-type": type } });
+    const { entries: [entry] } = await (await h.send("GET", "/v1/kv?prefix=s/")).json();
+    const remove = (body: object): Promise<Response> =>
+      h.send("DELETE", "/v1/kv/s/1", { body: JSON.stringify(body), headers: json });
+    await problem(await remove({ key: entry.key, versionstamp: stale }), 400, "invalid_request");
+    await problem(await remove({ ...entry, ifMatch: stale }), 400, "invalid_request");
+    deepEqual(await warningsOf(remove(entry)), ["body_ignored"], type);
+    equal((await h.send("HEAD", "/v1/kv/s/1")).status, 404);
+  }
+});
