@@ -135,7 +135,7 @@ Deno.test("A value that stays needs no other shard, and one that has changed mea
   ));
   deepEqual(results.map(told), ["committed", "committed"]);
   equal(counts()?.committedCount, (before.committedCount ?? 0) + 1);
-  await rejects(run(cluster, putUser("b", numbersTo(22_000))), { code: "request_too_large" });
+  await rejects(run(cluster, putUser("b", numbersTo(22_001))), { code: "request_too_large" });
 });
 
 // Guarantee: QRY-2
