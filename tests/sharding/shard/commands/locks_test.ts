@@ -176,7 +176,13 @@ Deno.test("Locks refuses a stored range lock of a newer release", () => {
 
 Deno.test("isTouched() lets a range without a start begin at the first key", () => {
   for (const [start, isOverlap] of [[undefined, true], ["a", true], ["b", false]] as const) {
-    equal(isTouched({ end: "b" }, { writes: [], range: { start, end: "c" } }), isOverlap);
-    equal(isTouched({ start, end: "c" }, { writes: [], range: { end: "b" } }), isOverlap);
+    equal(
+      isTouched({ end: "b" }, { writes: [], range: { start, end: "c", keyCountMax: 9 } }),
+      isOverlap,
+    );
+    equal(
+      isTouched({ start, end: "c" }, { writes: [], range: { end: "b", keyCountMax: 9 } }),
+      isOverlap,
+    );
   }
 });
