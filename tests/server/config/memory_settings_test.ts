@@ -69,11 +69,11 @@ Deno.test("a running node adopts a changed memory limit", async () => {
         ]
           .map((name) => Number(new RegExp(`memory_${name} (\\d+)`).exec(text)?.[1]) >> 20);
       };
-      // The other request pools keep their guarantees, about 26% of the pooled memory.
-      deepEqual(await sizes(), [1_024, 308, 96, 9]);
+      // The other request pools keep their guarantees, about 24% of the pooled memory.
+      deepEqual(await sizes(), [1_024, 316, 96, 9]);
       process.constrainedMemory = () => 2 ** 29;
       await until("the new limit", async () => (await sizes())[0] === 512);
-      deepEqual(await sizes(), [512, 172, 19, 9]);
+      deepEqual(await sizes(), [512, 176, 19, 9]);
     } finally {
       await server.stop();
     }
