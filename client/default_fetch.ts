@@ -8,7 +8,7 @@
  * @module
  */
 import { bunPool, isBun } from "./bun_pool.ts";
-import { bypassingProxy, canKeepDenoPool, denoPool } from "./deno_pool.ts";
+import { bypassingProxy, canKeepDenoPool, denoPool, isDenoTest } from "./deno_pool.ts";
 import { overHttp1 } from "./node_dispatcher.ts";
 import type { Pool } from "./pool.ts";
 import { now } from "./time.ts";
@@ -36,7 +36,10 @@ export function defaultFetch(url: string, init: RequestInit): Promise<Response> 
       return sendUpload(url, init);
     }
   }
-  return send(url, init, isAvoided(url) ? spareFor(url) : undefined);
+  if (!isAvoided(url)) return send(url, init, undefined);
+  if (!isDenoTest) return send(url, init, spareFor(url));
+  // A slow response must not fail a test that leaves its client open. Only HTTP/2 reuses a silent connection.
+  return url.startsWith("https:") ? sendAlone(url, init) : send(url, init, undefined);
 }
 
 /** Stops using the connections to a URL's origin, unless that has happened since the silent request was sent. */
@@ -73,7 +76,9 @@ async function sendPoll(url: string, init: RequestInit): Promise<Response> {
     return await send(url, init, needsSpare ? spareFor(url) : undefined);
   } finally {
     if (--pollCount === 0) {
-      for (const origin of spares.keys()) if (!abandonedAt.has(origin)) closeSpare(origin);
+      for (const origin of spares.keys()) {
+        if (isDenoTest || !abandonedAt.has(origin)) closeSpare(origin);
+      }
     }
   }
 }

@@ -26,6 +26,9 @@ const deno = (globalThis as { Deno?: unknown }).Deno as DenoRuntime | undefined;
 const loopbackUrl = /^https?:\/\/(localhost|127(\.\d+){3}|\[::1\]|0\.0\.0\.0)(:\d+)?\//i;
 let direct: { readonly client?: HttpClient } | undefined;
 
+/** True in `deno test`, whose resource sanitizer reports a pool that stays open. */
+export const isDenoTest: boolean = deno?.test?.name === "test";
+
 /**
  * Returns true if a permanent pool is known to be harmless. The resource sanitizer of `deno test` would report it, and
  * a program's wrapper of `fetch` might prefer it to its own client, which may hold a certificate.

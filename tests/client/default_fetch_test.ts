@@ -126,7 +126,7 @@ for (const [runtime, [program, ...flags]] of Object.entries(runtimes)) {
 }
 
 for (const hasTimeout of [false, true]) {
-  const subject = hasTimeout ? "a closed client after a timeout" : "an open client";
+  const subject = hasTimeout ? "an open client after a timeout" : "an open client";
   Deno.test(`${subject} holds no resource, and a replaced fetch gets its requests`, {
     sanitizeResources: true,
   }, () =>
@@ -145,6 +145,5 @@ for (const hasTimeout of [false, true]) {
       await using mirror = await db.mirror({ prefix: "" });
       equal(mirror.get("k"), 1);
       ok(!replacesClient, "a wrapper of fetch would lose its own HTTP client");
-      if (hasTimeout) await db.close();
     }));
 }
