@@ -72,7 +72,7 @@ function setting<Value = string>(name: string, path: string = "pyproject.toml"):
 
 function metadataOf(version: string): string {
   for (
-    const [name, path] of [["version", "pyproject.toml"], ["__version__", "ankylo/__init__.py"]]
+    const [name, path] of [["version", "pyproject.toml"], ["__version__", "ankylo/_version.py"]]
   ) {
     const own = setting(name, path);
     if (own === version) continue;

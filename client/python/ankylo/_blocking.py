@@ -1,53 +1,27 @@
-"""The blocking interface. Methods take their signatures and documentation from the core."""
+"""The objects of the blocking interface. Each runs an object of the core in the calling thread."""
 
-import functools
-import inspect
-from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
-
-import httpx
+from collections.abc import Iterator, Sequence
+from typing import Any, TypeVar, cast
 
 from . import asyncio as core
-from ._core.commit import Writes
-from ._core.database import BaseClient, Database
-from ._core.errors import InvalidError
+from ._core.clock import Duration
+from ._core.commit import CommitResult, Writes
+from ._core.values import Condition, Entry
 from ._core.watch import Change
-from ._core.wire import Entry
-from ._runtimes import BlockingRuntime, run
+from ._runtimes import run
 
-__all__ = ["Atomic", "Client", "Lease", "Lock", "Transaction", "Watch", "Worker"]
+__all__ = ["Atomic", "Lease", "Lock", "Transaction", "Watch", "Worker"]
 
-P = ParamSpec("P")
 T = TypeVar("T")
-Result = TypeVar("Result")
-Self = TypeVar("Self", bound="_Context")
-
-
-def _method(
-    method: Callable[Concatenate[Any, P], Result], convert: Callable[[Result], T]
-) -> Callable[Concatenate[Any, P], T]:
-    @functools.wraps(method)
-    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        if any(map(inspect.iscoroutinefunction, filter(callable, (*args, *kwargs.values())))):
-            raise InvalidError("Cannot call an async function: use ankylo.asyncio.Client")
-        return convert(method(self._core, *args, **kwargs))
-
-    return call
+Self = TypeVar("Self", bound="BlockingContext")
 
 
 class _Wrapper:
-    """Has the attributes of an object of the core. Subclasses declare their types."""
-
     def __init__(self, wrapped: Any) -> None:
         self._core = wrapped
 
-    if not TYPE_CHECKING:
 
-        def __getattr__(self, name):
-            return getattr(object.__getattribute__(self, "_core"), name)
-
-
-class _Context(_Wrapper):
+class BlockingContext(_Wrapper):
     def __enter__(self: Self) -> Self:
         run(self._core.__aenter__())
         return self
@@ -56,7 +30,7 @@ class _Context(_Wrapper):
         run(self._core.__aexit__(*exception))
 
 
-class _Iterator(_Wrapper, Iterator[T]):
+class BlockingIterator(_Wrapper, Iterator[T]):
     def __next__(self) -> T:
         try:
             return cast(T, run(anext(self._core)))
@@ -64,74 +38,143 @@ class _Iterator(_Wrapper, Iterator[T]):
             raise StopIteration from None
 
 
-class Atomic(_Context, Writes):
+class Atomic(BlockingContext, Writes):
     __doc__ = core.Atomic.__doc__
-    commit = _method(core.Atomic.commit, run)
+    _core: core.Atomic
+
+    def __init__(self, wrapped: core.Atomic) -> None:
+        self._core, self._commit = wrapped, wrapped._commit
+
+    def commit(self) -> CommitResult:
+        """Apply everything, or raise ConflictError if a check fails."""
+        return run(self._core.commit())
 
 
-class Transaction(_Wrapper, Writes):
+class Transaction(Writes):
     __doc__ = core.Transaction.__doc__
-    get = _method(core.Transaction.get, run)
-    list = _method(core.Transaction.list, run)
+    _core: core.Transaction
+
+    def __init__(self, wrapped: core.Transaction) -> None:
+        self._core, self._commit = wrapped, wrapped._commit
+
+    def get(self, key: str, default: Any = None) -> Any:
+        """Return a value, which reflects this transaction's own `set` and `delete`."""
+        return run(self._core.get(key, default))
+
+    def list(
+        self,
+        prefix: str = "",
+        *,
+        start: str | None = None,
+        end: str | None = None,
+        where: Sequence[Condition] = (),
+        order: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> list[Entry]:
+        """Return the entries of a range that this transaction has not written to yet."""
+        return run(
+            self._core.list(
+                prefix, start=start, end=end, where=where, order=order, reverse=reverse, limit=limit
+            )
+        )
 
 
-class Watch(_Context, _Iterator[list[Change]]):
+class Watch(BlockingContext, BlockingIterator[list[Change]]):
     __doc__ = core.Watch.__doc__
-    cursor: str | None
-    get = _method(core.Watch.get, run)
-    close = _method(core.Watch.close, run)
+    _core: core.Watch
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last returned commit. It also advances while `get` waits."""
+        return self._core.cursor
+
+    def get(self, timeout: Duration | None = None) -> list[Change] | None:
+        """Return the next commit, or None after the timeout or if the watch is closed meanwhile."""
+        return run(self._core.get(timeout))
+
+    def close(self) -> None:
+        """End the iteration, also in another thread or task."""
+        run(self._core.close())
 
 
-class Lease(_Context):
+class Lease(BlockingContext):
     __doc__ = core.Lease.__doc__
-    id: str
-    lost: bool
-    revoke = _method(core.Lease.revoke, run)
-    wait_lost = _method(core.Lease.wait_lost, run)
-    wait_ended = _method(core.Lease.wait_ended, run)
+    _core: core.Lease
+
+    @property
+    def id(self) -> str:
+        """The ID by which other processes can attach keys to the lease."""
+        return self._core.id
+
+    @property
+    def lost(self) -> bool:
+        """True once it has ended or may be about to. Stop the work that it protects."""
+        return self._core.lost
+
+    def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Wait until `lost` is true or the timeout ends, and return `lost`."""
+        return run(self._core.wait_lost(timeout))
+
+    def revoke(self) -> None:
+        """End the lease, which deletes its keys."""
+        run(self._core.revoke())
+
+    def wait_ended(self, timeout: Duration | None = None) -> bool:
+        """Wait until renewals have stopped for good, which an outage does not cause."""
+        return run(self._core.wait_ended(timeout))
 
 
-class Lock(_Context):
+class Lock(BlockingContext):
     __doc__ = core.Lock.__doc__
-    key: str
-    token: str
-    lost: bool
-    acquire = _method(core.Lock.acquire, run)
-    release = _method(core.Lock.release, run)
-    wait_lost = _method(core.Lock.wait_lost, run)
+    _core: core.Lock
+
+    @property
+    def key(self) -> str:
+        """The key that exists while the lock is held."""
+        return self._core.key
+
+    @property
+    def token(self) -> str:
+        """The fencing token, which grows with every holder. It exists once acquired."""
+        return self._core.token
+
+    @property
+    def lost(self) -> bool:
+        """True once it has ended or may be about to. Stop the work that it protects."""
+        return self._core.lost
+
+    def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Wait until `lost` is true or the timeout ends, and return `lost`."""
+        return run(self._core.wait_lost(timeout))
+
+    def acquire(self, *, blocking: bool = True) -> bool:
+        """Take the lock. Return False if it is still held after `wait`, or now if not blocking."""
+        return run(self._core.acquire(blocking=blocking))
+
+    def release(self) -> None:
+        """Release the lock. Raise GoneError if it may have ended before."""
+        run(self._core.release())
 
 
-class Worker(_Context):
+class Worker(BlockingContext):
     __doc__ = core.Worker.__doc__
-    join = _method(core.Worker.join, run)
-    stop = _method(core.Worker.stop, run)
+    _core: core.Worker
 
+    def run(self, *, grace: Duration | None = 25) -> None:
+        """Work until SIGTERM, Ctrl-C or `stop`. Call it in the main thread.
 
-class Client(BaseClient[httpx.BaseTransport], _Context):
-    """A client that threads may share, and that keeps working after a fork."""
+        After a signal, running jobs get `grace` to finish. A second signal releases them at once.
+        """
+        run(self._core.run(grace=grace))
 
-    _runtime_type = BlockingRuntime
+    def join(self, timeout: Duration | None = None) -> bool:
+        """Wait for the worker's end, or return False after the timeout. Raise what has ended it."""
+        return run(self._core.join(timeout))
 
-    @functools.cached_property
-    def _core(self) -> Database:
-        return Database(self._connection)
+    def stop(self, *, grace: Duration | None = None) -> None:
+        """Take no more jobs, and wait for the running ones, unless a handler calls this.
 
-    def transaction(self, function: Callable[[Transaction], T]) -> T:
-        """Run a function and commit its writes. It runs again if what it has read has changed."""
-        running = self._core.transaction(lambda tx: cast(Awaitable[T], function(Transaction(tx))))
-        return run(running)
-
-    get = _method(Database.get, run)
-    get_entry = _method(Database.get_entry, run)
-    set = _method(Database.set, run)
-    delete = _method(Database.delete, run)
-    add = _method(Database.add, run)
-    touch = _method(Database.touch, run)
-    enqueue = _method(Database.enqueue, run)
-    list = _method(Database.list, lambda query: _Iterator[Entry](aiter(query)))
-    atomic = _method(Database.atomic, Atomic)
-    watch = _method(Database.watch, lambda watch: Watch(watch).__enter__())
-    work = _method(Database.work, Worker)
-    lease = _method(Database.lease, lambda lease: Lease(lease).__enter__())
-    lock = _method(Database.lock, Lock)
-    close = _method(Database.close, run)
+        After `grace`, they become `lost` and are released without using an attempt.
+        """
+        run(self._core.stop(grace=grace))

@@ -1,154 +1,186 @@
-"""The client's I/O: httpx with threads, and httpx with asyncio."""
+"""The two schedulers of the core: threads and asyncio."""
 
 import asyncio
-import functools
 import inspect
+import math
+import os
 import queue
-import socket
 import ssl
 import threading
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, contextmanager, suppress
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import partial
 from typing import Any, TypeVar, cast
 
-import httpx
-
+from ._core.clock import now
 from ._core.errors import InvalidError
-from ._core.runtime import Event, NetworkError, Response, Runtime, Task, per_process
+from ._core.processes import Forked, per_process, require_process
+from ._core.runtime import Event, HttpRequest, Response, Runtime, Task
+from ._transport.asyncio_stream import AsyncioStream
+from ._transport.event_loops import call_in, forget_closed_loops, loop_resources, running_loop
+from ._transport.pool import Pool
+from ._transport.socket_stream import SocketStream
 
 T = TypeVar("T")
 
-_default_context = functools.cache(httpx.create_ssl_context)
-# An event loop keeps only weak references to its tasks.
-_tasks: set[asyncio.Future[Any]] = set()
+_STALL_SECONDS_MIN = 0.25
+# The process of the current background thread. None in the program's own code, which may fork.
+_owner: ContextVar[int | None] = ContextVar("ankylo_owner", default=None)
 
 
-class _HttpRuntime(Runtime):
-    """Lends each request its own transport, since a shared one slows down with each connection."""
-
-    _is_async: bool
-
+class _BaseRuntime(Runtime):
     def __init__(self, context: ssl.SSLContext | None, transport: Any) -> None:
         self.closed = Event()
         self._context = context
-        self._custom = transport
-        self._pools = per_process(dict[asyncio.AbstractEventLoop | None, list[Any]])
+        self._pools = per_process(dict[asyncio.AbstractEventLoop | None, Pool])
+        self._closing_loop: asyncio.AbstractEventLoop | None = None
+        self._custom: Callable[[HttpRequest], Awaitable[Response]] | None = None
+        if transport:
+            from ._transport.httpx_adapter import AsyncioResponse, BlockingResponse
 
-    async def send(self, request: httpx.Request) -> Response:
-        async def read(timeout: float) -> bytes:
-            request.extensions["timeout"]["read"] = timeout
-            with self._network_errors():
-                return await anext(chunks, b"") if self._is_async else next(chunks, b"")
+            send = AsyncioResponse.send if self.is_async else BlockingResponse.send
+            self._custom = partial(send, transport)
 
-        def interrupt() -> None:
-            stream = response.extensions.get("network_stream")
-            if stream and not response.is_closed and not self._is_async:
-                with suppress(OSError):
-                    # SSLSocket's own method would discard state that the reading thread is using.
-                    socket.socket.shutdown(stream.get_extra_info("socket"), socket.SHUT_RDWR)
+    def send(self, request: HttpRequest) -> Awaitable[Response]:
+        if owner := _owner.get():
+            require_process(owner)
+        if self._custom:
+            return self._custom(request)
+        pools, loop = self._pools(), asyncio.get_running_loop() if self.is_async else None
+        if not (pool := pools.get(loop)):
+            forget_closed_loops(pools)
+            connect = AsyncioStream.connect if loop else SocketStream.connect
+            pool = pools.setdefault(loop, Pool(connect, self._context, self.closed))
+        return pool.send(request)
 
-        async with AsyncExitStack() as cleanup:
-            transport = self._custom
-            if not transport:
-                transport = self._borrow()
-                cleanup.push_async_callback(self._put_back, transport)
-            handle = transport.handle_async_request if self._is_async else transport.handle_request
-            with self._network_errors():
-                response = await self.resolve(handle(request))
-            cleanup.push_async_callback(self._dispose, response)
-            chunks = response.aiter_bytes() if self._is_async else response.iter_bytes()
-            close = cleanup.pop_all().aclose
-        return Response(response.status_code, response.headers, read, interrupt, close)
+    def require_open(self) -> None:
+        if not self.closed.is_set:
+            return
+        # An application's tests start and stop it repeatedly, each time in a new event loop.
+        if not (self._closing_loop and self._closing_loop.is_closed()):
+            raise InvalidError("The client is closed. A `with` block opens it again")
+        self.open()
 
-    async def close(self) -> None:
-        self.closed.set()
-        with suppress(IndexError):
-            while True:
-                await self._dispose(self._idle().pop())
-
-    def _idle(self) -> list[Any]:
-        """Return the unused transports. A connection works only in its process and event loop."""
-        pools = self._pools()
-        for loop in list(pools):
-            if loop and loop.is_closed():
-                pools.pop(loop, None)
-        return pools.setdefault(asyncio.get_running_loop() if self._is_async else None, [])
-
-    def _borrow(self) -> Any:
-        with suppress(IndexError):
-            return self._idle().pop()
-        create = httpx.AsyncHTTPTransport if self._is_async else httpx.HTTPTransport
-        return create(verify=self._context or _default_context())
-
-    async def _put_back(self, transport: Any) -> None:
-        self._idle().append(transport)
+    def open(self) -> None:
         if self.closed.is_set:
-            await self.close()
+            self.closed = Event()
+            self._pools().clear()
 
-    async def _dispose(self, resource: Any) -> None:
-        await self.resolve(resource.aclose() if self._is_async else resource.close())
-
-    @contextmanager
-    def _network_errors(self) -> Iterator[None]:
-        try:
-            yield
-        except (httpx.RequestError, OSError) as error:
-            # A failure to connect proves that nothing was sent only if the transport never repeats
-            # a request. That holds for httpx's own, but not for one that the program supplies.
-            is_unconnected = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-            kind = "timeout" if isinstance(error, httpx.TimeoutException) else "unreachable"
-            raise NetworkError(repr(error), kind, is_unconnected and not self._custom) from error
+    def close(self) -> None:
+        self._closing_loop = running_loop() if self.is_async else None
+        self.closed.set()
+        for pool in list(self._pools().values()):
+            pool.clear()
 
 
-class BlockingRuntime(_HttpRuntime):
+class BlockingRuntime(_BaseRuntime):
     """Blocks and starts threads. None of its coroutines ever suspends."""
 
-    _is_async = False
+    is_async = False
 
     async def wait(self, timeout: float, *events: Event) -> bool:
+        pid = _owner.get() or os.getpid()
         # Unlike the classes of `threading`, this queue is safe in signal handlers and finalizers.
         wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         with Event.listening(events, lambda: wakeups.put(None)), suppress(queue.Empty):
             wakeups.get(timeout=max(0, timeout) if timeout < threading.TIMEOUT_MAX else None)
+        require_process(pid)
         return any(event.is_set for event in events)
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Task:
-        def main() -> None:
-            try:
-                run(coroutine)
-            finally:
-                task.done.set()
+    def spawn(
+        self, coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[], object] | None = None
+    ) -> Task:
+        return Task(self._start_thread(coroutine, is_daemon=True), cancel=lambda: None)
 
-        task = Task(Event(), cancel=lambda: None)
-        threading.Thread(target=main, name="ankylo", daemon=True).start()
-        return task
+    def spawn_cleanup(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        try:
+            self._start_thread(coroutine, is_daemon=False)
+        except RuntimeError:
+            # An interpreter that is exiting starts no threads.
+            run(coroutine)
 
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         if inspect.isawaitable(result):
             raise InvalidError("Cannot call an async function: use ankylo.asyncio.Client")
         return result
 
+    async def invoke(
+        self, function: Callable[[], object], abandoned: Event, on_stall: Callable[[float], object]
+    ) -> BaseException | None:
+        pid, previous = os.getpid(), _owner.set(None)
+        try:
+            await self.resolve(function())
+        except BaseException as error:
+            return error
+        finally:
+            _owner.reset(previous)
+            require_process(pid)
+        return None
 
-class AsyncioRuntime(_HttpRuntime):
-    _is_async = True
+    def _start_thread(self, coroutine: Coroutine[Any, Any, None], *, is_daemon: bool) -> Event:
+        def main() -> None:
+            try:
+                _owner.set(pid)
+                require_process(pid)
+                run(coroutine)
+            except Forked:
+                coroutine.close()
+            finally:
+                done.set()
+
+        pid, done = _owner.get() or os.getpid(), Event()
+        threading.Thread(target=main, name="ankylo", daemon=is_daemon).start()
+        require_process(pid)
+        return done
+
+
+@types.coroutine
+def _reporting_stalls(
+    coroutine: Coroutine[Any, Any, None], on_stall: Callable[[float], object]
+) -> Generator[Any, None, None]:
+    """Await a coroutine, and report each long time between two of its suspensions."""
+    thrown: BaseException | None = None
+    while True:
+        started = now()
+        try:
+            awaited = coroutine.send(None) if thrown is None else coroutine.throw(thrown)
+        except StopIteration:
+            return
+        finally:
+            if now() - started >= _STALL_SECONDS_MIN:
+                on_stall(now() - started)
+        try:
+            thrown = None
+            yield awaited
+        except BaseException as error:
+            thrown = error
+
+
+class AsyncioRuntime(_BaseRuntime):
+    is_async = True
 
     async def wait(self, timeout: float, *events: Event) -> bool:
-        woken = asyncio.Event()
-        timer = asyncio.get_running_loop().call_later(timeout, woken.set)
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+        timer = loop.call_later(timeout, woken.set)
         try:
-            with Event.listening(events, _from_any_thread(woken.set)):
+            with Event.listening(events, partial(call_in, loop, woken.set)):
                 await woken.wait()
         finally:
             timer.cancel()
         return any(event.is_set for event in events)
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Task:
-        running = asyncio.create_task(coroutine, name="ankylo")
-        task = Task(Event(), cancel=_from_any_thread(running.cancel))
-        _tasks.add(running)
-        running.add_done_callback(_tasks.discard)
+    def spawn(
+        self, coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[], object] | None = None
+    ) -> Task:
+        running = loop_resources().start(coroutine, on_cancel)
+        task = Task(Event(), cancel=partial(call_in, running.get_loop(), running.cancel))
         running.add_done_callback(lambda _: task.done.set())
         return task
+
+    def spawn_cleanup(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        loop_resources().start(coroutine, on_cancel=lambda: None)
 
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         if not inspect.isawaitable(result):
@@ -164,6 +196,32 @@ class AsyncioRuntime(_HttpRuntime):
             raise RuntimeError("The function was cancelled, or did not return in time")
         return running.result()
 
+    async def invoke(
+        self, function: Callable[[], object], abandoned: Event, on_stall: Callable[[float], object]
+    ) -> BaseException | None:
+        failure: BaseException | None = RuntimeError("The function was cancelled")
+
+        async def call() -> None:
+            nonlocal failure
+            try:
+                await self.resolve(function())
+                failure = None
+            except (asyncio.CancelledError, KeyboardInterrupt):
+                # Ctrl-C strikes whichever task is running, and is meant for the event loop.
+                raise
+            except BaseException as error:
+                failure = error
+
+        async def main() -> None:
+            if not abandoned.is_set:
+                await _reporting_stalls(call(), on_stall)
+
+        task = self.spawn(main())
+        await self.wait(math.inf, task.done, abandoned)
+        if not task.done.is_set:
+            task.cancel()
+        return failure
+
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine of the blocking runtime in the calling thread, without an event loop."""
@@ -173,8 +231,3 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
         return cast(T, end.value)
     coroutine.close()
     raise InvalidError("Cannot use an object of the asyncio client with the blocking client")
-
-
-def _from_any_thread(callback: Callable[[], object]) -> Callable[[], object]:
-    loop = asyncio.get_running_loop()
-    return lambda: loop.is_closed() or loop.call_soon_threadsafe(callback)

@@ -7,21 +7,25 @@ import json
 import math
 import secrets
 from collections import defaultdict
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
 
-import httpx
-
+from .._version import __version__
 from .clock import Instant, backoff, jitter, now
 from .connection import NO_SESSION, Connection
 from .errors import AnkyloError, InvalidError, UnavailableError, UnknownOutcomeError
 from .failures import classified, error_of, is_cluster_problem, kind_of, timed_out, traits_of
 from .late_responses import LateResponses
+from .redirects import exchange
 from .retry_scope import ScopedWrite
-from .runtime import NetworkError, Response
-from .wire import Json
+from .runtime import HttpRequest, NetworkError, Response
+from .wire import Json, json_bytes
 
+T = TypeVar("T")
+
+_USER_AGENT = f"ankylo-python/{__version__}"
+_PATH_LENGTH_MAX = 65536
 # The cluster forgets an idempotency key after twice as long.
 _RETRY_WINDOW_SECONDS = 300
 # A retry that the deadline cuts short would turn a definite failure into an unknown outcome.
@@ -30,7 +34,7 @@ _RETRY_SECONDS_MIN = 0.1
 _SERVER_SHARE = 0.8
 
 
-@dataclass(frozen=True)
+@dataclass
 class Limits:
     """The time that a request may take."""
 
@@ -43,6 +47,8 @@ class Limits:
     is_background: bool = False
     # Is told of each failed attempt, and ends the retries by returning True.
     gives_up: Callable[[AnkyloError], bool] = lambda _: False
+    # Whether it releases something, which a closed client may still do.
+    is_cleanup: bool = False
 
 
 @dataclass
@@ -51,14 +57,25 @@ class Request:
     path: str
     # A field that a node's response has, and a gateway's page lacks. None for an event stream.
     expects: str | None
-    body: Json | None = None
+    body: Json | bytes = b""
     is_write: bool = False
     # Whether a standby may respond.
     is_stale: bool = False
     # Sending the same request again reveals the outcome of a write.
-    idempotency_key: str = field(default_factory=lambda: secrets.token_hex(16))
+    idempotency_key: str = ""
     # Returns a part of each attempt's `Prefer` header.
     prefer: Callable[[], str] | None = None
+    headers: Mapping[str, str] | None = None
+    # Takes the results of a batch, and raises to retry it. By default, any failed operation does.
+    settle: Callable[[list[Json]], None] | None = None
+    # Whether an attempt has begun.
+    is_attempted: bool = False
+
+    def __post_init__(self) -> None:
+        if len(self.path) > _PATH_LENGTH_MAX:
+            raise InvalidError("Cannot send the request: its URL is too long")
+        if self.is_write and not self.idempotency_key:
+            self.idempotency_key = secrets.token_hex(16)
 
 
 def batch_write(**operation: object) -> Request:
@@ -67,17 +84,28 @@ def batch_write(**operation: object) -> Request:
 
 async def send(connection: Connection, request: Request, limits: Limits | None = None) -> Any:
     """Return the response's JSON or, for an event stream, the node's URL and the open response."""
-    if connection.runtime.closed.is_set:
-        raise InvalidError("The client is closed")
     limits = limits or Limits(connection.deadline())
-    call = _Call(connection, request, limits, await connection.token(limits.deadline))
-    if limits.is_background:
-        return await call.run()
-    async with connection.call_slots().turn(limits.deadline - now() - _RETRY_SECONDS_MIN):
-        return await call.run()
+    if not limits.is_cleanup:
+        connection.runtime.require_open()
+    return await Call(connection, request, limits, await connection.token(limits.deadline)).run()
 
 
-class _Call:
+def raise_failure(results: list[Json], *, is_write: bool) -> None:
+    """Raise the error of the first operation that has failed, if any."""
+    for result in results:
+        if result["status"] != 200 and result.get("code") != "key_not_found":
+            raise error_of(result, is_write=is_write)
+
+
+def paired(operations: Sequence[T], results: list[Json]) -> list[tuple[T, Json]]:
+    if len(results) != len(operations):
+        raise NetworkError("the response has the wrong number of results")
+    return list(zip(operations, results, strict=True))
+
+
+class Call:
+    """The attempts of one request."""
+
     def __init__(
         self, connection: Connection, request: Request, limits: Limits, token: str | None
     ) -> None:
@@ -92,7 +120,7 @@ class _Call:
         self._token = token
         # The first attempt that may have been applied: its failure, and when it was sent.
         self._doubt: AnkyloError | None = None
-        self._doubt_since: Instant | None = None
+        self._applied_since: Instant | None = None
         self._failure_count = 0
         # The longest `Retry-After` in this round over the URLs.
         self._retry_after: float | None = None
@@ -100,11 +128,16 @@ class _Call:
         self._late: LateResponses | None = None
 
     async def run(self) -> Any:
+        slots = None if self._limits.is_background else self._connection.call_slots()
+        if slots and not await slots.acquire(self._limits.deadline - now() - _RETRY_SECONDS_MIN):
+            raise timed_out("The request timed out behind the client's earlier ones")
         try:
             return await self._retry()
         finally:
+            if slots:
+                slots.release()
             if self._late:
-                await self._late.close()
+                self._late.close()
 
     async def _retry(self) -> Any:
         connection = self._connection
@@ -143,7 +176,7 @@ class _Call:
                 raise classified(self._doubt or error, costliest)
 
     def _seconds_left(self) -> float:
-        in_doubt_for = self._doubt_since.elapsed() if self._doubt_since else 0
+        in_doubt_for = self._applied_since.elapsed() if self._applied_since else 0
         window = _RETRY_WINDOW_SECONDS - in_doubt_for if self._write else math.inf
         return min(self._limits.deadline - now(), window)
 
@@ -158,8 +191,8 @@ class _Call:
         if self._write:
             own = error if isinstance(error, UnknownOutcomeError) else None
             self._doubt = self._write.outcome or self._doubt or own
-            if self._doubt and not self._doubt_since:
-                self._doubt_since = sent
+            if self._doubt and not self._applied_since:
+                self._applied_since = sent
         if sent.elapsed() > self._attempt_seconds / 2:
             # Silence may be the fault of one node, so it doubles the time only once in a round.
             self._attempt_seconds *= 2 ** (1 if error.problem else 1 / len(self._connection.urls))
@@ -188,14 +221,15 @@ class _Call:
         allowed = self._attempt_seconds + self._limits.wait_seconds
         longest = max(0.001, min(self._seconds_left(), 600))
         timeout = max(0.001, min(allowed, longest))
+        request.is_attempted = True
         if self._late:
-            node_timeout = min(self._node_seconds, longest)
-            http = self._build(url + request.path, node_timeout)
-            http.extensions["timeout"] = httpx.Timeout(longest).as_dict()
-            url, response = await self._late.race(url, http, timeout)
+            node_timeout = min(self._node_seconds + self._limits.wait_seconds, longest)
+            http = self._build(url, node_timeout)
+            http.timeout = http.connect_timeout = longest
+            url, response = await self._late.race(http, timeout)
             timeout = node_timeout
         else:
-            response = await connection.runtime.send(self._build(url + request.path, timeout))
+            response = await exchange(connection.runtime, self._build(url, timeout))
         is_kept_open = False
         try:
             self._read_headers(url, response)
@@ -206,10 +240,21 @@ class _Call:
             return self._result_of(response, await self._read_body(response, timeout))
         finally:
             if not is_kept_open:
-                await response.close()
+                response.close()
 
-    def _build(self, url: str, timeout: float) -> httpx.Request:
-        request, headers = self._request, {"ankylo-session": self._connection.session}
+    def _content(self) -> bytes:
+        """Return the body of the next attempt."""
+        if not isinstance(self._request.body, bytes):
+            self._request.body = json_bytes(self._request.body)
+        return self._request.body
+
+    def _build(self, url: str, timeout: float) -> HttpRequest:
+        request, content = self._request, self._content()
+        headers = {"user-agent": _USER_AGENT, "ankylo-session": self._connection.session}
+        if content:
+            headers["content-type"] = "application/json"
+        if request.headers:
+            headers.update(request.headers)
         headers["ankylo-timeout"] = f"{math.ceil(timeout * _SERVER_SHARE * 1000)}ms"
         if self._token:
             headers["authorization"] = f"Bearer {self._token}"
@@ -221,13 +266,8 @@ class _Call:
             preferences.append("role=primary")
         if preferences:
             headers["prefer"] = ", ".join(preferences)
-        try:
-            http = httpx.Request(request.method, url, headers=headers, json=request.body)
-        except httpx.InvalidURL as error:
-            raise InvalidError(f"Cannot send the request: {error}") from error
         connect = min(timeout, self._attempt_seconds)
-        http.extensions["timeout"] = httpx.Timeout(timeout, connect=connect).as_dict()
-        return http
+        return HttpRequest(request.method, url, request.path, headers, content, timeout, connect)
 
     def _read_headers(self, url: str, response: Response) -> None:
         connection, headers = self._connection, response.headers
@@ -257,25 +297,24 @@ class _Call:
         # A write may have been applied just before the role changed.
         return status < 300 if self._write else self._request.is_stale
 
-    async def _read_body(self, response: Response, timeout: float) -> Json:
+    async def _read_body(self, response: Response, timeout: float) -> bytes:
         chunks: list[bytes] = []
         while chunk := await response.read(timeout):
             if chunks and now() > self._limits.deadline:
                 raise NetworkError("the response is too slow", "timeout")
             chunks.append(chunk)
-        try:
-            body = json.loads(b"".join(chunks))
-        except (ValueError, RecursionError):
-            return {}
-        return body if isinstance(body, dict) else {}
+        return b"".join(chunks)
 
-    def _result_of(self, response: Response, body: Json) -> Json:
-        request, status = self._request, response.status
+    def _result_of(self, response: Response, content: bytes) -> Any:
+        request, status, body = self._request, response.status, _object_in(content)
         if status >= 300:
             # The cluster was restored to before this client's session. One call reports that.
             if status == 410 and "header" in body and not (self._write and self._write.is_stranded):
                 self._connection.session = NO_SESSION
             problem = {**body, "status": status}
+            if status < 400 and "location" in response.headers:
+                target = response.headers["location"].partition("?")[0]
+                problem["detail"] = f"Cannot follow the redirect ({status}) to {target}"
             if status == 429:
                 delay = response.headers.get("retry-after", "")
                 problem["retryAfter"] = int(delay) if delay.isdecimal() else 0
@@ -285,8 +324,16 @@ class _Call:
             return {"items": []}
         if request.expects not in body:
             raise NetworkError("the response is unreadable, or not from a node")
-        # A batch has one operation, so it can fail and be retried as a whole.
-        for result in body["results"] if request.expects == "results" else ():
-            if result["status"] != 200 and result.get("code") != "key_not_found":
-                raise error_of(result, is_write=request.is_write)
+        if request.settle:
+            request.settle(body["results"])
+        elif request.expects == "results":
+            raise_failure(body["results"], is_write=request.is_write)
         return body
+
+
+def _object_in(content: bytes) -> Json:
+    try:
+        body = json.loads(content.decode())
+    except (ValueError, RecursionError):
+        return {}
+    return body if isinstance(body, dict) else {}

@@ -2,6 +2,7 @@
 
 import math
 import random
+import sys
 import time
 from datetime import timedelta
 
@@ -12,10 +13,20 @@ Duration = timedelta | float
 
 # Independent of the program's seed, and different in each forked process.
 jitter = random.SystemRandom().uniform
+# A test that freezes time does not stop the server, so timeouts and renewals use the real clocks.
+_FREEZEGUN = "freezegun.api"
 
 
 def now() -> float:
-    return time.monotonic()
+    return time.monotonic() if time.monotonic.__module__ != _FREEZEGUN else _real("monotonic")
+
+
+def wall_time() -> float:
+    return time.time() if time.time.__module__ != _FREEZEGUN else _real("time")
+
+
+def _real(clock: str) -> float:
+    return float(getattr(sys.modules[_FREEZEGUN], f"real_{clock}")())
 
 
 class Instant:
@@ -23,10 +34,10 @@ class Instant:
 
     def __init__(self) -> None:
         self._monotonic = now()
-        self._wall = time.time()
+        self._wall = wall_time()
 
     def elapsed(self) -> float:
-        return max(now() - self._monotonic, time.time() - self._wall)
+        return max(now() - self._monotonic, wall_time() - self._wall)
 
 
 def seconds(duration: Duration, minimum: float = 0) -> float:

@@ -1,22 +1,27 @@
 """Builds and sends one atomic commit."""
 
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 from types import EllipsisType
 from typing import Any, Protocol, TypeVar
 
 from . import wire
 from .call import Limits, Request, send
-from .clock import Duration
+from .clock import Duration, seconds
 from .connection import Connection
 from .delivery import Delivery, Job
 from .errors import AnkyloError, GoneError, InvalidError, UnavailableError
 from .failures import kind_of, traits_of
-from .wire import Condition, Json, duration_text, present, text, value_field
+from .queues import JobState
+from .values import Codec, Condition
+from .wire import Json, duration_text, present, text
 
 Self = TypeVar("Self", bound="Writes")
+
+_DELAY_SECONDS_MIN = -(10**9)
 
 
 class Held(Protocol):
@@ -33,6 +38,16 @@ class CommitResult:
     results: list[Any]
     # For each `enqueue`, false if a job with its ID was already waiting or running.
     added: list[bool]
+    # For each `cancel`, the job's last state, or None if there was no such job.
+    cancelled: list[JobState | None] = field(default_factory=list)
+
+
+def set_mutation(
+    key: str, value: Json, *, ttl: Duration | None, keep_ttl: bool, lease: Held | str | None
+) -> Json:
+    lease_id = None if lease is None else text(getattr(lease, "id", lease), "lease")
+    options = present(ttl=duration_text(ttl), keepTtl=keep_ttl, lease=lease_id)
+    return {"op": "set", "key": text(key), **value, **options}
 
 
 class Commit:
@@ -76,7 +91,8 @@ class Commit:
         except BaseException as error:
             self._note_failure(error)
             raise
-        return CommitResult(done["versionstamp"], done.get("results", []), done.get("added", []))
+        lists = (done.get(name, []) for name in ("results", "added", "cancelled"))
+        return CommitResult(done["versionstamp"], *lists)
 
     def _note_failure(self, error: BaseException) -> None:
         is_result = traits_of(error).remedy == "none" or kind_of(error) == "forbidden"
@@ -102,7 +118,7 @@ class Writes:
 
     def check_value(self: Self, key: str, where: Sequence[Condition]) -> Self:
         """Require that a key exists, and that its value meets all conditions."""
-        return self._check(key=text(key), where=list(map(wire.condition_text, where)))
+        return self._check(key=text(key), where=self._codec.conditions(where))
 
     def fence(self: Self, held: Held) -> Self:
         """Require that a lock or a lease is still held. Otherwise the commit raises GoneError."""
@@ -126,13 +142,40 @@ class Writes:
         """Store a string, bytes or a JSON value. A failed condition raises ConflictError."""
         if if_absent:
             self.check(key, None)
-        if if_version is not ...:
-            self.check(key, if_version)
-        lease_id = None if lease is None else text(getattr(lease, "id", lease), "lease")
-        options = present(ttl=duration_text(ttl), keepTtl=keep_ttl, lease=lease_id)
-        return self._mutate(op="set", key=text(key), **value_field(value), **options)
+        mutation = set_mutation(
+            key, self._codec.field(value), ttl=ttl, keep_ttl=keep_ttl, lease=lease
+        )
+        return self._if_version(key, if_version)._mutate(**mutation)
+
+    def merge(
+        self: Self,
+        key: str,
+        changes: object,
+        *,
+        upsert: bool = False,
+        ttl: Duration | None = None,
+        if_version: str | EllipsisType | None = ...,
+    ) -> Self:
+        """Change fields of a document, which must exist unless `upsert`. None removes a field."""
+        fields = self._codec.field(changes) | present(upsert=upsert, ttl=duration_text(ttl))
+        if not isinstance(fields.get("value"), dict):
+            raise InvalidError("Invalid changes: expected a dictionary. Use set() or patch()")
+        return self._if_version(key, if_version)._mutate(op="merge", key=text(key), **fields)
+
+    def patch(
+        self: Self,
+        key: str,
+        operations: Sequence[Mapping[str, object]],
+        *,
+        ttl: Duration | None = None,
+        if_version: str | EllipsisType | None = ...,
+    ) -> Self:
+        """Apply a JSON Patch (RFC 6902) to a document."""
+        fields = self._codec.field(operations) | present(ttl=duration_text(ttl))
+        return self._if_version(key, if_version)._mutate(op="patch", key=text(key), **fields)
 
     def delete(self: Self, key: str) -> Self:
+        """Delete a key, if it exists."""
         return self._mutate(op="delete", key=text(key))
 
     def add(
@@ -142,10 +185,13 @@ class Writes:
         *,
         field: str | None = None,
         window: Duration | None = None,
+        ttl: Duration | None = None,
     ) -> Self:
         """Add to a number or a field. `window` is a TTL that applies only to a new key."""
-        options = present(field=field, window=duration_text(window))
-        return self._mutate(op="add", key=text(key), **value_field(by), **options)
+        options = present(field=field, window=duration_text(window), ttl=duration_text(ttl))
+        if not isinstance(by, int | float):
+            raise InvalidError(f"Cannot add a value of type {type(by).__name__}")
+        return self._mutate(op="add", key=text(key), **self._codec.field(by), **options)
 
     def touch(self: Self, key: str, ttl: Duration) -> Self:
         """Replace the TTL of a key, if it exists."""
@@ -158,25 +204,46 @@ class Writes:
         *,
         job_id: str | None = None,
         delay: Duration | None = None,
+        due: datetime | None = None,
+        replace: bool = False,
         attempts: int | None = None,
         backoff: Duration | Sequence[Duration] = (),
     ) -> Self:
-        """Add a job, unless one with the same `job_id` is waiting or running."""
+        """Add a job. One with its `job_id` that is waiting or running stays, unless `replace`."""
         pauses = list(map(duration_text, backoff if isinstance(backoff, Sequence) else [backoff]))
-        job = value_field(value) | present(jobId=job_id and text(job_id, "job ID"))
-        options = present(delay=duration_text(delay), attempts=attempts, backoff=pauses or None)
+        job = self._codec.field(value) | present(jobId=job_id and text(job_id, "job ID"))
+        options = present(replace=replace, attempts=attempts, backoff=pauses or None)
+        if delay is not None:
+            # The difference between a time and now is negative once that time has passed.
+            options["delay"] = duration_text(max(0, seconds(delay, _DELAY_SECONDS_MIN)))
+        if due is not None:
+            options["due"] = wire.time_text(due)
         return self._mutate(op="enqueue", queue=wire.queue_name(queue), **job, **options)
+
+    def cancel(self: Self, queue: str, job_id: str, *, if_waiting: bool = False) -> Self:
+        """Delete a job. With `if_waiting`, the commit fails unless the job is ready or delayed."""
+        job = present(jobId=text(job_id, "job ID"), state="waiting" if if_waiting else None)
+        return self._mutate(op="cancel", queue=wire.queue_name(queue), **job)
 
     def ack(self: Self, job: Job) -> Self:
         """Acknowledge a job, so that the commit's effects happen exactly once."""
         if not isinstance(job, Job):
-            raise InvalidError("Invalid job: expected the argument of a handler")
+            raise InvalidError("Invalid job: expected a handler's argument or an ankylo.Job")
+        if job._is_detached:
+            raise InvalidError("Cannot acknowledge a pickled job: do that in its handler")
         delivery, commit = job._delivery, self._commit
-        if delivery not in commit.acks:
+        if delivery and delivery not in commit.acks:
             self._mutate(op="ack", queue=delivery.queue)
             commit.acks[delivery] = len(commit.mutations) - 1
             delivery.unfinished = commit.unsent
         return self
+
+    @property
+    def _codec(self) -> Codec:
+        return self._commit.connection.codec
+
+    def _if_version(self: Self, key: str, version: str | EllipsisType | None) -> Self:
+        return self if version is ... else self.check(key, version)
 
     def _mutate(self: Self, **mutation: Any) -> Self:
         self._commit.require_open()

@@ -5,12 +5,15 @@ import logging
 import re
 import threading
 from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
 
 from .clock import Duration, now, seconds
 from .errors import DeniedError, InvalidError
 from .failures import classified
+from .processes import per_process
 from .retry_scope import KnownScope
-from .runtime import Runtime, Semaphore, per_process
+from .runtime import Event, Runtime, Semaphore
+from .values import Codec
 
 logger = logging.getLogger("ankylo")
 
@@ -18,6 +21,15 @@ NO_SESSION = "0" * 20
 _URL = re.compile(r"(?i)https?://([\w.-]+|\[[\da-f:.]+\])(:(?P<port>[1-9]\d*))?(/[^?#@;\s]*)?")
 # Bounds the sockets of a program that starts thousands of calls at once.
 _CALL_COUNT_MAX = 64
+_CLOSE_SECONDS_MAX = 5
+
+
+class Activity(Protocol):
+    """A worker or a watch, which ends with its client."""
+
+    def _begin_close(self) -> None: ...
+
+    async def _wait_closed(self) -> None: ...
 
 
 class Connection:
@@ -31,8 +43,9 @@ class Connection:
         self.primary_only = len(self.urls) > 1
         self.session = NO_SESSION
         self.call_slots = per_process(lambda: Semaphore(runtime, _CALL_COUNT_MAX))
-        # The functions that end each worker and watch, oldest first.
-        self.closers = per_process(dict[object, Callable[[], Awaitable[None]]])
+        self.codec = Codec()
+        self.activities = per_process(set[Activity])
+        self._cleanups = per_process(set[Event])
         self._mutex = per_process(threading.RLock)
         self._token = token if token is None or callable(token) else _checked_token(token)
         # The retry scope belongs to a token, so a new token begins without one.
@@ -48,8 +61,40 @@ class Connection:
             self.url = self.urls[(self.urls.index(url) + 1) % len(self.urls)]
 
     def saw(self, version: str) -> None:
-        with self._mutex():
-            self.session = max(self.session, version)
+        if version > self.session:
+            with self._mutex():
+                self.session = max(self.session, version)
+
+    def start_cleanup(self, work: Callable[[], Awaitable[None]]) -> Event:
+        """Start bounded work that `close` waits for, and return the event of its end."""
+
+        async def run() -> None:
+            try:
+                await work()
+            finally:
+                cleanups.discard(done)
+                done.set()
+
+        cleanups, done = self._cleanups(), Event()
+        cleanups.add(done)
+        self.runtime.spawn_cleanup(run())
+        return done
+
+    async def close(self) -> None:
+        """End everything before the first wait, so that a cancellation ends only the waiting."""
+        try:
+            activities = self.activities().copy()
+            for activity in activities:
+                activity._begin_close()
+            for activity in activities:
+                await activity._wait_closed()
+            deadline = now() + _CLOSE_SECONDS_MAX
+            for done in self._cleanups().copy():
+                await self.runtime.wait(deadline - now(), done)
+        finally:
+            self.runtime.close()
+        # An event loop closes the sockets in its next turn.
+        await self.runtime.wait(0)
 
     def warn(self, header: str) -> None:
         """Log the server's first warning with each code."""

@@ -8,7 +8,7 @@ import math
 import secrets
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from .call import Limits, Request, batch_write, send
@@ -18,7 +18,8 @@ from .errors import AnkyloError, GoneError, UnavailableError
 from .failures import classified, has_code, kind_of, traits_of
 from .renewal import Renewal
 from .runtime import Semaphore
-from .wire import duration_text, path_of, present, value_of
+from .values import value_of
+from .wire import duration_text, path_of, present
 
 # An abandoned take may have leased a job, so a take gets more time than other requests.
 _TAKE_PATIENCE_SECONDS = 4
@@ -105,18 +106,32 @@ class Delivery:
 
 @dataclass(frozen=True, eq=False)
 class Job:
-    """A job that was taken. `job_id` is the same in every attempt, and `tries` counts from 1."""
+    """A job that was taken. `job_id` is the same in every attempt, and `tries` counts from 1.
 
-    job_id: str
-    value: Any
-    tries: int
+    A test can construct one to call a handler. Acknowledging such a job does nothing.
+    """
+
+    job_id: str = "test"
+    value: Any = None
+    tries: int = 1
     # Why the job was last released.
-    reason: str | None
-    _delivery: Delivery = field(repr=False)
+    reason: str | None = None
+    _delivery: Delivery | None = field(default=None, repr=False)
+    # Set if it was pickled, which leaves its delivery with the worker.
+    _is_detached: bool = field(default=False, repr=False)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        is_detached = self._is_detached or self._delivery is not None
+        return Job, (self.job_id, self.value, self.tries, self.reason, None, is_detached)
+
+    def __copy__(self) -> "Job":
+        return replace(self)
 
     @property
     def lost(self) -> bool:
         """True once the job is cancelled or another worker may get it."""
+        if not self._delivery:
+            return False
         self._delivery.seen_loss = self._delivery.renewal.loss()
         return self._delivery.seen_loss is not None
 

@@ -2,22 +2,25 @@
 
 import re
 import secrets
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from functools import partial
 
 from .call import Limits, Request, batch_write, send
+from .cleanup import clean_up, is_cancellation
 from .clock import Duration, Instant, backoff, now, seconds, seconds_or_forever
 from .connection import Connection
 from .errors import AnkyloError, ConflictError, GoneError, InvalidError
 from .failures import FaultTolerance, has_code, kind_of
+from .processes import Forked, per_process
 from .ranges import Query
 from .renewal import Holding, Renewal
-from .runtime import Semaphore, per_process
+from .runtime import Semaphore
+from .values import Codec, Entry
 from .watch import Watch
-from .wire import Entry, Json, duration_text, text
+from .wire import Json, duration_text, text
 
-# The time that a cancelled acquisition spends on not leaving the lock taken.
-_CLEANUP_SECONDS = 1
+# The time for releasing the lock and the place of a cancelled caller.
+_CLEANUP_SECONDS = 5
 # The time for which a crashed waiter keeps its place.
 _PLACE_TTL = 5
 _SCAN_MAX = 1000
@@ -36,15 +39,18 @@ class _Waiters:
         # It begins with the lock's key for permissions, and its tag selects the lock's shard.
         self._prefix = f"{lock_key}/waiting{{{lock_key}}}/"
         self.place: str | None = None
+        # The write of the place that is in flight, or has failed or was cancelled.
+        self._writing: Request | None = None
         self._renewal = Renewal(connection, self._write, _PLACE_TTL, Instant(), persists=True)
 
     async def ahead(self) -> Entry | None:
         """Return the waiter just ahead or, before `join`, the last one."""
         query = Query(self._connection, self._prefix, end=self.place, reverse=True, limit=_SCAN_MAX)
         try:
-            async for entry in query:
-                if self._is_waiter(entry):
-                    return entry
+            async with aclosing(query.run(codec=Codec())) as entries:
+                async for entry in entries:
+                    if self._is_waiter(entry):
+                        return entry
         except AnkyloError as error:
             # If the name is too long or the token too narrow for the queue, the lock still works.
             if kind_of(error) not in ("invalid", "forbidden"):
@@ -59,17 +65,19 @@ class _Waiters:
             await self._write(Limits(now() + _PLACE_TTL))
         self._renewal.start()
 
-    async def leave(self) -> None:
+    async def leave(self, limits: Limits) -> None:
         """Give up the place. If that fails, it expires."""
         self._renewal.stop()
         if self.place:
             with suppress(AnkyloError):
-                request = batch_write(op="delete", key=self.place)
-                await send(self._connection, request, Limits(now() + 1))
+                # Once it is repeated, the write cannot arrive after the deletion.
+                if writing := self._writing:
+                    await send(self._connection, writing, limits)
+                await send(self._connection, batch_write(op="delete", key=self.place), limits)
 
     async def wait_for_removal(self, key: str, version: str, deadline: float) -> None:
         """Wait until a key is deleted or expires. It may return early, so look again afterwards."""
-        watch = Watch(self._connection, key=key, after=version)
+        watch = Watch(self._connection, key=key, after=version, codec=Codec())
         deadline = min(deadline, now() + _PLACE_TTL)
         try:
             while changes := await watch.get(max(0, deadline - now())):
@@ -83,7 +91,9 @@ class _Waiters:
     async def _write(self, limits: Limits) -> None:
         ttl = duration_text(_PLACE_TTL)
         request = batch_write(op="set", key=self.place, value="waiting", ttl=ttl)
+        self._writing = request
         await send(self._connection, request, limits)
+        self._writing = None
 
     def _is_waiter(self, entry: Entry) -> bool:
         """Ignore a key without a short TTL, such as an imported copy, which could block others."""
@@ -109,6 +119,8 @@ class Lock(Holding):
         self._set = {"op": "set", "key": self.key, "value": "held", "ttl": duration_text(ttl)}
         self._delete = {"op": "delete", "key": self.key}
         self._is_acquired = False
+        # The request of the current acquisition that may have taken the lock.
+        self._taking: Request | None = None
         # Those who share this object take turns, so that none can use its successor's token.
         self._turn = per_process(lambda: Semaphore(connection.runtime))
 
@@ -117,56 +129,67 @@ class Lock(Holding):
             raise ConflictError(f"Cannot acquire {self.key}: it is held", {"code": "locked"})
         return self
 
-    async def __aexit__(self, failure: object, *_: object) -> None:
+    async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
         try:
-            await self.release()
+            await self._release(is_cancelled=is_cancellation(error))
         except AnkyloError:
-            if not failure:
+            if error is None:
                 raise
 
     async def acquire(self, *, blocking: bool = True) -> bool:
         """Take the lock. Return False if it is still held after `wait`, or now if not blocking."""
         deadline = now() + (self._wait if blocking else 0)
-        if not await self._turn().acquire(deadline - now()):
+        turn = self._turn()
+        if not await turn.acquire(deadline - now()):
             return False
-        self._is_acquired = False
+        self._is_acquired, self._taking = False, None
         queue = _Waiters(self._connection, self.key)
         try:
-            try:
-                await self._contend(queue, deadline)
-            finally:
-                await queue.leave()
+            await self._contend(queue, deadline)
+            await queue.leave(Limits(now() + 1))
+        except Forked:
+            raise
         except BaseException:
+            undo = partial(self._undo, self._taking)
             if self._is_acquired:
-                with suppress(AnkyloError):
-                    await self.release()
-            else:
-                self._turn().release()
+                self._is_acquired = False
+                self._held().stop(GoneError("The lock was released"))
+            turn.release()
+            await clean_up(self._connection, _CLEANUP_SECONDS, undo, queue.leave)
             raise
         if self._is_acquired:
             return True
-        self._turn().release()
+        turn.release()
         return False
 
     async def release(self) -> None:
         """Release the lock. Raise GoneError if it may have ended before."""
+        await self._release(is_cancelled=False)
+
+    async def _release(self, *, is_cancelled: bool) -> None:
         if not self._is_acquired:
             raise InvalidError(f"Cannot release {self.key}: it is not acquired")
         self._is_acquired = False
-        renewal = self._held()
+        renewal, turn = self._held(), self._turn()
         if renewal.is_inherited:
             return
-        loss = renewal.loss()
+        loss, delete = renewal.loss(), partial(self._fenced, self._delete, self.token)
         renewal.stop(GoneError("The lock was released"))
         try:
-            await self._fenced(self._delete, self.token)
+            if not is_cancelled:
+                await delete()
         except AnkyloError as error:
             # Otherwise the work was protected to its end, and the lock expires by itself.
             if loss or (has_code(error, "lock_lost") and renewal.remaining() > 0):
                 message = f"{self.key} was lost before its release"
                 raise GoneError(message, {"code": "lock_lost"}) from loss or error
+        except BaseException:
+            is_cancelled = not renewal.is_inherited
+            raise
         finally:
-            self._turn().release()
+            turn.release()
+            if is_cancelled:
+                await clean_up(self._connection, _CLEANUP_SECONDS, delete)
 
     async def _contend(self, queue: _Waiters, deadline: float) -> None:
         tolerance = FaultTolerance(self._connection.timeout)
@@ -192,25 +215,25 @@ class Lock(Holding):
     async def _take(self) -> str | None:
         """Try to take the lock. Return the version of its key if somebody else holds it."""
         connection, since = self._connection, Instant()
-        request = batch_write(**self._set, ifNoneMatch="*")
+        request = self._taking = batch_write(**self._set, ifNoneMatch="*")
         try:
             token = (await send(connection, request))["results"][0]["versionstamp"]
             renewal = Renewal(connection, partial(self._fenced, self._set, token), self._ttl, since)
             await renewal.confirm()
         except AnkyloError as error:
+            self._taking = None
             if not has_code(error, "precondition_failed", "lock_lost"):
                 raise
             return error.problem.get("versionstamp")
-        except BaseException:
-            # A cancelled request may still take the lock. Repeating it reveals the token.
-            limits = Limits(now() + _CLEANUP_SECONDS)
-            with suppress(AnkyloError):
-                [taken] = (await send(connection, request, limits))["results"]
-                await self._fenced(self._delete, taken["versionstamp"], limits)
-            raise
         self.token, self._renewal, self._is_acquired = token, renewal, True
         renewal.start()
         return None
+
+    async def _undo(self, take: Request | None, limits: Limits) -> None:
+        """A cancelled take may still arrive. Repeating it decides that, and reveals the token."""
+        if take and take.is_attempted:
+            [taken] = (await send(self._connection, take, limits))["results"]
+            await self._fenced(self._delete, taken["versionstamp"], limits)
 
     async def _fenced(self, mutation: Json, token: str, limits: Limits | None = None) -> None:
         # The server compares the label, by which a renewed key keeps its token.

@@ -1,12 +1,22 @@
 """Lists and queries. All pages of one show the same version."""
 
 import math
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass, field
 
 from .call import Limits, Request, send
 from .connection import Connection
-from .wire import Condition, Entry, Json, condition_text, entry_of, path_of, present, text
+from .values import Codec, Condition, Entry
+from .wire import Json, Moment, moment_text, path_of, present, text
+
+
+@dataclass(frozen=True)
+class Page:
+    """A part of a range. `cursor` leads to the next page, and is None on the last."""
+
+    entries: list[Entry]
+    cursor: str | None
+    version: str
 
 
 @dataclass
@@ -21,6 +31,7 @@ class Query:
     order: str | None = None
     reverse: bool = False
     limit: int | None = None
+    at: Moment | None = None
     # The version of the entries, once a page was read.
     version: str = field(default="", init=False)
 
@@ -28,20 +39,37 @@ class Query:
         bounds = {"prefix": self.prefix, **present(start=self.start, end=self.end)}
         return {name: text(bound, name) for name, bound in bounds.items()}
 
-    async def run(self, limits: Limits | None = None) -> AsyncIterator[Entry]:
-        """Fetch page after page. Keys that are not UTF-8 are left out."""
-        left = math.inf if self.limit is None else self.limit
-        query = self.bounds() | present(order=self.order and text(self.order, "order"))
-        query.update(where=list(map(condition_text, self.where)), reverse=self.reverse)
+    def parameters(self) -> Json:
+        where = self._connection.codec.conditions(self.where)
+        order, at = self.order and text(self.order, "order"), moment_text(self.at)
+        return self.bounds() | present(where=where, order=order, reverse=self.reverse, at=at)
+
+    async def page(self, cursor: str | None) -> Page:
+        """A cursor may come from a user, so the server compares it with the range."""
+        position = text(cursor, "cursor") if cursor else None
+        return await self._read({**self.parameters(), "limit": self.limit, "cursor": position})
+
+    async def run(
+        self, limits: Limits | None = None, codec: Codec | None = None
+    ) -> AsyncGenerator[Entry, None]:
+        left, query = math.inf if self.limit is None else self.limit, self.parameters()
         while left != 0:
-            path = path_of("kv", **query, limit=min(left, 1000 if self.version else 100))
-            page = await send(self._connection, Request("GET", path, "entries"), limits)
-            self.version = page["versionstamp"]
-            entries = [entry_of(found) for found in page["entries"] if "key" in found]
-            for entry in entries:
+            query["limit"] = min(left, 1000 if self.version else 100)
+            page = await self._read(query, limits, codec)
+            self.version = page.version
+            for entry in page.entries:
                 yield entry
-            left = left - len(entries) if page["cursor"] else 0
+            left = left - len(page.entries) if page.cursor else 0
             # With `renew`, a slow consumer can continue for as long as the version is retained.
-            query = {"cursor": page["cursor"], "renew": True}
+            query = {"cursor": page.cursor, "renew": True}
 
     __aiter__ = run
+
+    async def _read(
+        self, query: Json, limits: Limits | None = None, codec: Codec | None = None
+    ) -> Page:
+        """Keys that are not UTF-8 are left out."""
+        request = Request("GET", path_of("kv", **query), "entries")
+        page, codec = await send(self._connection, request, limits), codec or self._connection.codec
+        entries = [codec.entry(found) for found in page["entries"] if "key" in found]
+        return Page(entries, page["cursor"], page["versionstamp"])

@@ -48,6 +48,7 @@ class Renewal:
         # The failure of the last attempt, until a renewal succeeds.
         self._failure: Exception | None = None
         self._pid = os.getpid()
+        self.client_closed = connection.runtime.closed
 
     @property
     def is_inherited(self) -> bool:
@@ -89,7 +90,7 @@ class Renewal:
         runtime = self._connection.runtime
         tolerance = FaultTolerance(self._connection.timeout)
         try:
-            while not runtime.closed.is_set:
+            while not self.client_closed.is_set:
                 is_late = self.loss() is not None
                 if self.ended.is_set:
                     return
@@ -102,14 +103,14 @@ class Renewal:
                     if not tolerance.tolerates(error):
                         self.stop(error)
                     pause = backoff()
-                await runtime.wait(min(pause, _CHECK_SECONDS), self.ended, runtime.closed)
+                await runtime.wait(min(pause, _CHECK_SECONDS), self.ended, self.client_closed)
         finally:
             self.stop(GoneError("The client or its event loop is closed"))
 
     async def _renew_within(self, timeout: float) -> None:
         def gives_up(error: Exception) -> bool:
             self._failure = error
-            return self.ended.is_set or self._connection.runtime.closed.is_set
+            return self.ended.is_set or self.client_closed.is_set
 
         sent = Instant()
         # Attempts are short, so that a frozen node leaves time for the others.
@@ -127,7 +128,7 @@ class Holding:
     @property
     def lost(self) -> bool:
         """True once it has ended or may be about to. Stop the work that it protects."""
-        return self._held().loss() is not None or self._connection.runtime.closed.is_set
+        return self._held().loss() is not None or self._held().client_closed.is_set
 
     async def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Wait until `lost` is true or the timeout ends, and return `lost`."""

@@ -38,7 +38,7 @@ class ScopedWrite:
         # The error with which the write ends, once a cluster has refused it while in doubt.
         self.outcome: AnkyloError | None = None
         self._known = known
-        self._scope = known.id
+        self.scope = known.id
         # The scope that the last response has named.
         self._stated: str | None = None
         self._sent_at = 0.0
@@ -55,9 +55,9 @@ class ScopedWrite:
     def begin_attempt(self, headers: dict[str, str], preferences: list[str]) -> None:
         self._sent_at = now()
         self._stated = None
-        self._is_asking = not self._scope and self._sent_at >= self._known.hidden_until
-        if self._scope:
-            headers[_HEADER] = self._scope
+        self._is_asking = not self.scope and self._sent_at >= self._known.hidden_until
+        if self.scope:
+            headers[_HEADER] = self.scope
         elif self._is_asking:
             preferences.append("retry-scope")
 
@@ -66,7 +66,7 @@ class ScopedWrite:
             age = re.search(r"; age=(\d+)", text)
             began_at = now() - int(age[1]) / 1000 if age else -math.inf
             self._known.id = self._stated = text.split(";")[0]
-            if self._scope and began_at > self._sent_at + _TRANSIT_SECONDS_MAX:
+            if self.scope and began_at > self._sent_at + _TRANSIT_SECONDS_MAX:
                 self._is_in_doubt = True
 
     def failed(self, error: AnkyloError) -> bool:
@@ -96,7 +96,7 @@ class ScopedWrite:
             if self._refusals_left < 0:
                 raise self.outcome
             return False
-        self._scope = self._stated or self._scope
+        self.scope = self._stated or self.scope
         self._move_count += 1
         return self._move_count <= _MOVE_COUNT_MAX
 

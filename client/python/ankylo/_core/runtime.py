@@ -1,6 +1,5 @@
 """The core's interface to the network and the scheduler, and the primitives built on it."""
 
-import os
 import threading
 from collections import OrderedDict
 from collections.abc import (
@@ -14,13 +13,9 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol, TypeVar
-
-import httpx
+from typing import Any, NamedTuple, Protocol
 
 from .failures import timed_out
-
-T = TypeVar("T")
 
 
 class Event:
@@ -35,15 +30,19 @@ class Event:
         for listener in self._listeners.copy():
             listener()
 
+    def add_listener(self, listener: Callable[[], object]) -> None:
+        """Call a listener at least once if the event is or becomes set."""
+        self._listeners.add(listener)
+        if self.is_set:
+            listener()
+
     @staticmethod
     @contextmanager
     def listening(events: Sequence["Event"], listener: Callable[[], object]) -> Iterator[None]:
-        """Call a listener at least once if any of the events is or becomes set."""
+        """Add a listener to several events for the duration of a block."""
         try:
             for event in events:
-                event._listeners.add(listener)
-                if event.is_set:
-                    listener()
+                event.add_listener(listener)
             yield
         finally:
             for event in events:
@@ -63,26 +62,55 @@ class NetworkError(Exception):
     is_unsent: bool = False
 
 
-class Response(NamedTuple):
+@dataclass(slots=True)
+class HttpRequest:
+    """One attempt. `path` has the query, and follows `url`."""
+
+    method: str
+    url: str
+    path: str
+    headers: dict[str, str]
+    content: bytes
+    timeout: float
+    connect_timeout: float
+    # Ends the wait for the headers in a thread, which cannot be cancelled.
+    abandoned: Event | None = None
+
+
+class Response(Protocol):
     status: int
-    headers: Mapping[str, str]
-    # Returns the next chunk, which is empty at the end. The first timeout applies to all.
-    read: Callable[[float], Awaitable[bytes]]
-    # Ends a read in which another thread is blocked.
-    interrupt: Callable[[], None]
-    close: Callable[[], Awaitable[None]]
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        """The headers by their names in lower case."""
+
+    async def read(self, timeout: float) -> bytes:
+        """Return the next chunk, which is empty at the end."""
+
+    def interrupt(self) -> None:
+        """End a read in which another thread is blocked."""
+
+    def close(self) -> None: ...
 
 
 class Runtime(Protocol):
+    is_async: bool
+    # A client that is opened again gets a new event.
     closed: Event
 
-    async def send(self, request: httpx.Request) -> Response:
+    def send(self, request: HttpRequest) -> Awaitable[Response]:
         """Return once the headers have arrived, or raise NetworkError."""
 
     async def wait(self, timeout: float, *events: Event) -> bool:
         """Sleep until the timeout or one of the events. Return whether any is set."""
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Task: ...
+    def spawn(
+        self, coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[], object] | None = None
+    ) -> Task:
+        """Start background work. `on_cancel` replaces its cancellation, and must make it end."""
+
+    def spawn_cleanup(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Start work of bounded duration, for which the end of the loop or process waits."""
 
     async def resolve(self, result: object, timeout: float | None = None) -> Any:
         """Await the result of a program's function, if necessary.
@@ -90,7 +118,19 @@ class Runtime(Protocol):
         With a timeout it runs as a task of its own, whose cancellation is an ordinary error.
         """
 
-    async def close(self) -> None: ...
+    async def invoke(
+        self, function: Callable[[], object], abandoned: Event, on_stall: Callable[[float], object]
+    ) -> BaseException | None:
+        """Run a program's function, and return whatever it raises.
+
+        With asyncio, `abandoned` cancels it, and `on_stall` is told if it blocks the event loop.
+        """
+
+    def require_open(self) -> None: ...
+
+    def open(self) -> None: ...
+
+    def close(self) -> None: ...
 
 
 class Semaphore:
@@ -135,9 +175,3 @@ class Semaphore:
             yield
         finally:
             self.release()
-
-
-def per_process(create: Callable[[], T]) -> Callable[[], T]:
-    """Give a forked child its own value, since sockets, mutexes and threads are its parent's."""
-    values: dict[int, T] = {}
-    return lambda: values.get(os.getpid()) or values.setdefault(os.getpid(), create())

@@ -17,13 +17,16 @@ from .errors import ConflictError, InvalidError, UnavailableError
 from .failures import has_code, kind_of, timed_out
 from .ranges import Query
 from .runtime import Semaphore
-from .wire import Condition, Entry, Json, text, value_of
+from .values import Condition, Entry, value_of
+from .wire import Json, text
 
 T = TypeVar("T")
 
 # Up to this many checks accompany every read. Beyond that, the total cost would be quadratic.
 _RESENT_COUNT_MAX = 16
 _BACKOFF_FACTOR_MAX = 32
+# Conflicts that a write itself causes, which another run would meet again.
+_OWN_REFUSALS = ("patch_failed", "key_not_found", "job_not_waiting")
 
 
 class Transaction(Writes):
@@ -48,7 +51,9 @@ class Transaction(Writes):
         if own and own["op"] not in ("set", "delete"):
             raise InvalidError(f"Cannot read {key} after {own['op']}(), which runs at commit")
         found = own or await self._fetch(key)
-        return copy.deepcopy(value_of(found)) if found and found.get("op") != "delete" else default
+        if not found or found.get("op") == "delete":
+            return default
+        return self._commit.connection.codec.decoded(key, copy.deepcopy(value_of(found)))
 
     async def list(
         self,
@@ -135,7 +140,7 @@ class Transaction(Writes):
         except ConflictError as error:
             failed = error.problem.get("failedChecks")
             is_own_check = failed and max(failed) < len(commit.checks)
-            if not is_own_check and not has_code(error, "patch_failed", "key_not_found"):
+            if not is_own_check and not has_code(error, *_OWN_REFUSALS):
                 self._conflict = error
             elif self._checks:
                 # Another shard may have refused first. With current reads, the run could differ.

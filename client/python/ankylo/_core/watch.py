@@ -20,7 +20,8 @@ from .connection import Connection
 from .errors import InvalidError
 from .failures import FaultTolerance, error_of, timed_out, traits_of
 from .runtime import Event, NetworkError, Response
-from .wire import Json, path_of, text, value_of
+from .values import Codec, value_of
+from .wire import Json, path_of, text
 
 # The server reports progress every 5 seconds.
 _SILENCE_SECONDS_MAX = 12
@@ -52,19 +53,18 @@ class _Reader:
         self._offset = 0
         self._response: Response | None = None
         self.task = connection.runtime.spawn(self._run())
-        connection.closers()[self] = self.close
+        connection.activities().add(self)
 
-    def stop(self) -> None:
+    def _begin_close(self) -> None:
         # A forked child shares the socket, and must not shut it down.
         if self.pid == os.getpid() and not self.closed.is_set:
             self.closed.set()
-            self._connection.closers().pop(self, None)
+            self._connection.activities().discard(self)
             self.task.cancel()
             if response := self._response:
                 response.interrupt()
 
-    async def close(self) -> None:
-        self.stop()
+    async def _wait_closed(self) -> None:
         await self._connection.runtime.wait(0.1, self.task.done)
 
     async def _run(self) -> None:
@@ -95,7 +95,7 @@ class _Reader:
             with suppress(NetworkError):
                 await self._read(response)
         finally:
-            await response.close()
+            response.close()
         # The node may be cut off from its cluster.
         if not self.closed.is_set:
             self._connection.leave(url)
@@ -152,22 +152,28 @@ class Watch:
         key: str | None = None,
         after: str | None = None,
         initial: bool = False,
+        codec: Codec | None = None,
     ) -> None:
         if (initial and after is not None) or (prefix and key is not None):
             raise InvalidError("Cannot combine initial with after, or a prefix with a key")
         # The position after the last returned commit. It also advances while `get` waits.
         self.cursor = after and text(after, "cursor")
         self._connection = connection
+        self._codec = codec or connection.codec
         keys: Json = {"prefix": text(prefix)} if key is None else {"key": text(key)}
         self._reader = _Reader(connection, {**keys, "initial": initial, "from": self.cursor})
-        weakref.finalize(self, self._reader.stop)
+        weakref.finalize(self, self._reader._begin_close)
 
     def __await__(self) -> Generator[Any, None, "Watch"]:
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> "Watch":
         reader = self._reader
-        await self._connection.runtime.wait(math.inf, reader.started, reader.task.done)
+        try:
+            await self._connection.runtime.wait(math.inf, reader.started, reader.task.done)
+        except BaseException:
+            reader._begin_close()
+            raise
         if reader.error and not reader.started.is_set:
             raise reader.error
         if reader.buffer and reader.buffer[0][0] is None:
@@ -193,7 +199,8 @@ class Watch:
 
     async def close(self) -> None:
         """End the iteration, also in another thread or task."""
-        await self._reader.close()
+        self._reader._begin_close()
+        await self._reader._wait_closed()
 
     async def _next(self, deadline: float) -> list[Change] | None:
         reader = self._reader
@@ -203,7 +210,11 @@ class Watch:
             reader.produced.is_set = False
             has_ended = reader.task.done.is_set
             while reader.buffer:
-                changes, self.cursor, reader.consumed_offset = reader.buffer.popleft()
+                # If `decode` raises an exception, the commit is not skipped.
+                changes = reader.buffer[0][0]
+                if changes and self._codec.decode:
+                    changes = list(map(self._decoded, changes))
+                _, self.cursor, reader.consumed_offset = reader.buffer.popleft()
                 reader.consumed.set()
                 if changes is not None:
                     return changes
@@ -213,3 +224,8 @@ class Watch:
             if not await self._connection.runtime.wait(deadline - now(), *events):
                 break
         return None
+
+    def _decoded(self, change: Change) -> Change:
+        if change.type != "set":
+            return change
+        return change._replace(value=self._codec.decoded(change.key, change.value))

@@ -1,11 +1,10 @@
-"""Keys, values and conditions in the form of the HTTP API."""
+"""Keys, paths, times and bodies in the form of the HTTP API."""
 
-import base64
 import json
 import math
 import re
-from dataclasses import dataclass
-from datetime import datetime
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime, timezone
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -13,39 +12,25 @@ from .clock import Duration, seconds
 from .errors import InvalidError
 
 Json = dict[str, Any]
-Condition = tuple[str, str, Any]
-"""Such as `("stock", ">=", 1)`."""
+Fields = str | Sequence[str]
+"""The name of a field, or a list of names."""
+Moment = str | datetime
+"""A version, or a time with a time zone."""
 
-_OPERATORS = {"==": "=", "in": ":"} | {one: one for one in ("=", "!=", "<", "<=", ">", ">=", "^=")}
 _SURROGATE = re.compile("[\ud800-\udfff]")
-_DEPTH_MAX = 200
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
-@dataclass(frozen=True)
-class Entry:
-    """A stored value. Later versions compare as greater."""
-
-    key: str
-    value: Any
-    version: str
-    expires_at: datetime | None = None
+def json_bytes(value: object) -> bytes:
+    try:
+        # The replacement of an unpaired surrogate is its escape in JSON.
+        return _ENCODER.encode(value).encode(errors="backslashreplace")
+    except (TypeError, ValueError) as error:
+        raise InvalidError(f"Cannot send the request: {error}") from error
 
 
-def entry_of(found: Json) -> Entry:
-    expiry = found.get("expiresAt")
-    expires_at = datetime.fromisoformat(expiry.replace("Z", "+00:00")) if expiry else None
-    return Entry(found["key"], value_of(found), found["versionstamp"], expires_at)
-
-
-def value_of(found: Json) -> Any:
-    return base64.b64decode(found["valueBase64"]) if "valueBase64" in found else found.get("value")
-
-
-def value_field(value: object) -> Json:
-    """Return a copy of a value as the field of a write."""
-    if isinstance(value, bytes | bytearray | memoryview):
-        return {"valueBase64": base64.b64encode(value).decode()}
-    return {"value": _json_copy(value, 0)}
+def batch_content(operations: Iterable[bytes]) -> bytes:
+    return b'{"operations":[%b]}' % b",".join(operations)
 
 
 def text(value: object, name: str = "key") -> str:
@@ -69,37 +54,41 @@ def present(**fields: object) -> Json:
 
 
 def path_of(*segments: str, **query: object) -> str:
+    for segment in segments:
+        if segment in ("", ".", ".."):
+            raise InvalidError(f"Cannot use {segment!r} in a URL")
     path = "/v1/" + "/".join(quote(segment, safe="") for segment in segments)
-    fields = {name: "true" if one is True else one for name, one in present(**query).items()}
-    return f"{path}?{urlencode(fields, doseq=True, quote_via=quote)}" if fields else path
+    parameters = query_text(present(**query))
+    return f"{path}?{parameters}" if parameters else path
+
+
+def query_text(query: Mapping[str, object]) -> str:
+    fields = {
+        name: str(one).lower() if isinstance(one, bool) else one
+        for name, one in query.items()
+        if one is not None
+    }
+    return urlencode(fields, doseq=True, quote_via=quote)
 
 
 def duration_text(duration: Duration | None) -> str | None:
     return None if duration is None else f"{math.ceil(round(seconds(duration) * 1000, 3))}ms"
 
 
-def condition_text(condition: Condition) -> str:
-    if isinstance(condition, list | tuple) and len(condition) == 3:
-        field, operator, operand = condition
-        is_many = operator == "in" and isinstance(operand, list | tuple | set | frozenset)
-        values = _json_copy(list(operand) if is_many else [operand], 0)
-        are_scalars = all(isinstance(value, str | int | float) for value in values)
-        if operator in _OPERATORS and values and are_scalars:
-            operands = ",".join(json.dumps(value, ensure_ascii=False) for value in values)
-            return text(field, "field") + _OPERATORS[operator] + operands
-    raise InvalidError(f'Invalid condition {condition!r}: expected a list like [("stock", ">", 0)]')
+def time_text(time: datetime) -> str:
+    if not isinstance(time, datetime) or time.utcoffset() is None:
+        raise InvalidError(f"Expected a datetime with a time zone: {time!r}")
+    return time.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
 
 
-def _json_copy(value: object, depth: int) -> Any:
-    if depth > _DEPTH_MAX:
-        raise InvalidError(f"Cannot use a value that is circular or over {_DEPTH_MAX} levels deep")
-    if isinstance(value, str):
-        return text(value, "value")
-    if isinstance(value, dict):
-        return {text(name, "field name"): _json_copy(one, depth + 1) for name, one in value.items()}
-    if isinstance(value, list | tuple):
-        return [_json_copy(one, depth + 1) for one in value]
-    if isinstance(value, int | None) or (isinstance(value, float) and math.isfinite(value)):
-        return value
-    shown = value if isinstance(value, float) else f"a value of type {type(value).__name__}"
-    raise InvalidError(f"Cannot use {shown}: JSON cannot represent it")
+def time_of(time: str) -> datetime:
+    return datetime.fromisoformat(time.replace("Z", "+00:00"))
+
+
+def moment_text(moment: Moment | None) -> str | None:
+    return moment if isinstance(moment, str | None) else time_text(moment)
+
+
+def fields_text(fields: Fields) -> str:
+    names = fields if isinstance(fields, list | tuple) else [fields]
+    return ",".join(text(name, "field") for name in names)

@@ -1,0 +1,66 @@
+"""Creates, lists and drops secondary indexes."""
+
+import re
+from dataclasses import dataclass
+
+from .call import Request, send
+from .connection import Connection
+from .errors import ConflictError, NotUniqueError
+from .raw import send_raw
+from .wire import Fields, Json, fields_text, path_of, text
+
+# A quoted name may contain commas.
+_FIELD = re.compile(r'(?:"(?:\\.|[^"\\])*"|[^,"])+')
+
+
+@dataclass(frozen=True)
+class Index:
+    prefix: str
+    fields: list[str]
+    unique: bool
+    # Queries use it once this is "ready".
+    state: str
+    # The keys that have made the build of a unique index fail.
+    duplicates: list[str]
+
+
+async def list_indexes(connection: Connection) -> list[Index]:
+    listed = await send(connection, Request("GET", "/v1/admin/indexes", "indexes"))
+    return [_index_of(found) for found in listed["indexes"] if "prefix" in found]
+
+
+async def create_index(
+    connection: Connection, prefix: str, fields: Fields, *, unique: bool, wait: bool
+) -> Index:
+    """Poll the index rather than the job that builds it, because a job ends with its node."""
+    created = await send_raw(connection, "PUT", _path(prefix, fields), body={"unique": unique})
+    # The server has its own spelling of the fields.
+    name = (prefix, _FIELD.findall(created.get("parameters", created)["fields"]))
+    pause = 0.01
+    while True:
+        listed = await list_indexes(connection)
+        index = next((one for one in listed if (one.prefix, one.fields) == name), None)
+        if not index:
+            raise ConflictError("The index was dropped before it was ready")
+        if index.state == "failed":
+            message = f"Cannot build the unique index because of {' and '.join(index.duplicates)}"
+            raise NotUniqueError(message, {"code": "not_unique", "duplicates": index.duplicates})
+        if index.state == "ready" or not wait:
+            return index
+        await connection.runtime.wait(pause)
+        pause = min(1, 2 * pause)
+
+
+async def drop_index(connection: Connection, prefix: str, fields: Fields) -> bool:
+    request = Request("DELETE", _path(prefix, fields), "deleted", is_write=True)
+    return bool((await send(connection, request))["deleted"])
+
+
+def _path(prefix: str, fields: Fields) -> str:
+    return path_of("admin", "indexes", prefix=text(prefix, "prefix"), fields=fields_text(fields))
+
+
+def _index_of(found: Json) -> Index:
+    fields = _FIELD.findall(found["fields"])
+    duplicates = [one["key"] for one in found.get("holders") or () if "key" in one]
+    return Index(found["prefix"], fields, found["unique"], found["state"], duplicates)

@@ -1,0 +1,85 @@
+"""The constructor that both clients share."""
+
+import re
+import ssl
+import warnings
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Generic, TypeVar
+
+from .clock import Duration
+from .connection import Connection
+from .errors import InvalidError
+from .runtime import Runtime
+from .values import Codec
+from .wire import text
+
+Transport = TypeVar("Transport")
+
+
+class BaseClient(Generic[Transport]):
+    _runtime_type: Callable[..., Runtime]
+
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        *,
+        token: str | Callable[[], str | Awaitable[str]] | None = None,
+        timeout: Duration = 10,
+        session: str | None = None,
+        primary_only: bool | None = None,
+        ssl_context: ssl.SSLContext | None = None,
+        transport: Transport | None = None,
+        encode: Callable[[Any], Any] | None = None,
+        decode: Callable[[str, Any], Any] | None = None,
+    ) -> None:
+        """Create a client, which connects with its first call.
+
+        Args:
+            urls: The nodes of a cluster and of its standbys, as a list or separated by commas.
+            token: The access token, or a function that returns the current one.
+            timeout: The time for a call with all its retries.
+            session: Another client's `session`, so that even stale reads include its writes.
+            primary_only: Whether to skip clusters that are not the primary. On with several URLs.
+            ssl_context: For a private certificate authority, or a client certificate.
+            transport: Replaces the client's own connections, for example to use a proxy.
+            encode: Converts each object that JSON cannot represent, as `ankylo.to_json` does.
+            decode: Gets the key or queue and the value of everything that is read, and converts it.
+        """
+        if session is not None and not re.fullmatch("[0-9a-f]{20}", text(session, "session")):
+            raise InvalidError("Invalid session: expected 20 hexadecimal digits")
+        if not all(hook is None or callable(hook) for hook in (encode, decode)):
+            raise InvalidError("Invalid encode or decode: expected a function")
+        if ssl_context and transport:
+            message = "ssl_context has no effect beside transport: pass it to that as `verify`"
+            warnings.warn(message, RuntimeWarning, stacklevel=2)
+        runtime = self._runtime_type(ssl_context, transport)
+        self._connection = connection = Connection(runtime, urls, token, timeout)
+        connection.codec = Codec(encode, decode)
+        connection.saw(session or "")
+        if primary_only is not None:
+            connection.primary_only = primary_only
+        self._arguments = {
+            "urls": connection.urls,
+            "token": token,
+            "timeout": timeout,
+            "primary_only": primary_only,
+            "ssl_context": ssl_context,
+            "transport": transport,
+            "encode": encode,
+            "decode": decode,
+        }
+
+    def __getstate__(self) -> tuple[dict[str, Any], str]:
+        """A pickled client keeps its settings and its session, and connects by itself."""
+        local = ("_connection", "_core", "_key_calls")
+        return {name: one for name, one in vars(self).items() if name not in local}, self.session
+
+    def __setstate__(self, state: tuple[dict[str, Any], str]) -> None:
+        attributes, session = state
+        vars(self).update(attributes)
+        BaseClient.__init__(self, **attributes["_arguments"], session=session)
+
+    @property
+    def session(self) -> str:
+        """The highest version that this client has seen."""
+        return self._connection.session

@@ -1,0 +1,70 @@
+"""Counts, totals and groups of a range."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from .call import Limits, Request, send
+from .connection import Connection
+from .errors import AnkyloError
+from .ranges import Query
+from .wire import Fields, Json, fields_text, path_of
+
+
+@dataclass(frozen=True)
+class Totals:
+    """The number of entries, and each requested total by its field."""
+
+    count: int
+    sum: dict[str, Any]
+    avg: dict[str, Any]
+    min: dict[str, Any]
+    max: dict[str, Any]
+    # What the entries of a group have in common: one value, or a list for a list of fields.
+    value: Any = None
+
+
+async def count_of(connection: Connection, query: Query) -> int:
+    """Count in one request or, if a plain range is too large for that, in pages."""
+
+    def is_late(error: AnkyloError) -> bool:
+        return not query.where and error.problem.get("code") == "deadline_exceeded"
+
+    parameters, count = query.parameters(), 0
+    request = Request("GET", path_of("kv", **parameters, count_only=True), "count")
+    limits = Limits(connection.deadline(), gives_up=is_late)
+    try:
+        return int((await send(connection, request, limits))["count"])
+    except AnkyloError as error:
+        if not is_late(error):
+            raise
+    while True:
+        path = path_of("kv", **parameters, keys_only=True, count_only=True, paged=True)
+        page = await send(connection, Request("GET", path, "count"))
+        count += int(page["count"])
+        if not page["cursor"]:
+            return count
+        parameters = {"cursor": page["cursor"]}
+
+
+async def totals_of(connection: Connection, query: Query, **totals: Fields) -> Totals:
+    path = path_of("kv", **_parameters(query, totals), count_only=True)
+    return _totals(await send(connection, Request("GET", path, "count")), None)
+
+
+async def groups_of(
+    connection: Connection, query: Query, by: Fields, **totals: Fields
+) -> list[Totals]:
+    path = path_of("kv", **_parameters(query, totals), group=fields_text(by))
+    groups = (await send(connection, Request("GET", path, "groups")))["groups"]
+    # The server returns the value of a single field as it is.
+    is_wrapped = not isinstance(by, str) and len(by) == 1
+    return [_totals(one, [one["value"]] if is_wrapped else one["value"]) for one in groups]
+
+
+def _parameters(query: Query, totals: dict[str, Fields]) -> Json:
+    return query.parameters() | {kind: fields_text(one) for kind, one in totals.items() if one}
+
+
+def _totals(found: Json, value: Any) -> Totals:
+    totals = {kind: found.get(kind, {}) for kind in ("sum", "avg", "min", "max")}
+    return Totals(found["count"], value=value, **totals)

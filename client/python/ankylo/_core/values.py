@@ -1,0 +1,143 @@
+"""Converts a program's values to and from those of the HTTP API."""
+
+import base64
+import dataclasses
+import json
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import date, datetime, time, timezone
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+from .errors import InvalidError
+from .wire import Json, text, time_of
+
+Condition = tuple[str, str, Any]
+"""Such as `("stock", ">=", 1)` or `("deleted", "is", None)`."""
+
+_OPERATORS = {"==": "=", "in": ":"} | {one: one for one in ("=", "!=", "<", "<=", ">", ">=", "^=")}
+_DEPTH_MAX = 200
+_BYTES = (bytes, bytearray, memoryview)
+_JSON_TYPES = (str, dict, list, tuple, int, float, type(None))
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A stored value. Later versions compare as greater."""
+
+    key: str
+    value: Any
+    version: str
+    expires_at: datetime | None = None
+
+
+def to_json(value: Any) -> Any:
+    """An `encode` function for times, decimals, UUIDs, enums, dataclasses and pydantic models."""
+    if isinstance(value, datetime):
+        # With one zone and one length, the strings sort as the times do.
+        uniform = value if value.utcoffset() is None else value.astimezone(timezone.utc)
+        return uniform.isoformat(timespec="microseconds")
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, Decimal | UUID):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    if not isinstance(value, type):
+        if hasattr(value, "model_dump"):
+            return value.model_dump(mode="json", by_alias=True)
+        if dataclasses.is_dataclass(value):
+            return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+    raise TypeError("JSON cannot represent it")
+
+
+def value_of(found: Json) -> Any:
+    return base64.b64decode(found["valueBase64"]) if "valueBase64" in found else found.get("value")
+
+
+@dataclass(frozen=True)
+class Codec:
+    """A client's functions `encode` and `decode`."""
+
+    encode: Callable[[Any], Any] | None = None
+    decode: Callable[[str, Any], Any] | None = None
+
+    def field(self, value: object) -> Json:
+        """Return a copy of a value as the field of a write."""
+        if not isinstance(value, _JSON_TYPES + _BYTES):
+            value = self._encoded(value, [])
+        if isinstance(value, _BYTES):
+            return {"valueBase64": base64.b64encode(value).decode()}
+        # Text is stored as UTF-8. Only within a document can an unpaired surrogate be escaped.
+        return {"value": text(value, "value") if isinstance(value, str) else self._copy(value, [])}
+
+    def decoded(self, key: str, value: Any) -> Any:
+        return self.decode(key, value) if self.decode else value
+
+    def entry(self, found: Json) -> Entry:
+        value, expiry = self.decoded(found["key"], value_of(found)), found.get("expiresAt")
+        return Entry(found["key"], value, found["versionstamp"], expiry and time_of(expiry))
+
+    def conditions(self, where: Sequence[Condition]) -> list[str]:
+        return [text(self._condition(one), "condition") for one in where]
+
+    def _condition(self, condition: Condition) -> str:
+        expected = 'a list like [("stock", ">", 0)]'
+        if isinstance(condition, list | tuple) and len(condition) == 3:
+            field, operator, operand = condition
+            if operand is None:
+                if operator in ("is", "is not"):
+                    return ("!" if operator == "is" else "") + text(field, "field")
+                expected = 'the operator "is" or "is not" with None'
+            is_many = operator == "in" and isinstance(operand, list | tuple | set | frozenset)
+            values = [self._copy(one, [field]) for one in (operand if is_many else [operand])]
+            are_scalars = all(isinstance(value, str | int | float) for value in values)
+            if operator in _OPERATORS and values and are_scalars:
+                operands = ",".join(json.dumps(value, ensure_ascii=False) for value in values)
+                return text(field, "field") + _OPERATORS[operator] + operands
+        raise InvalidError(f"Invalid condition {condition!r}: expected {expected}")
+
+    def _copy(self, value: object, path: list[object], depth: int = 0) -> Any:
+        """Return plain JSON. `path` leads to the value, and has the same content afterwards."""
+        if depth > _DEPTH_MAX:
+            raise InvalidError(f"Cannot use a value that is circular or over {_DEPTH_MAX} deep")
+        if isinstance(value, str | int) or value is None:
+            return value
+        if isinstance(value, float) and math.isfinite(value):
+            return value
+        if not isinstance(value, dict | list | tuple):
+            return self._copy(self._encoded(value, path), path, depth + 1)
+        members = {}
+        for name, member in value.items() if isinstance(value, dict) else enumerate(value):
+            if isinstance(value, dict) and not isinstance(name, str):
+                raise _rejection(
+                    f"a field name of type {type(name).__name__}", path, "expected str"
+                )
+            path.append(name)
+            members[name] = self._copy(member, path, depth + 1)
+            path.pop()
+        return members if isinstance(value, dict) else list(members.values())
+
+    def _encoded(self, value: object, path: list[object]) -> object:
+        if isinstance(value, float):
+            raise _rejection(str(value), path, "JSON cannot represent it")
+        shown = f"a value of type {type(value).__name__}"
+        if not self.encode:
+            reason = "JSON cannot represent it. Pass encode=ankylo.to_json, or your own function"
+            raise _rejection(shown, path, reason)
+        try:
+            encoded = self.encode(value)
+        except (TypeError, ValueError) as error:
+            raise _rejection(shown, path, str(error)) from error
+        # A function without a case for the type returns None, which would lose the value.
+        if encoded is None or encoded is value:
+            raise _rejection(shown, path, "the encode function has not converted it")
+        return encoded
+
+
+def _rejection(subject: str, path: list[object], reason: str) -> InvalidError:
+    place = f" in the field {'.'.join(map(str, path))!r}" if path else ""
+    return InvalidError(f"Cannot use {subject}{place}: {reason}")

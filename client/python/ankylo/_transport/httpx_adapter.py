@@ -1,0 +1,151 @@
+"""Sends requests through a program's `transport`. No other module imports httpx."""
+
+import asyncio
+import os
+import socket
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+import anyio
+import httpx
+
+from .._core.errors import InvalidError
+from .._core.processes import require_process
+from .._core.runtime import HttpRequest, NetworkError, Response
+from .event_loops import call_in, loop_resources
+
+
+class BlockingResponse:
+    def __init__(self, request: httpx.Request, response: httpx.Response) -> None:
+        self.status, self.headers = response.status_code, response.headers
+        self._request = request
+        self._response = response
+        self._chunks = response.iter_bytes()
+        self._pid = os.getpid()
+
+    @classmethod
+    async def send(cls, transport: httpx.BaseTransport, request: HttpRequest) -> Response:
+        converted = _converted(request)
+        with _network_errors(os.getpid()):
+            return cls(converted, transport.handle_request(converted))
+
+    async def read(self, timeout: float) -> bytes:
+        self._request.extensions["timeout"]["read"] = timeout
+        with _network_errors(self._pid):
+            return next(self._chunks, b"")
+
+    def interrupt(self) -> None:
+        stream = self._response.extensions.get("network_stream")
+        if stream and not self._response.is_closed:
+            with suppress(OSError):
+                # SSLSocket's own method would discard state that the reading thread is using.
+                socket.socket.shutdown(stream.get_extra_info("socket"), socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self._response.close()
+
+
+class AsyncioResponse:
+    """Runs httpx in a task of its own, which the caller's cancellation does not reach.
+
+    httpx protects its pool only from anyio's cancellation, and not even from that while it sets up
+    a connection. So the task is cancelled through anyio, and not before that setup has ended.
+    """
+
+    status: int
+    headers: Mapping[str, str]
+
+    def __init__(self, transport: httpx.AsyncBaseTransport, request: httpx.Request) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._scope = anyio.CancelScope()
+        self._is_closed = self._is_connecting = False
+        # The timeout of each read, and its result. The first result stands for the headers.
+        self._reads: asyncio.Queue[float] = asyncio.Queue()
+        self._results: asyncio.Queue[bytes | Exception] = asyncio.Queue()
+        request.extensions["trace"] = self._trace
+        self._task = loop_resources().start(self._run(transport, request))
+        ended = NetworkError("the request was cancelled")
+        self._task.add_done_callback(lambda _: self._results.put_nowait(ended))
+
+    @classmethod
+    async def send(cls, transport: httpx.AsyncBaseTransport, request: HttpRequest) -> Response:
+        response = cls(transport, _converted(request))
+        try:
+            await response._next_result()
+        except BaseException:
+            response.close()
+            raise
+        return response
+
+    async def read(self, timeout: float) -> bytes:
+        self._reads.put_nowait(timeout)
+        return await self._next_result()
+
+    def interrupt(self) -> None:
+        call_in(self._loop, self.close)
+
+    def close(self) -> None:
+        self._is_closed = True
+        if not (self._is_connecting or self._task.done() or self._loop.is_closed()):
+            self._scope.cancel()
+
+    async def _next_result(self) -> bytes:
+        result = await self._results.get()
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    async def _trace(self, event: str, _details: object) -> None:
+        self._is_connecting = event.startswith(("connection.", "proxy.", "socks."))
+        self._is_connecting &= not event.endswith(".failed")
+        if self._is_closed:
+            self.close()
+
+    async def _run(self, transport: httpx.AsyncBaseTransport, request: httpx.Request) -> None:
+        if self._is_closed:
+            return
+        try:
+            with self._scope, _network_errors(os.getpid()):
+                await self._relay(request, await transport.handle_async_request(request))
+                self._results.put_nowait(b"")
+        except Exception as error:
+            self._results.put_nowait(error)
+
+    async def _relay(self, request: httpx.Request, response: httpx.Response) -> None:
+        try:
+            self.status, self.headers = response.status_code, response.headers
+            self._results.put_nowait(b"")
+            request.extensions["timeout"]["read"] = await self._reads.get()
+            async for chunk in response.aiter_bytes():
+                self._results.put_nowait(chunk)
+                await self._reads.get()
+        finally:
+            with anyio.CancelScope(shield=True):
+                await response.aclose()
+
+
+def _converted(request: HttpRequest) -> httpx.Request:
+    timeouts = httpx.Timeout(request.timeout, connect=request.connect_timeout).as_dict()
+    try:
+        return httpx.Request(
+            request.method,
+            request.url + request.path,
+            headers=request.headers,
+            content=request.content,
+            extensions={"timeout": timeouts},
+        )
+    except httpx.InvalidURL as error:
+        raise InvalidError(f"Cannot send the request: {error}") from error
+
+
+@contextmanager
+def _network_errors(pid: int) -> Iterator[None]:
+    require_process(pid)
+    try:
+        yield
+    except (httpx.RequestError, OSError) as error:
+        # A failure to connect does not prove that nothing was sent: the transport may retry.
+        kind = "timeout" if isinstance(error, httpx.TimeoutException) else "unreachable"
+        raise NetworkError(repr(error), kind) from error
+    finally:
+        require_process(pid)
