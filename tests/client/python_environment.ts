@@ -17,10 +17,10 @@ export function programsIn(cwd: string, env: Record<string, string> = {}): Progr
   return new Programs({ cwd, env: { PATH: Deno.env.get("PATH") ?? "", ...env }, report() {} });
 }
 
-/** Returns whether to run the tests that need Python and its tools. */
-export async function canUsePython(): Promise<boolean> {
+/** Returns whether to run the tests that need Python with these further packages. */
+export async function canUsePython(...packages: readonly string[]): Promise<boolean> {
   const check = "import importlib.util as u, sys; assert all(map(u.find_spec, sys.argv[1:]))";
-  const command = [python, "-c", check, "httpx", "mypy", "ruff", "pip", "setuptools"];
+  const command = [python, "-c", check, "httpx", "pip", ...packages];
   return areProgramsRequired || (await programsIn(root).attempt(command)).isSuccess;
 }
 

@@ -1,5 +1,6 @@
 /**
- * Runs `python/shop.py` from the installed wheel, while its clusters fail and change roles. The program checks the results.
+ * Runs `python/shop.py` from the installed wheel, while its clusters fail and change roles.
+ * It uses TLS and an application's token, and checks the results.
  *
  * @module
  */
@@ -7,12 +8,14 @@ import { equal, ok } from "node:assert/strict";
 import { until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { cli } from "../server/cli/harness.ts";
+import { authority, issue, mount } from "../support/certificate_authority.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { canUsePython, installWheel, root } from "./python_environment.ts";
 
 const patience = { waitMsMax: 180_000, pollMs: 250 };
+const token = "python-token-0123456789abcdefghijklm";
 
 Deno.test("a Python shop survives a leader's death, a rolling restart and a switchover", {
   ignore: !isSweep || !await canUsePython(),
@@ -20,6 +23,20 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
   withFolder(async (folder) => {
     await using stack = new AsyncDisposableStack();
     const archive = `file://${folder}/archive`;
+    const certificates = await issue("node", { issuer: await authority("python") });
+    const tls = `${folder}/tls`;
+    mount(tls, certificates);
+    const tlsClient = stack.use(Deno.createHttpClient({ caCerts: [certificates.ca] }));
+    const secure = [
+      "--tls-cert",
+      `${tls}/cert`,
+      "--tls-key",
+      `${tls}/key`,
+      "--access-token",
+      token,
+    ];
+    const admin = (args: readonly string[]) =>
+      cli([...args, "--token", token, "--tls-ca", `${tls}/ca`]);
     const start = async (
       name: string,
       nodeCount: number,
@@ -27,10 +44,10 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
     ): Promise<ClusterProcesses> => {
       const directory = `${folder}/${name}`;
       Deno.mkdirSync(directory);
-      const options = { directory, nodeCount, shardCount: 2, isDirect: true };
+      const options = { directory, nodeCount, shardCount: 2, isDirect: true, token, tlsClient };
       const cluster = await ClusterProcesses.start({
         ...options,
-        arguments: ["--archive", archive, ...more],
+        arguments: ["--archive", archive, ...secure, ...more],
       });
       return stack.adopt(cluster, () => cluster.remove());
     };
@@ -39,15 +56,27 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
     const program = await installWheel(folder);
     Deno.copyFileSync(`${root}tests/client/python/shop.py`, `${folder}/shop.py`);
     const east = await start("east", 3);
+    const grants = ["blocking", "asyncio", "orders", "lock/"].flatMap((
+      prefix,
+    ) => ["--write", prefix]);
+    const created = await admin(["token", "create", "shop", ...grants, "--url", urlsOf(east)]);
+    equal(created.exitCode, 0, created.stderr);
     const backUp = async () =>
-      (await cli(["backup", "full", "--url", urlsOf(east)])).exitCode === 0;
+      (await admin(["backup", "full", "--url", urlsOf(east)])).exitCode === 0;
     await until("a backup", backUp, patience);
     const west = await start("west", 1, "--follow", archive);
     const leader = await east.leader();
 
     // The clients must skip the standby, and then use the node that dies.
     const urls = [urlsOf(west), leader.url, urlsOf(east)].join();
-    const shop = new RunningProcess(["-I", "-u", "shop.py", urls], {
+    const shop = new RunningProcess([
+      "-I",
+      "-u",
+      "shop.py",
+      urls,
+      created.stdout.trim(),
+      `${tls}/ca`,
+    ], {
       program,
       directory: folder,
       lineCountMax: Infinity,
@@ -82,7 +111,7 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
       await until("the restarted node", () => node.takesWrite(), patience);
       await sellMore();
     }
-    const { exitCode, stderr } = await cli([
+    const { exitCode, stderr } = await admin([
       "switchover",
       "--url",
       urlsOf(east),

@@ -9,7 +9,11 @@ import type { Outcome } from "../../deploy/release/programs.ts";
 import { packPython } from "../../deploy/release/python.ts";
 import { connect } from "../../client/mod.ts";
 import { withNode } from "../server/cli/harness.ts";
+import { authority, issue, mount } from "../support/certificate_authority.ts";
+import { commandFlags } from "../support/command_process.ts";
+import { canUse } from "../support/installed_programs.ts";
 import { codeOf } from "../support/manual_code.ts";
+import { environmentOf, readRunSettings, shellWord } from "../support/run_settings.ts";
 import { isLongRun } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import {
@@ -21,7 +25,11 @@ import {
   version,
 } from "./python_environment.ts";
 
-const needsPython = { ignore: !isLongRun || !await canUsePython() };
+const needsPython = { ignore: !isLongRun || !await canUsePython("mypy", "ruff", "setuptools") };
+const needsTools = {
+  ignore: !isLongRun || !canUse("nginx", "openssl") ||
+    !await canUsePython("gevent", "pytest", "pydantic", "freezegun"),
+};
 const testFolder = `${root}tests/client/python`;
 const checkout = programsIn(root, { PYTHONPATH: "client/python", PYTHONDONTWRITEBYTECODE: "1" });
 const token = "python-token-0123456789abcdefghijklm";
@@ -108,24 +116,40 @@ let suite: Promise<Outcome> | undefined;
 async function runSuite(): Promise<Outcome> {
   let outcome: Outcome | undefined;
   await withNode(async (_run, { url }, folder) => {
-    const command = ["timeout", "600", await installWheel(folder), "-B", "-m", "unittest"];
-    outcome = await programsIn(folder, { ANKYLO_TEST_URL: url, ANKYLO_TEST_TOKEN: token })
+    const command = ["timeout", "1200", await installWheel(folder), "-B", "-m", "unittest"];
+    mount(`${folder}/tls`, await issue("node", { issuer: await authority("python") }));
+    const ankylo = [Deno.execPath(), "run", "-qA", ...commandFlags, `${root}server/main.ts`];
+    // The node that a fixture starts needs Deno's cache.
+    const inherited = Object.entries(Deno.env.toObject())
+      .filter(([name]) => /^(HOME|XDG_CACHE_HOME|TMPDIR|DENO_.*|NPM_CONFIG_.*)$/i.test(name));
+    outcome = await programsIn(folder, {
+      ...Object.fromEntries(inherited),
+      ...environmentOf(readRunSettings(Deno.env)),
+      PATH: `${Deno.env.get("PATH")}:/usr/sbin`,
+      ANKYLO_COMMAND: ankylo.map(shellWord).join(" "),
+      ANKYLO_TEST_CERTIFICATES: `${folder}/tls`,
+      ANKYLO_TEST_PYTHON: python,
+      ANKYLO_TEST_TOKEN: token,
+      ANKYLO_TEST_URL: url,
+    })
       .attempt([...command, "discover", "--verbose", "--buffer", "-s", testFolder]);
   }, { accessToken: token, shards: "2" });
   ok(outcome);
   return outcome;
 }
 
-Deno.test("Python: the installed wheel passes its tests", needsPython, async () => {
+Deno.test("Python: the installed wheel passes its tests", needsTools, async () => {
   const { isSuccess, stderr } = await (suite ??= runSuite());
   ok(isSuccess, stderr.replaceAll(/^.* ok\n/gm, ""));
 });
 
 for (const file of readdirSync(testFolder).filter((name) => /^test_.*\.py$/.test(name)).sort()) {
   for (
-    const [, name] of Deno.readTextFileSync(`${testFolder}/${file}`).matchAll(/def (test_\w+)/g)
+    const [, name] of Deno.readTextFileSync(`${testFolder}/${file}`).matchAll(
+      /def (test_\w+)\(self/g,
+    )
   ) {
-    Deno.test(`Python: ${file} ${name}`, needsPython, async () => {
+    Deno.test(`Python: ${file} ${name}`, needsTools, async () => {
       const { stderr } = await (suite ??= runSuite());
       match(new RegExp(`${name} \\(.*`).exec(stderr)?.[0] ?? "not run", /^\w+ \S+ \.\.\. ok$/);
     });

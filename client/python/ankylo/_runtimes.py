@@ -16,7 +16,7 @@ from typing import Any, TypeVar, cast
 
 from ._core.clock import now
 from ._core.errors import InvalidError
-from ._core.processes import Forked, per_process, require_process
+from ._core.processes import Forked, after_fork, per_process, require_process
 from ._core.runtime import Event, HttpRequest, Response, Runtime, Task
 from ._transport.asyncio_stream import AsyncioStream
 from ._transport.event_loops import call_in, forget_closed_loops, loop_resources, running_loop
@@ -26,8 +26,9 @@ from ._transport.socket_stream import SocketStream
 T = TypeVar("T")
 
 _STALL_SECONDS_MIN = 0.25
-# The process of the current background thread. None in the program's own code, which may fork.
+# The process of the current background thread. A handler that forks continues in its child.
 _owner: ContextVar[int | None] = ContextVar("ankylo_owner", default=None)
+after_fork(lambda: _owner.set(None))
 
 
 class _BaseRuntime(Runtime):
@@ -109,13 +110,12 @@ class BlockingRuntime(_BaseRuntime):
     async def invoke(
         self, function: Callable[[], object], abandoned: Event, on_stall: Callable[[float], object]
     ) -> BaseException | None:
-        pid, previous = os.getpid(), _owner.set(None)
+        pid = os.getpid()
         try:
             await self.resolve(function())
         except BaseException as error:
             return error
         finally:
-            _owner.reset(previous)
             require_process(pid)
         return None
 

@@ -7,6 +7,7 @@ Any failed call ends the program. mypy checks this file too, as a user of the cl
 import asyncio
 import os
 import signal
+import ssl
 import sys
 import threading
 import traceback
@@ -14,7 +15,8 @@ import traceback
 import ankylo
 import ankylo.asyncio
 
-URLS = sys.argv[1]
+URLS, TOKEN = sys.argv[1:3]
+TLS = ssl.create_default_context(cafile=sys.argv[3])
 # Generous, because the test must also pass on a busy machine.
 TIMEOUT = 60
 closing = threading.Event()
@@ -61,7 +63,7 @@ def blocking_shop(ledger: Ledger) -> None:
             payment.ack(job)
 
     with (
-        ankylo.Client(URLS, timeout=TIMEOUT) as db,
+        ankylo.Client(URLS, token=TOKEN, ssl_context=TLS, timeout=TIMEOUT) as db,
         db.lock("blocking", ttl=TIMEOUT) as owner,
         db.lease(TIMEOUT) as lease,
         db.watch("blocking/paid/") as receipts,
@@ -90,14 +92,19 @@ async def asyncio_shop(ledger: Ledger) -> None:
             payment.ack(job)
 
     async with (
-        ankylo.asyncio.Client(URLS, timeout=TIMEOUT) as db,
+        ankylo.asyncio.Client(URLS, token=TOKEN, ssl_context=TLS, timeout=TIMEOUT) as db,
         db.lock("asyncio", ttl=TIMEOUT) as owner,
         db.lease(TIMEOUT) as lease,
         db.watch("asyncio/paid/") as receipts,
         db.work("asyncio-payments", pay, concurrency=2, on_error=fail),
     ):
         while not closing.is_set():
-            await db.add("asyncio/visits")
+            visit = await db.add("asyncio/visits")
+            # These calls share batches. A write that was applied twice would have two versions.
+            carts = [f"asyncio/cart/{visit}/{number}" for number in range(4)]
+            versions = await asyncio.gather(*(db.set(key, visit) for key in carts))
+            assert await asyncio.gather(*map(db.get, carts)) == [visit] * 4
+            assert [one.version for key in carts async for one in db.history(key)] == versions
             async with db.lock("till", ttl=TIMEOUT) as till:
                 ledger.sales.append(await db.transaction(sell))
             ledger.receive(await receipts.get(0))
@@ -112,7 +119,7 @@ async def main() -> None:
         await asyncio.gather(asyncio.to_thread(blocking_shop, first), asyncio_shop(second))
     except Exception as error:
         fail(error)
-    with ankylo.Client(URLS, timeout=TIMEOUT) as db:
+    with ankylo.Client(URLS, token=TOKEN, ssl_context=TLS, timeout=TIMEOUT) as db:
         assert sorted(first.sales + second.sales) == list(range(1, db.get("orders") + 1))
         first.audit(db)
         second.audit(db)

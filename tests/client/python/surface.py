@@ -7,6 +7,7 @@ from typing import Any
 
 import ankylo
 import ankylo.asyncio
+import ankylo.testing
 
 
 def entries(path: str, value: Any) -> Iterator[str]:
@@ -28,7 +29,7 @@ def entries(path: str, value: Any) -> Iterator[str]:
                 yield f"{path}({parameter.name}=)"
 
 
-for module in (ankylo, ankylo.asyncio):
+for module in (ankylo, ankylo.asyncio, ankylo.testing):
     for name in getattr(module, "__all__", dir(module)):
         export = getattr(module, name)
         if not name.startswith("_") and getattr(export, "__module__", "").startswith("ankylo"):

@@ -6,7 +6,6 @@ import pickle
 import signal
 import socket
 import threading
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import datetime, timedelta
@@ -19,29 +18,7 @@ import ankylo.asyncio
 from ankylo import ConflictError, GoneError, InvalidError
 from ankylo._core.call import Limits
 from ankylo._runtimes import run
-from node import PATIENCE, TOKEN, URL, LossyTransport, job_counts, take, until
-
-
-class NodeTest(unittest.TestCase):
-    def setUp(self):
-        self.db = self.connect()
-        self.key = self._testMethodName
-        self.prefix = f"{self.key}:"
-        self.queue = f"{self.key}/a queue"
-
-    def connect(self, urls=URL, token=TOKEN, transport=None, timeout=PATIENCE):
-        db = ankylo.Client(urls, token=token, timeout=timeout, transport=transport)
-        if transport:
-            self.addCleanup(transport.close)
-        self.addCleanup(db.close)
-        return db
-
-    def fill(self, count):
-        keys = [f"{self.prefix}{number:03}" for number in range(count)]
-        with self.db.atomic() as atomic:
-            for number, key in enumerate(keys):
-                atomic.set(key, {"n": number, "tag": f'a+b, "{number}"'})
-        return keys
+from node import PATIENCE, URL, LossyTransport, NodeTest, job_counts, take, until
 
 
 class Keys(NodeTest):
@@ -131,13 +108,6 @@ class Keys(NodeTest):
 
 
 class Clients(NodeTest):
-    def test_both_interfaces_have_the_same_methods(self):
-        for name in ankylo.asyncio.__all__:
-            blocking = getattr(ankylo, name)
-            declared = {*dir(blocking), *blocking.__annotations__}
-            missing = {*dir(getattr(ankylo.asyncio, name))} - declared
-            self.assertEqual([one for one in missing if one[0] != "_"], [], name)
-
     def test_errors_have_codes_and_can_be_pickled(self):
         with self.assertRaises(ankylo.DeniedError) as caught:
             self.connect(token=lambda: "wrong").get(self.key)

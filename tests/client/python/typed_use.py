@@ -16,6 +16,9 @@ def use_blocking(db: ankylo.Client) -> None:
     with db.lock("l") as lock:
         assert_type(lock.token, str)
         lock.locked()  # type: ignore[attr-defined]
+    assert_type(db.page("k").cursor, str | None)
+    assert_type(next(db.history("k")), ankylo.Revision)
+    assert_type(db.group("k", "n"), list[ankylo.Totals])
     db.set("k", 1, ex=5)  # type: ignore[call-arg]
     db.lease("5s")  # type: ignore[arg-type]
 

@@ -20,6 +20,12 @@ def require_process(pid: int) -> None:
         raise Forked("This call began before a fork, and continues only in the parent")
 
 
+def after_fork(callback: Callable[[], object]) -> None:
+    """Call a function in each child, in the thread or greenlet that has forked."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=callback)
+
+
 def per_process(create: Callable[[], T]) -> Callable[[], T]:
     """Give a forked child its own value. It keeps its parent's, so that no finalizer runs."""
     values: dict[int, T] = {}

@@ -12,6 +12,7 @@ import asyncio
 import copy
 import secrets
 from dataclasses import dataclass, replace
+from typing import Any
 
 from .call import Call, Limits, Request, paired
 from .clock import Instant
@@ -85,6 +86,12 @@ class WriteBatch(Call):
                 # A refusal may concern a neighbor, or the size of the batch.
                 member.resolve(None)
 
+    async def _attempt(self, url: str) -> Any:
+        # The cancellation of the last member takes some turns to reach this task.
+        if all(one.outcome.done() for one in self._members):
+            return None
+        return await super()._attempt(url)
+
     def _content(self) -> bytes:
         scope = self._write.scope if self._write else None
         if not self._bodies or scope != self._scope:
@@ -113,7 +120,8 @@ class WriteBatch(Call):
             if has_code(failure, _MISMATCH):
                 self._has_mismatch, self._doubt = True, self._doubt or _unknown_outcome()
                 continue
-            member.failure = failure
+            # Another cluster's refusal says nothing about an attempt in doubt.
+            member.failure = None if self._write and self._write.is_stranded else failure
             is_transient = traits_of(failure).remedy == "retry"
             if is_transient and not isinstance(retried, UnknownOutcomeError):
                 retried = failure

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
@@ -10,9 +11,21 @@ import anyio
 import httpx
 
 from .._core.errors import InvalidError
-from .._core.processes import require_process
+from .._core.processes import after_fork, require_process
 from .._core.runtime import HttpRequest, NetworkError, Response
 from .event_loops import call_in, loop_resources
+
+# The sockets of the responses that this process has received.
+_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+
+def _close_inherited_sockets() -> None:
+    """Under gevent, a read in httpx would continue in the child, and take the parent's bytes."""
+    while _sockets:
+        _sockets.pop().close()
+
+
+after_fork(_close_inherited_sockets)
 
 
 class BlockingResponse:
@@ -22,6 +35,10 @@ class BlockingResponse:
         self._response = response
         self._chunks = response.iter_bytes()
         self._pid = os.getpid()
+        stream = response.extensions.get("network_stream")
+        self._socket = stream and stream.get_extra_info("socket")
+        if self._socket:
+            _sockets.add(self._socket)
 
     @classmethod
     async def send(cls, transport: httpx.BaseTransport, request: HttpRequest) -> Response:
@@ -35,11 +52,10 @@ class BlockingResponse:
             return next(self._chunks, b"")
 
     def interrupt(self) -> None:
-        stream = self._response.extensions.get("network_stream")
-        if stream and not self._response.is_closed:
+        if self._socket and not self._response.is_closed:
             with suppress(OSError):
                 # SSLSocket's own method would discard state that the reading thread is using.
-                socket.socket.shutdown(stream.get_extra_info("socket"), socket.SHUT_RDWR)
+                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
     def close(self) -> None:
         self._response.close()

@@ -1,0 +1,127 @@
+"""Compares the client's parser with `http.client` on generated and on damaged responses."""
+
+import gzip
+import http.client
+import io
+import os
+import random
+import unittest
+from types import SimpleNamespace
+
+from ankylo._transport.http1 import ProtocolError, ResponseParser, endpoint_of
+from node import IS_SWEEP
+
+CASE_COUNT = 100_000 if IS_SWEEP else 2000
+SEED = os.environ.get("ANKYLO_TEST_SEED", "1")
+PIECES = [b"\r\n", b"\r\n\r\n", b"\n", b"\r", b"0", b"f", b" ", b"\t", b":", b";", b"-", b"\0"]
+PIECES += [b"\xb2", b"\x85", b"+", b"_", b"HTTP/1.1 200 OK\r\n", b"Content-Length: 2\r\n"]
+PIECES += [b"Transfer-Encoding: chunked\r\n"]
+OK = b"HTTP/1.1 200 OK\r\n"
+
+
+def generate(draw):
+    status = draw.choice([200, 200, 200, 204, 304, 404, 503])
+    parts = [b"".join(draw.choices(PIECES, k=draw.randint(1, 9))) for _ in range(draw.randrange(4))]
+    fields = [b"A: 1", b"a:\t2 ", b"Empty:", b"B: \xe9: x", b"Connection: Close"]
+    fields, body = draw.sample(fields, draw.randrange(5)), b"".join(parts)
+    framing = draw.choice(["length", "chunks", "close"])
+    if status in (204, 304):
+        body = b""
+    elif framing == "length":
+        fields.append(draw.choice([b"Content-Length: %d", b"content-length:0%d"]) % len(body))
+    elif framing == "chunks":
+        fields.append(b"Transfer-Encoding: " + draw.choice([b"chunked", b"Chunked"]))
+        sizes = [b"%x", b"00%X", b"%x;a=b", b"%x "]
+        body = b"".join(draw.choice(sizes) % len(one) + b"\r\n%b\r\n" % one for one in parts)
+        body += draw.choice([b"0\r\n\r\n", b"0\r\nTrailer: 1\r\n\r\n"])
+    draw.shuffle(fields)
+    line = draw.choice([b"HTTP/1.1 %d Some text", b"HTTP/1.1 %d", b"HTTP/1.0 %d "]) % status
+    interim = draw.choice([b"", b"", b"HTTP/1.1 100 Continue\r\nC: 1\r\n\r\n"])
+    return interim + b"\r\n".join([line, *fields, b"", body])
+
+
+def damage(draw, data):
+    at = draw.randrange(len(data) + 1)
+    inserted = draw.choice([b"", draw.randbytes(1), draw.choice(PIECES)])
+    return data[:at] + inserted + data[at + draw.choice([0, 0, 1, 1, 2, len(data)]) :]
+
+
+def ours(data, step):
+    parser = ResponseParser()
+    try:
+        body = b"".join(parser.feed(data[at : at + step]) for at in range(0, len(data), step))
+        is_reusable = parser.is_reusable
+        return parser.status, parser.headers, body + parser.feed(b""), is_reusable
+    except ProtocolError:
+        return None
+
+
+def theirs(data):
+    class Reader(io.BytesIO):
+        def close(self):
+            pass
+
+    reader = Reader(data)
+    response = http.client.HTTPResponse(SimpleNamespace(makefile=lambda *_: reader))
+    response.begin()
+    # Where `http.client` departs from RFC 9112: it skips only the interim status 100, keeps the
+    # spaces after a coding, and reads chunks even if the status allows no body.
+    if response.status < 200:
+        return theirs(reader.read())
+    headers = {
+        name.lower(): ", ".join(one.strip(" \t") for one in response.headers.get_all(name))
+        for name in response.headers
+    }
+    if response.status in (204, 304):
+        response.chunked = False
+    elif not response.chunked and headers.get("transfer-encoding", "").lower() == "chunked":
+        response.chunked, response.chunk_left, response.will_close = (
+            True,
+            None,
+            response._check_close(),
+        )
+    return response.status, headers, response.read(), not (response.will_close or reader.read())
+
+
+class Parser(unittest.TestCase):
+    def test_valid_responses_parse_as_in_the_standard_library(self):
+        draw = random.Random(SEED)
+        for _ in range(CASE_COUNT):
+            data = generate(draw)
+            self.assertEqual(ours(data, draw.choice([1, 2, 7, 50, 9999])), theirs(data), data)
+
+    def test_damaged_responses_are_rejected_or_parse_as_in_the_standard_library(self):
+        draw, accepted_count = random.Random(SEED), 0
+        for _ in range(2 * CASE_COUNT):
+            data = generate(draw)
+            for _ in range(draw.randint(1, 2)):
+                data = damage(draw, data)
+            result = ours(data, 9999)
+            self.assertEqual(ours(data, draw.choice([1, 3, 20])), result, data)
+            if result:
+                accepted_count += 1
+                expected = theirs(data)
+                self.assertEqual(result[:3], expected[:3], data)
+                self.assertLessEqual(result[3], expected[3], data)
+        self.assertGreater(accepted_count, CASE_COUNT / 4)
+
+    def test_ambiguous_and_endless_responses_are_rejected_before_their_end(self):
+        for data in [
+            b"-ERR unknown command",
+            b"HTTP/1.1 101 Switching\r\n\r\n",
+            OK + b"a: b\r\n" * 20_000,
+            OK + b"content-length: 1\r\ncontent-length: 2\r\n\r\n",
+            OK + b"content-length: " + b"9" * 5000 + b"\r\n\r\n",
+            OK + b"transfer-encoding: gzip, chunked\r\n\r\n",
+            OK + b"transfer-encoding: chunked\r\n\r\n" + b"0" * 200_000,
+            OK + b"content-encoding: gzip\r\n\r\nplain",
+        ]:
+            self.assertRaises(ProtocolError, ResponseParser().feed, data)
+
+    def test_a_compressed_body_is_decompressed(self):
+        data = OK + b"content-encoding: gzip\r\n\r\n" + gzip.compress(b"text" * 99)
+        self.assertEqual(ours(data, 3)[2], b"text" * 99)
+
+    def test_urls_become_hosts_and_paths(self):
+        self.assertEqual(endpoint_of("HTTPS://[::1]/ü"), ("::1", 443, True, "[::1]", "/%C3%BC"))
+        self.assertEqual(endpoint_of("http://Bücher.test:81").authority, "xn--bcher-kva.test:81")
