@@ -4,6 +4,7 @@ import asyncio
 import os
 import socket
 import ssl
+from contextlib import suppress
 from typing import cast
 
 from .event_loops import call_in, loop_resources, running_loop
@@ -32,7 +33,7 @@ class AsyncioStream(asyncio.Protocol):
         cls, endpoint: Endpoint, context: ssl.SSLContext | None, timeout: float
     ) -> "AsyncioStream":
         stream = cls()
-        opening = stream._resources.start(stream._open(endpoint, context))
+        opening = stream._resources.start(stream._open(endpoint, context, timeout))
         try:
             await asyncio.wait([opening], timeout=timeout)
             if not opening.done():
@@ -115,16 +116,33 @@ class AsyncioStream(asyncio.Protocol):
         self._is_full = False
         self._wake()
 
-    async def _open(self, endpoint: Endpoint, context: ssl.SSLContext | None) -> None:
+    async def _open(
+        self, endpoint: Endpoint, context: ssl.SSLContext | None, timeout: float
+    ) -> None:
+        async def attach() -> None:
+            try:
+                await self._loop.create_connection(
+                    lambda: self,
+                    sock=connected,
+                    ssl=context,
+                    server_hostname=endpoint.host if context else None,
+                    ssl_handshake_timeout=timeout + 5 if context else None,
+                )
+            except Exception as error:
+                self._is_ended, self._error = True, error
+
+        def break_handshake() -> None:
+            with suppress(OSError):
+                connected.shutdown(socket.SHUT_RDWR)
+
         try:
             connected = await _connect_first(endpoint)
-            self._descriptor = connected.fileno()
-            name = endpoint.host if context else None
-            await self._loop.create_connection(
-                lambda: self, sock=connected, ssl=context, server_hostname=name
-            )
         except Exception as error:
             self._is_ended, self._error = True, error
+            return
+        self._descriptor = connected.fileno()
+        # If it is cancelled, uvloop closes the descriptor although the socket still owns it.
+        await self._resources.start(attach(), on_cancel=break_handshake)
 
     async def _wait(self, timeout: float) -> None:
         self._waiter = self._loop.create_future()
