@@ -7,8 +7,8 @@
 import { equal, ok } from "node:assert/strict";
 import { until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
-import { cli } from "../server/cli/harness.ts";
 import { authority, issue, mount } from "../support/certificate_authority.ts";
+import { runCommand } from "../support/command_process.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
@@ -35,8 +35,8 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
       "--access-token",
       token,
     ];
-    const admin = (args: readonly string[]) =>
-      cli([...args, "--token", token, "--tls-ca", `${tls}/ca`]);
+    const admin = (...args: string[]): Promise<string> =>
+      runCommand(...args, "--token", token, "--tls-ca", `${tls}/ca`);
     const start = async (
       name: string,
       nodeCount: number,
@@ -59,10 +59,9 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
     const grants = ["blocking", "asyncio", "orders", "lock/"].flatMap((
       prefix,
     ) => ["--write", prefix]);
-    const created = await admin(["token", "create", "shop", ...grants, "--url", urlsOf(east)]);
-    equal(created.exitCode, 0, created.stderr);
-    const backUp = async () =>
-      (await admin(["backup", "full", "--url", urlsOf(east)])).exitCode === 0;
+    const secret = await admin("token", "create", "shop", ...grants, "--url", urlsOf(east));
+    const backUp = () =>
+      admin("backup", "full", "--url", urlsOf(east)).then(() => true, () => false);
     await until("a backup", backUp, patience);
     const west = await start("west", 1, "--follow", archive);
     const leader = await east.leader();
@@ -74,7 +73,7 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
       "-u",
       "shop.py",
       urls,
-      created.stdout.trim(),
+      secret.trim(),
       `${tls}/ca`,
     ], {
       program,
@@ -111,15 +110,7 @@ Deno.test("a Python shop survives a leader's death, a rolling restart and a swit
       await until("the restarted node", () => node.takesWrite(), patience);
       await sellMore();
     }
-    const { exitCode, stderr } = await admin([
-      "switchover",
-      "--url",
-      urlsOf(east),
-      "--to",
-      urlsOf(west),
-      "--yes",
-    ]);
-    equal(exitCode, 0, stderr);
+    await admin("switchover", "--url", urlsOf(east), "--to", urlsOf(west), "--yes");
     await sellMore();
     shop.signal("SIGTERM");
     await until("the shop's audit", () => Promise.resolve(hasEnded), patience);
