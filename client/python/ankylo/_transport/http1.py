@@ -11,7 +11,7 @@ from .._core.runtime import HttpRequest
 
 _HEAD_BYTES_MAX = 100 * 1024
 _FIELD = r"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\0\r\n]*"
-_HEAD = re.compile(rf"HTTP/1\.[01] [1-9][0-9][0-9](?: [^\r\n]*)?(?:\r\n{_FIELD})*")
+_HEAD = re.compile(rf"HTTP/1\.[01] [1-9][0-9][0-9](?: [\t -~\x80-\xff]*)?(?:\r\n{_FIELD})*")
 _TRAILER = re.compile(_FIELD)
 _CHUNK_SIZE = re.compile(r"([0-9A-Fa-f]{1,15})[ \t]*(?:;[^\r\n]*)?")
 
