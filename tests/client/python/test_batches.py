@@ -5,12 +5,14 @@ import itertools
 import json
 import time
 import unittest
+from unittest.mock import patch
 
 import httpx
 
 import ankylo
 import ankylo.asyncio
 import virtual_time
+from ankylo._transport.asyncio_stream import AsyncioStream
 from node import NO_AUTHORITIES, PATIENCE, TOKEN, URL
 
 NO_LEADER = {"status": 503, "code": "no_leader", "retryable": True}
@@ -110,6 +112,32 @@ class OnANode(unittest.IsolatedAsyncioTestCase):
         for fate, cancelled in itertools.product(fates, ([0], [2], [0, 3])):
             with self.subTest(fate, cancelled=cancelled):
                 await check(fate, cancelled)
+
+    async def test_a_write_that_is_cancelled_while_its_batch_connects_is_not_applied(self):
+        async def cancel_and_connect(*args, connect=AsyncioStream.connect):
+            tasks[0].cancel()
+            return await connect(*args)
+
+        async with ankylo.asyncio.Client(URL, token=TOKEN, timeout=PATIENCE) as db:
+            db._key_calls._slack = PATIENCE
+            await db.set(self.key, 0)
+            for count in (1, 3):
+                keys = [f"{self.key}/{count}/{number}" for number in range(count)]
+                db._connection.runtime._pools().clear()
+                with patch.object(AsyncioStream, "connect", cancel_and_connect):
+                    tasks = [asyncio.create_task(db.set(key, 1)) for key in keys]
+                    await outcomes(*tasks)
+                self.assertEqual(await db.get_many(keys), [None, 1, 1][:count])
+
+    async def test_a_cancelled_write_does_not_follow_a_redirect(self):
+        async def redirect(_request):
+            tasks[0].cancel()
+            return httpx.Response(307, headers={"location": "/v1/batch"})
+
+        keys, self.faults = [f"{self.key}/{number}" for number in range(3)], [redirect]
+        tasks = [asyncio.create_task(self.db.set(key, 1)) for key in keys]
+        await outcomes(*tasks)
+        self.assertEqual(await self.db.get_many(keys), [None, 1, 1])
 
     async def test_a_call_that_is_cancelled_before_its_batch_leaves_is_not_sent(self):
         for victim in range(3):

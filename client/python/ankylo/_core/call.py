@@ -267,7 +267,9 @@ class Call:
         if preferences:
             headers["prefer"] = ", ".join(preferences)
         connect = min(timeout, self._attempt_seconds)
-        return HttpRequest(request.method, url, request.path, headers, content, timeout, connect)
+        return HttpRequest(
+            request.method, url, request.path, headers, self._content, timeout, connect
+        )
 
     def _read_headers(self, url: str, response: Response) -> None:
         connection, headers = self._connection, response.headers

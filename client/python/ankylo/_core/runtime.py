@@ -70,7 +70,8 @@ class HttpRequest:
     url: str
     path: str
     headers: dict[str, str]
-    content: bytes
+    # Is called just before sending, since a write in a batch can be cancelled until then.
+    content: Callable[[], bytes]
     timeout: float
     connect_timeout: float
     # Ends the wait for the headers in a thread, which cannot be cancelled.

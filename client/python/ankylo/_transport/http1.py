@@ -47,11 +47,12 @@ def endpoint_of(url: str) -> Endpoint:
 
 def encode_request(endpoint: Endpoint, request: HttpRequest) -> bytes:
     fields = "".join([f"{name}: {value}\r\n" for name, value in request.headers.items()])
-    if request.content or request.method in ("POST", "PUT", "PATCH"):
-        fields += f"content-length: {len(request.content)}\r\n"
+    content = request.content()
+    if content or request.method in ("POST", "PUT", "PATCH"):
+        fields += f"content-length: {len(content)}\r\n"
     line = f"{request.method} {endpoint.base_path}{request.path} HTTP/1.1"
     head = f"{line}\r\nhost: {endpoint.authority}\r\n{fields}\r\n"
-    return head.encode("latin-1") + request.content
+    return head.encode("latin-1") + content
 
 
 class ResponseParser:

@@ -71,21 +71,20 @@ class AsyncioResponse:
     status: int
     headers: Mapping[str, str]
 
-    def __init__(self, transport: httpx.AsyncBaseTransport, request: httpx.Request) -> None:
+    def __init__(self, transport: httpx.AsyncBaseTransport, request: HttpRequest) -> None:
         self._loop = asyncio.get_running_loop()
         self._scope = anyio.CancelScope()
         self._is_closed = self._is_connecting = False
         # The timeout of each read, and its result. The first result stands for the headers.
         self._reads: asyncio.Queue[float] = asyncio.Queue()
         self._results: asyncio.Queue[bytes | Exception] = asyncio.Queue()
-        request.extensions["trace"] = self._trace
         self._task = loop_resources().start(self._run(transport, request))
         ended = NetworkError("the request was cancelled")
         self._task.add_done_callback(lambda _: self._results.put_nowait(ended))
 
     @classmethod
     async def send(cls, transport: httpx.AsyncBaseTransport, request: HttpRequest) -> Response:
-        response = cls(transport, _converted(request))
+        response = cls(transport, request)
         try:
             await response._next_result()
         except BaseException:
@@ -117,12 +116,14 @@ class AsyncioResponse:
         if self._is_closed:
             self.close()
 
-    async def _run(self, transport: httpx.AsyncBaseTransport, request: httpx.Request) -> None:
+    async def _run(self, transport: httpx.AsyncBaseTransport, request: HttpRequest) -> None:
         if self._is_closed:
             return
         try:
+            converted = _converted(request)
+            converted.extensions["trace"] = self._trace
             with self._scope, _network_errors(os.getpid()):
-                await self._relay(request, await transport.handle_async_request(request))
+                await self._relay(converted, await transport.handle_async_request(converted))
                 self._results.put_nowait(b"")
         except Exception as error:
             self._results.put_nowait(error)
@@ -147,7 +148,7 @@ def _converted(request: HttpRequest) -> httpx.Request:
             request.method,
             request.url + request.path,
             headers=request.headers,
-            content=request.content,
+            content=request.content(),
             extensions={"timeout": timeouts},
         )
     except httpx.InvalidURL as error:

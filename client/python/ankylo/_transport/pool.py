@@ -54,10 +54,10 @@ class Pool:
 
     async def send(self, request: HttpRequest) -> Response:
         endpoint = endpoint_of(request.url)
-        message = encode_request(endpoint, request)
         stream = self._borrow(request.url) or await self._open(endpoint, request.connect_timeout)
         response = _Response(self, request.url, stream)
         try:
+            message = encode_request(endpoint, request)
             if request.abandoned:
                 with Event.listening([request.abandoned], response.interrupt):
                     await response.begin(message, request.timeout)
