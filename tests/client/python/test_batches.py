@@ -139,6 +139,21 @@ class OnANode(unittest.IsolatedAsyncioTestCase):
         await outcomes(*tasks)
         self.assertEqual(await self.db.get_many(keys), [None, 1, 1])
 
+    async def test_a_write_that_ran_instead_of_learning_its_scope_is_applied_once(self):
+        async def run_and_lose(request):
+            # So does a proxy that removes the header, or a node before 0.4.0.
+            del request.headers["prefer"]
+            await self.forward(request)
+            raise httpx.ReadError("planned")
+
+        for count in (1, 3):
+            keys = [f"{self.key}/{count}/{number}" for number in range(count)]
+            self.db._connection.scope_of.cache_clear()
+            self.faults = [run_and_lose]
+            results = await outcomes(*(self.db.set(key, 1) for key in keys))
+            versions = [one.version for key in keys async for one in self.db.history(key)]
+            self.assertEqual(versions, results)
+
     async def test_a_call_that_is_cancelled_before_its_batch_leaves_is_not_sent(self):
         for victim in range(3):
             keys = [f"{self.key}/{victim}/{number}" for number in range(3)]

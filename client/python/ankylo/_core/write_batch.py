@@ -94,8 +94,11 @@ class WriteBatch(Call):
 
     def _content(self) -> bytes:
         scope = self._write.scope if self._write else None
+        if self._doubt and not self._scope:
+            # A node may have run the attempt that asked for the scope, so its key must stay.
+            self._scope = scope
         if not self._bodies or scope != self._scope:
-            # The scope changes only if no attempt is in doubt. The next cluster may lack the
+            # A write leaves a scope only if no attempt is in doubt. The next cluster may lack the
             # records of the applied writes, so the others continue as a new request.
             self._members = [one for one in self._members if not one.outcome.done()]
             self._request.idempotency_key = secrets.token_hex(16)
