@@ -234,6 +234,18 @@ class OnAScript(unittest.TestCase):
         results = self.play(lambda db: outcomes(*map(db.get, "abc")), reply)
         self.assertEqual(results, [None, "UnavailableError", None])
 
+    def test_a_value_that_python_or_a_gateway_cannot_handle_fails_only_its_own_get(self):
+        nested = b'{"results":[{"value":%b}]}' % (b"[" * 100_000)
+        for status, content in ((200, nested), (502, b"The response is too large")):
+
+            def reply(request, status=status, content=content):
+                if "b" in keys_of(request):
+                    return httpx.Response(status, content=content)
+                return [{"status": 404, "code": "key_not_found"}]
+
+            results = self.play(lambda db: outcomes(*map(db.get, "abc")), reply, timeout=1)
+            self.assertEqual(results, [None, "UnavailableError", None])
+
     def test_calls_with_other_tokens_or_deadlines_do_not_share(self):
         tokens = iter("xyx")
         self.play(self.write, [APPLIED] * 2, token=lambda: next(tokens))

@@ -151,7 +151,9 @@ class KeyCalls:
             """The gets of a batch read one version, so one key or shard can fail them all."""
             nonlocal is_split
             is_partial = bool(error.problem) and traits_of(error).scope != "cluster"
-            is_split = is_partial and now() < batch.deadline
+            # Without a network error, one value may be too much for a gateway or Python's parser.
+            is_unusable = kind_of(error) == "unreachable" and not error.__cause__
+            is_split = (is_partial or is_unusable) and now() < batch.deadline
             return is_split
 
         request = _batch_request(batch.path, batch_content(one.operation for one in batch.members))
