@@ -243,6 +243,24 @@ class Connections(unittest.TestCase):
             in_both(stub.url, check, ssl_context=None)
             in_both(stub.url.replace("127.0.0.1", "localhost"), check)
 
+    def test_a_context_can_verify_the_certificate_itself(self):
+        class Verifying(ssl.SSLContext):
+            """Works as the package truststore does on Windows and macOS."""
+
+            def wrap_socket(self, *args, **options):
+                secure = super().wrap_socket(*args, **options)
+                certificates.append(secure.getpeercert())
+                return secure
+
+        context, certificates = Verifying(ssl.PROTOCOL_TLS_CLIENT), []
+        context.load_verify_locations(AUTHORITY)
+        with (
+            Stub(lambda _: DONE, is_secure=True) as stub,
+            ankylo.Client(stub.url, timeout=PATIENCE, ssl_context=context) as db,
+        ):
+            self.assertEqual(db.set("k", 1), "1")
+        self.assertIn("subject", certificates[0])
+
     def test_the_default_trusts_what_httpx_does_and_loads_neither_that_nor_a_proxy(self):
         with Stub(relay, is_secure=True) as stub, Stub(None) as proxy:
             read = f"import sys; print(connect({stub.url!r}).get('no', 7), 'httpx' in sys.modules)"

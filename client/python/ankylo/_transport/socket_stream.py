@@ -38,12 +38,9 @@ class SocketStream:
             require_process(pid)
         try:
             stream._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            stream._socket.setblocking(False)
             if context:
-                stream._socket = secure = context.wrap_socket(
-                    stream._socket, server_hostname=endpoint.host, do_handshake_on_connect=False
-                )
-                stream._complete(now() + timeout, secure.do_handshake)
+                stream._start_tls(context, endpoint.host, timeout)
+            stream._socket.setblocking(False)
         except BaseException:
             stream.close()
             raise
@@ -77,6 +74,20 @@ class SocketStream:
 
     def close(self) -> None:
         self._socket.close()
+
+    def _start_tls(self, context: ssl.SSLContext, host: str, timeout: float) -> None:
+        if context.wrap_socket.__module__ in ("ssl", "gevent.ssl"):
+            self._socket.setblocking(False)
+            self._socket = secure = context.wrap_socket(
+                self._socket, server_hostname=host, do_handshake_on_connect=False
+            )
+            self._complete(now() + timeout, secure.do_handshake)
+            return
+        # Another context, such as truststore's, may verify the certificate within this call.
+        try:
+            self._socket = context.wrap_socket(self._socket, server_hostname=host)
+        finally:
+            require_process(self._pid)
 
     def _complete(
         self, deadline: float, operation: Callable[..., T], *args: Any, is_write: bool = False
