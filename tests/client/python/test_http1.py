@@ -5,6 +5,7 @@ import http.client
 import io
 import os
 import random
+import re
 import unittest
 from types import SimpleNamespace
 
@@ -65,11 +66,13 @@ def theirs(data):
     response = http.client.HTTPResponse(SimpleNamespace(makefile=lambda *_: reader))
     response.begin()
     # Where `http.client` departs from RFC 9112: it skips only the interim status 100, keeps the
-    # spaces after a coding, and reads chunks even if the status allows no body.
+    # spaces after a coding and folded lines, and reads chunks even if the status allows no body.
     if response.status < 200:
         return theirs(reader.read())
     headers = {
-        name.lower(): ", ".join(one.strip(" \t") for one in response.headers.get_all(name))
+        name.lower(): ", ".join(
+            re.sub(r"\r?\n[ \t]+", " ", one).strip(" \t") for one in response.headers.get_all(name)
+        )
         for name in response.headers
     }
     if response.status in (204, 304):
@@ -121,6 +124,19 @@ class Parser(unittest.TestCase):
     def test_a_compressed_body_is_decompressed(self):
         data = OK + b"content-encoding: gzip\r\n\r\n" + gzip.compress(b"text" * 99)
         self.assertEqual(ours(data, 3)[2], b"text" * 99)
+
+    def test_a_compressed_body_that_is_cut_is_rejected(self):
+        body = gzip.compress(b"text" * 99)
+        for length in range(1, len(body)):
+            for framing in (b"", b"content-length: %d\r\n" % length):
+                head = OK + framing + b"content-encoding: gzip\r\n\r\n"
+                self.assertIsNone(ours(head + body[:length], 3))
+        self.assertEqual(ours(b"HTTP/1.1 304 \r\ncontent-encoding: gzip\r\n\r\n", 3)[0], 304)
+
+    def test_a_proxy_may_fold_a_header_or_repeat_the_length(self):
+        for field in (b"a: b c", b"a: b\r\n\tc", b"a: b\n  c", b"a: b c\r\ncontent-length: 2"):
+            _, headers, *rest = ours(OK + field + b"\r\ncontent-length: 2\r\n\r\nok", 3)
+            self.assertEqual((headers["a"], *rest), ("b c", b"ok", True))
 
     def test_urls_become_hosts_and_paths(self):
         self.assertEqual(endpoint_of("HTTPS://[::1]/ü"), ("::1", 443, True, "[::1]", "/%C3%BC"))

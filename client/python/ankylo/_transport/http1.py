@@ -12,6 +12,8 @@ from .._core.runtime import HttpRequest
 _HEAD_BYTES_MAX = 100 * 1024
 _FIELD = r"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\0\r\n]*"
 _HEAD = re.compile(rf"HTTP/1\.[01] [1-9][0-9][0-9](?: [\t -~\x80-\xff]*)?(?:\r\n{_FIELD})*")
+# nginx sends a header in several lines if its configuration has it so.
+_FOLD = re.compile(r"\r?\n[ \t]+")
 _TRAILER = re.compile(_FIELD)
 _CHUNK_SIZE = re.compile(r"([0-9A-Fa-f]{1,15})[ \t]*(?:;[^\r\n]*)?")
 
@@ -95,11 +97,18 @@ class ResponseParser:
                 self._parse_head(text)
             else:
                 self._parse_chunk_line(text)
+        return self._decompressed(b"".join(parts))
+
+    def _decompressed(self, content: bytes) -> bytes:
+        if not self._inflater:
+            return content
         try:
-            body = b"".join(parts)
-            return self._inflater.decompress(body) if self._inflater else body
+            body = self._inflater.decompress(content)
         except zlib.error as error:
             raise ProtocolError("the response cannot be decompressed") from error
+        if self.is_done and not self._inflater.eof:
+            raise ProtocolError("the compressed response is incomplete")
+        return body
 
     def _take_content(self) -> bytes:
         if self._state == "until close":
@@ -126,6 +135,9 @@ class ResponseParser:
         return None
 
     def _parse_head(self, head: str) -> None:
+        if "\n " in head or "\n\t" in head:
+            status_line, ending, fields = head.partition("\n")
+            head = status_line + ending + _FOLD.sub(" ", fields)
         if not _HEAD.fullmatch(head) or (status := int(head[9:12])) == 101:
             raise ProtocolError("the response's headers are malformed")
         if status < 200:
@@ -137,10 +149,10 @@ class ResponseParser:
             headers[name] = f"{headers[name]}, {value}" if name in headers else value
         is_closing = "close" in headers.get("connection", "").lower()
         self._is_persistent = head.startswith("HTTP/1.1") and not is_closing
-        if headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
+        self._state = "done" if status in (204, 304) else self._begin_body()
+        if not self.is_done and headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
             # This window size accepts the header of either format.
             self._inflater = zlib.decompressobj(32 + zlib.MAX_WBITS)
-        self._state = "done" if status in (204, 304) else self._begin_body()
         self.status = status
 
     def _begin_body(self) -> _State:
@@ -152,7 +164,8 @@ class ResponseParser:
             return "size"
         if length is None:
             return "until close"
-        if not length.isdecimal() or len(length) > 18:
+        length, *others = set(length.split(", "))
+        if others or not length.isdecimal() or len(length) > 18:
             raise ProtocolError("the response has an invalid length")
         self._missing_count = int(length)
         return "body" if self._missing_count else "done"
