@@ -140,4 +140,5 @@ class Parser(unittest.TestCase):
 
     def test_urls_become_hosts_and_paths(self):
         self.assertEqual(endpoint_of("HTTPS://[::1]/ü"), ("::1", 443, True, "[::1]", "/%C3%BC"))
+        self.assertEqual(endpoint_of("http://straße.test").host, "xn--strae-oqa.test")
         self.assertEqual(endpoint_of("http://Bücher.test:81").authority, "xn--bcher-kva.test:81")

@@ -36,7 +36,7 @@ class Endpoint(NamedTuple):
 def endpoint_of(url: str) -> Endpoint:
     try:
         parts = urlsplit(url)
-        host = (parts.hostname or "").encode("idna").decode()
+        host = _ascii_host(parts.hostname or "")
         default_port = 443 if parts.scheme == "https" else 80
         port = parts.port or default_port
     except ValueError as error:
@@ -45,6 +45,16 @@ def endpoint_of(url: str) -> Endpoint:
     authority = name if port == default_port else f"{name}:{port}"
     base_path = quote(parts.path, safe="/%:!$&'()*+,=")
     return Endpoint(host, port, parts.scheme == "https", authority, base_path)
+
+
+def _ascii_host(host: str) -> str:
+    if host.isascii():
+        # This only checks the lengths of the labels.
+        return host.encode("idna").decode()
+    # Python's codec follows IDNA 2003, which turns some names into those of other hosts.
+    import idna
+
+    return str(idna.encode(host), "ascii")
 
 
 def encode_request(endpoint: Endpoint, request: HttpRequest) -> bytes:
