@@ -11,6 +11,8 @@ import ssl
 import struct
 import time
 import unittest
+import warnings
+import weakref
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
@@ -193,6 +195,19 @@ class Connections(unittest.TestCase):
             db = ankylo.asyncio.Client(stub.url, timeout=PATIENCE)
             asyncio.run(db.set("k", 1))
             until(lambda: not stub.open)
+
+    def test_an_event_loop_that_the_program_drops_without_closing_it_is_freed(self):
+        async def write():
+            async with ankylo.asyncio.Client(stub.url, timeout=PATIENCE) as db:
+                await db.set("k", 1)
+
+        with Stub(lambda _: DONE) as stub, warnings.catch_warnings():
+            warnings.simplefilter("ignore", ResourceWarning)
+            loop = asyncio.new_event_loop()
+            loop.run_until_complete(write())
+            loop = weakref.ref(loop)
+            gc.collect()
+            self.assertIsNone(loop())
 
     def test_large_values_and_watches_pass_through_nginx(self):
         async def check(db):

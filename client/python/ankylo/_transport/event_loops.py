@@ -59,15 +59,13 @@ class LoopResources:
                 stream.close()
 
 
-_resources = per_process(dict[asyncio.AbstractEventLoop, LoopResources])
-
-
 def loop_resources() -> LoopResources:
-    resources, loop = _resources(), asyncio.get_running_loop()
-    if loop not in resources:
-        forget_closed_loops(resources)
-        resources[loop] = LoopResources()
-    return resources[loop]
+    """They refer to their loop, so a table of them would keep an unclosed loop alive forever."""
+    attributes = vars(asyncio.get_running_loop())
+    if "_ankylo_resources" not in attributes:
+        attributes["_ankylo_resources"] = per_process(LoopResources)
+    resources: LoopResources = attributes["_ankylo_resources"]()
+    return resources
 
 
 def forget_closed_loops(by_loop: dict[Any, Any]) -> None:
