@@ -10,7 +10,7 @@ import threading
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -55,6 +55,12 @@ class _BaseRuntime(Runtime):
             connect = AsyncioStream.connect if loop else SocketStream.connect
             pool = pools.setdefault(loop, Pool(connect, self._context, self.closed))
         return pool.send(request)
+
+    def caller_state(self) -> object:
+        if not self._custom:
+            return None
+        # A program's transport may take credentials or a route from context variables.
+        return frozenset((variable, id(value)) for variable, value in copy_context().items())
 
     def require_open(self) -> None:
         if not self.closed.is_set:

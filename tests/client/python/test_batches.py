@@ -5,6 +5,7 @@ import itertools
 import json
 import time
 import unittest
+from contextvars import ContextVar
 from unittest.mock import patch
 
 import httpx
@@ -268,6 +269,19 @@ class OnAScript(unittest.TestCase):
             lambda db: outcomes(duration(db, 0), duration(db, 4)), 502, token=token
         )
         self.assertEqual(durations, [10, 10])
+
+    def test_a_transport_sees_the_context_variables_of_each_caller(self):
+        tenant, tenants = ContextVar("tenant"), ["x", "y"] * 2
+
+        async def read(db, name):
+            tenant.set(name)
+            return await db.get("k")
+
+        def reply(request):
+            return [{**APPLIED, "key": key, "value": tenant.get()} for key in keys_of(request)]
+
+        results = self.play(lambda db: outcomes(*(read(db, name) for name in tenants)), reply)
+        self.assertEqual((results, len(self.requests)), (tenants, 2))
 
     def test_get_many_continues_after_a_full_response(self):
         def reply(request):

@@ -83,7 +83,7 @@ class KeyCalls:
     async def _share(self, operation: bytes, own: _Batch) -> Json | None:
         """Join the open batch of the same kind, or else open `own` for one turn."""
         loop = asyncio.get_running_loop()
-        kind = (loop, own.path, own.is_write, own.token)
+        kind = (loop, own.path, own.is_write, own.token, self._connection.runtime.caller_state())
         member, batch = Member(operation, loop.create_future()), self._open.get(kind)
         if not (
             batch

@@ -102,6 +102,9 @@ class Runtime(Protocol):
     def send(self, request: HttpRequest) -> Awaitable[Response]:
         """Return once the headers have arrived, or raise NetworkError."""
 
+    def caller_state(self) -> object:
+        """Return a hashable value that is equal for callers whose requests `send` treats alike."""
+
     async def wait(self, timeout: float, *events: Event) -> bool:
         """Sleep until the timeout or one of the events. Return whether any is set."""
 
