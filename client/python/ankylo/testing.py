@@ -79,7 +79,8 @@ def start_node(
 
 def _resolved(command: Sequence[str] | None) -> list[str]:
     if command is None:
-        command = shlex.split(os.environ.get("ANKYLO_COMMAND") or "ankylo")
+        line = os.environ.get("ANKYLO_COMMAND") or "ankylo"
+        command = shlex.split(line.replace("\\", "\\\\") if sys.platform == "win32" else line)
     if isinstance(command, str) or not command:
         raise InvalidError('Invalid command: expected a list such as ["ankylo"]')
     if not (program := shutil.which(command[0])):

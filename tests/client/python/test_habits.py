@@ -6,6 +6,7 @@ import pickle
 import sys
 import tempfile
 import textwrap
+import unittest
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -192,3 +193,16 @@ class Tools(NodeTest):
         ):
             with self.assertRaisesRegex(ankylo.ServerError, reason), start_node(command=command):
                 pass
+
+
+class OnWindows(unittest.TestCase):
+    def test_the_command_of_a_test_node_keeps_its_backslashes(self):
+        for command in (r"C:\bin\absent.exe", r'"C:\my bin\absent.exe"'):
+            with (
+                mock.patch("ankylo.testing.sys", platform="win32"),
+                mock.patch.dict("os.environ", ANKYLO_COMMAND=command),
+                self.assertRaises(ankylo.ServerError) as caught,
+                start_node(),
+            ):
+                pass
+            self.assertIn(command.strip('"'), str(caught.exception))
