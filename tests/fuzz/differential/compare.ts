@@ -83,8 +83,9 @@ async function replay(
     known ?? run(reference, () => steps),
     run(setup, () => steps),
   ]);
-  const hidden = intendedFor(setup).flatMap(({ hides }) => hides ?? []);
   for (const [at, { step, reply }] of actual.entries()) {
+    const hidden = intendedFor(setup).filter(({ when }) => when?.(step) ?? true)
+      .flatMap(({ hides }) => hides ?? []);
     const [left, right] = [expected[at], actual[at]].map((one) => canonical(one, hidden));
     const lines = [...differingParts(left, right, step.operation).take(6)];
     const isInternalError = reply.status === 500;

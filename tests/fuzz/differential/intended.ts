@@ -13,6 +13,8 @@ export interface Intended {
   readonly setups?: RegExp;
   /** Parts of responses that are not compared, as in `getLease.body.token`, or `putKey.body.CODE.key` in an error. */
   readonly hides?: RegExp;
+  /** Limits `hides` to some requests. */
+  readonly when?: (step: Step) => boolean;
   /** Selects requests that are removed from the sequence, because their effects differ. */
   readonly omits?: (step: Step, expected: Reply) => boolean;
 }
@@ -39,6 +41,12 @@ export const intendedDifferences: readonly Intended[] = [
   {
     reason: "These name the node or the shard that did the work",
     hides: /\.headers\.ankylo-(node|shard)$|^getHistory\.body\.versions\.\d+\.node$/,
+  },
+  {
+    reason: "A node without other members serves every read as linearizable, and reports that",
+    setups: /placed|threads|follower|router/,
+    when: ({ query }) => query?.consistency === "eventual" || query?.consistency === "bounded",
+    hides: /\.headers\.ankylo-consistency$/,
   },
   {
     reason: "A node without data passes responses on without compressing them",
