@@ -111,7 +111,9 @@ class Client {
       reply = { status: response.status, headers, body };
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
-      reply = { status: 0, headers: {}, body: `${error.message} ${error.cause}` };
+      // `fetch` refuses a URL above 64 KiB, and quotes it.
+      const body = `${error.message} ${error.cause}`.replaceAll(this.#setup.endpoint.url, "");
+      reply = { status: 0, headers: {}, body };
     }
     while (reply.status === 202 && partAt(reply, "body.state") === "running") {
       await sleep(20);
