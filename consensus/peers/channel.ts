@@ -182,6 +182,7 @@ export class PeerChannel {
     this.#held = new HeldResponses(
       clock,
       (target, frame) => this.#trySend(target, frame, "bulk", true),
+      direct.keptSizeBytesMax,
     );
     // The time tells apart two processes that start with the same seed.
     const incarnation = random.below(2 ** 20) * 2 ** 32 + clock.wallMicros() % 2 ** 32;

@@ -19,7 +19,8 @@ interface Held {
 /** Returns false if the queue is still full. */
 type Send = (target: NodeId, frame: Uint8Array) => boolean;
 
-const sizeBytesMax = 64 * 1_048_576;
+const bufferBytesDefault = 4 * 1_048_576;
+const bufferCountMax = 16;
 const heldMsMax = 30_000;
 const retryMs = 10;
 
@@ -27,10 +28,13 @@ const retryMs = 10;
 export class HeldResponses {
   readonly #clock: Clock;
   readonly #send: Send;
+  readonly #sizeBytesMax: number;
   #held: Held[] = [];
   #timer: Timer | undefined;
 
-  constructor(clock: Clock, send: Send) {
+  /** @param bufferBytes The size of the transport's buffers, which follows the memory limit. */
+  constructor(clock: Clock, send: Send, bufferBytes: number = bufferBytesDefault) {
+    this.#sizeBytesMax = bufferCountMax * bufferBytes;
     this.#clock = clock;
     this.#send = send;
   }
@@ -38,7 +42,7 @@ export class HeldResponses {
   /** Copies a frame to send it later. Returns false if it has no response, or too much is held. */
   hold(target: NodeId, frame: Uint8Array): boolean {
     const heldBytes = this.#held.reduce((sum, one) => sum + one.frame.length, 0);
-    if (heldBytes + frame.length > sizeBytesMax) return false;
+    if (heldBytes + frame.length > this.#sizeBytesMax) return false;
     const kinds = new Set<number>();
     readFrame(frame, ({ kind }) => void kinds.add(kind));
     if (!kinds.has(itemKinds.answer)) return false;
