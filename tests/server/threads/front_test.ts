@@ -77,6 +77,8 @@ Deno.test(
     for (const [at, { front, port }] of h.fronts?.all.entries() ?? []) {
       // A thread that has died gives nothing back by itself.
       front.server.watches.give = () => {};
+      // Its private counters disappear with it, but here the check for leaks would find them.
+      Object.defineProperty(front.server.watches, "used", { value: 0 });
       port.close();
       h.fronts?.deliver();
       if (at === 0) equal(h.server.watches.used, 1);
