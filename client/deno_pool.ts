@@ -27,7 +27,7 @@ const loopbackUrl = /^https?:\/\/(localhost|127(\.\d+){3}|\[::1\]|0\.0\.0\.0)(:\
 let direct: { readonly client?: HttpClient } | undefined;
 
 /** True in `deno test`, whose resource sanitizer reports a pool that stays open. */
-export const isDenoTest: boolean = deno?.test?.name === "test";
+export const isDenoTest: boolean = deno?.test !== undefined && deno.test.name !== "noopTest";
 
 /**
  * Returns true if a permanent pool is known to be harmless. The resource sanitizer of `deno test` would report it, and
