@@ -22,7 +22,7 @@ export class Results {
   /** The parameters of indexes and rules. */
   readonly rules: { readonly path: string; readonly query: Fields }[] = [];
   /** Requests for the next page of a response. */
-  readonly continuations: Step[] = [];
+  continuations: Step[] = [];
   /** Requests with an idempotency key. */
   readonly repeatable: Step[] = [];
   leases: string[] = [];
@@ -47,6 +47,10 @@ export class Results {
       this.deliveries.push({ ...ended[0], id: `«${id}.body.id»` });
     }
     if (operation === "grantLease") this.leases.push(`«${id}.body.id»`);
+    if (operation === "grantLease" || operation === "revokeLease") {
+      // A lease's random ID decides whether it is before or after a cursor.
+      this.continuations = this.continuations.filter((one) => one.operation !== "listLeases");
+    }
     if (method === "PUT" && path.startsWith("/v1/admin/")) this.rules.push({ path, query });
     if (has("body.versionstamp") && /^\/v1\/(kv|txn)/.test(path)) {
       const version = `«${id}.body.versionstamp»`;
