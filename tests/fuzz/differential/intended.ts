@@ -4,7 +4,7 @@
  * @module
  */
 import type { Declaration } from "./declarations.ts";
-import { partAt, type Reply, type Step } from "./step.ts";
+import { partAt, type Reply, requestOf, type Step } from "./step.ts";
 
 /** A difference from the default node. */
 export interface Intended {
@@ -37,6 +37,13 @@ export const intendedDifferences: readonly Intended[] = [
   {
     reason: "Framing depends on the HTTP version, and on the lengths of cursors and times",
     hides: /\.headers\.(content-length|transfer-encoding|connection|keep-alive)$/,
+  },
+  {
+    reason: "Over HTTP/2, Deno refuses more than 16 KiB of URL and headers before a node sees them",
+    setups: /HTTP\/2/,
+    omits: (step) =>
+      requestOf({ ...step, body: undefined }, { namespace: "", replies: new Map() })
+        .target.length > 16_384,
   },
   {
     reason: "These name the node or the shard that did the work",
