@@ -73,6 +73,9 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
       );
     }
     snapshot.release();
+  } else if (member.isPaused) {
+    // Its node continues later, and would keep the snapshot forever.
+    snapshot.release();
   }
   const reader = memberOf(stage);
   if (reader === undefined) return;
