@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { AnkyloError } from "./errors.ts";
+import { AnkyloError } from "./core/errors.ts";
 import type { Client } from "./mod.ts";
 
 /** A store as Keyv 5 and 6 want it. */

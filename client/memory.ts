@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { AnkyloError, refusal } from "./errors.ts";
-import { renewalLabelOf } from "./lock_fence.ts";
+import { AnkyloError, refusal } from "./core/errors.ts";
+import { renewalLabelOf } from "./locks/lock_fence.ts";
 import {
   apply,
   type Change,
@@ -16,16 +16,16 @@ import {
   type Stored,
   versionAt,
   versionOf,
-} from "./memory_log.ts";
-import { MemoryLeases } from "./memory_leases.ts";
-import { MemoryQueues } from "./memory_queues.ts";
-import { MemoryWarnings } from "./memory_warnings.ts";
-import { meetsCheck, numberAfter } from "./mutations.ts";
-import { JsonCodec } from "./numbers.ts";
-import type { KeyMutation, Mutation, Preconditions } from "./operation_types.ts";
-import { mutated, operations } from "./operations.ts";
-import { sleep } from "./time.ts";
-import { inOrder, isIn } from "./wire.ts";
+} from "./in_memory/memory_log.ts";
+import { MemoryLeases } from "./in_memory/memory_leases.ts";
+import { MemoryQueues } from "./in_memory/memory_queues.ts";
+import { MemoryWarnings } from "./in_memory/memory_warnings.ts";
+import { meetsCheck, numberAfter } from "./documents/mutations.ts";
+import { JsonCodec } from "./core/numbers.ts";
+import type { KeyMutation, Mutation, Preconditions } from "./types/operation_types.ts";
+import { mutated, operations } from "./keys/operations.ts";
+import { sleep } from "./core/time.ts";
+import { inOrder, isIn } from "./core/wire.ts";
 
 /** Options of {@linkcode memory}. */
 export interface MemoryOptions {

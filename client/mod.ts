@@ -14,21 +14,21 @@
  *
  * @module
  */
-import { atomicOver } from "./atomic.ts";
-import { CallQueue } from "./call_queue.ts";
-import { refuseConditions } from "./conditions.ts";
-import { abortWorkers } from "./queue_worker.ts";
-import { conflictsOf, decide } from "./conflicts.ts";
-import { Connection } from "./connection.ts";
-import { AnkyloError } from "./errors.ts";
-import { historyOf, revert } from "./history.ts";
-import { isWorkerd } from "./host.ts";
-import { createIndex, dropIndex, indexesOf } from "./indexes.ts";
-import { keyCallsOver } from "./key_calls.ts";
-import { perRequestClient } from "./per_request.ts";
-import { queueOf } from "./queue.ts";
-import { holdLease } from "./lease.ts";
-import { holdLock } from "./lock.ts";
+import { atomicOver } from "./transactions/atomic.ts";
+import { CallQueue } from "./keys/call_queue.ts";
+import { refuseConditions } from "./keys/conditions.ts";
+import { abortWorkers } from "./queues/queue_worker.ts";
+import { conflictsOf, decide } from "./changes/conflicts.ts";
+import { Connection } from "./connection/connection.ts";
+import { AnkyloError } from "./core/errors.ts";
+import { historyOf, revert } from "./changes/history.ts";
+import { isWorkerd } from "./core/host.ts";
+import { createIndex, dropIndex, indexesOf } from "./queries/indexes.ts";
+import { keyCallsOver } from "./keys/key_calls.ts";
+import { perRequestClient } from "./runtimes/per_request.ts";
+import { queueOf } from "./queues/queue.ts";
+import { holdLease } from "./locks/lease.ts";
+import { holdLock } from "./locks/lock.ts";
 import {
   ask,
   childrenOf,
@@ -41,11 +41,11 @@ import {
   pagesOf,
   type Selecting,
   versionOptions,
-} from "./range.ts";
-import { anyValue } from "./schemas.ts";
-import { pauseBefore } from "./time.ts";
-import { totalsOf } from "./totals.ts";
-import { transact } from "./transaction.ts";
+} from "./queries/range.ts";
+import { anyValue } from "./schemas/schemas.ts";
+import { pauseBefore } from "./core/time.ts";
+import { totalsOf } from "./queries/totals.ts";
+import { transact } from "./transactions/transaction.ts";
 import type {
   Call,
   Client,
@@ -56,14 +56,19 @@ import type {
   StandardSchemaV1,
   Watching,
 } from "./types.ts";
-import { checkOnly, checkOptions, checkRange } from "./warnings.ts";
-import { changesOf, mirrorOf } from "./watch.ts";
-import { refuseWhere } from "./wire.ts";
+import { checkOnly, checkOptions, checkRange } from "./core/warnings.ts";
+import { changesOf, mirrorOf } from "./changes/watch.ts";
+import { refuseWhere } from "./core/wire.ts";
 
-export { Connection, type RouteRequest, type Timed } from "./connection.ts";
-export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
-export { Liveness, SilenceError, type SilenceLimits, type SilenceWatch } from "./liveness.ts";
-export { awaitedLockOf } from "./lock_queue.ts";
+export { Connection, type RouteRequest, type Timed } from "./connection/connection.ts";
+export { AnkyloError, type ErrorCode, type Problem } from "./core/errors.ts";
+export {
+  Liveness,
+  SilenceError,
+  type SilenceLimits,
+  type SilenceWatch,
+} from "./connection/liveness.ts";
+export { awaitedLockOf } from "./locks/lock_queue.ts";
 export type {
   Acknowledges,
   AddedJob,
@@ -136,15 +141,15 @@ export type {
   Watching,
   WorkOptions,
 } from "./types.ts";
-export { readAhead } from "./read_ahead.ts";
-export { type Commit, commitsOf } from "./watch.ts";
+export { readAhead } from "./queries/read_ahead.ts";
+export { type Commit, commitsOf } from "./changes/watch.ts";
 export {
   progressCursorOf,
   type WatchPosition,
   watchPositionOf,
   watchStartOf,
   withCursors,
-} from "./watch_cursor.ts";
+} from "./changes/watch_cursor.ts";
 
 const connectOptions = ["token", "timeout", "session", "bigint", "routing", "onWarning", "fetch"];
 const filtering = ["where", "index", ...versionOptions];

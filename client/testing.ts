@@ -13,8 +13,8 @@ import { join, resolve } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { AnkyloError, type Client, connect, type ConnectOptions, type Duration } from "./mod.ts";
-import { alarm, millisecondsOf } from "./time.ts";
-import { checkOnly } from "./warnings.ts";
+import { alarm, millisecondsOf } from "./core/time.ts";
+import { checkOnly } from "./core/warnings.ts";
 
 /** Options of {@linkcode startTestServer}. */
 export interface TestServerOptions {

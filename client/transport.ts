@@ -3,8 +3,8 @@
  *
  * @module
  */
-export { Connection } from "./connection.ts";
-export { AnkyloError, type Problem } from "./errors.ts";
-export { classifiedLike } from "./failures.ts";
-export { FaultTolerance } from "./fault_tolerance.ts";
-export { Liveness, SilenceError } from "./liveness.ts";
+export { Connection } from "./connection/connection.ts";
+export { AnkyloError, type Problem } from "./core/errors.ts";
+export { classifiedLike } from "./core/failures.ts";
+export { FaultTolerance } from "./core/fault_tolerance.ts";
+export { Liveness, SilenceError } from "./connection/liveness.ts";

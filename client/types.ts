@@ -10,7 +10,7 @@ import type {
   Mirror,
   Revision,
   Watching,
-} from "./change_types.ts";
+} from "./types/change_types.ts";
 import type {
   Call,
   Duration,
@@ -23,9 +23,9 @@ import type {
   Range,
   StandardSchemaV1,
   Value,
-} from "./key_types.ts";
-import type { HeldLock, Lease, LeaseOptions, LockOptions } from "./lock_types.ts";
-import type { Queue, Retrying } from "./queue_types.ts";
+} from "./types/key_types.ts";
+import type { HeldLock, Lease, LeaseOptions, LockOptions } from "./types/lock_types.ts";
+import type { Queue, Retrying } from "./types/queue_types.ts";
 import type {
   Child,
   Entries,
@@ -45,8 +45,8 @@ import type {
   Selection,
   Totaling,
   Totals,
-} from "./read_types.ts";
-import type { Atomic, Transaction } from "./transaction_types.ts";
+} from "./types/read_types.ts";
+import type { Atomic, Transaction } from "./types/transaction_types.ts";
 import type {
   AddOptions,
   Committing,
@@ -57,9 +57,16 @@ import type {
   Patching,
   PatchOperation,
   Storing,
-} from "./write_types.ts";
+} from "./types/write_types.ts";
 
-export type { Change, Conflict, ConflictSide, Mirror, Revision, Watching } from "./change_types.ts";
+export type {
+  Change,
+  Conflict,
+  ConflictSide,
+  Mirror,
+  Revision,
+  Watching,
+} from "./types/change_types.ts";
 export type {
   Call,
   Duration,
@@ -72,7 +79,7 @@ export type {
   SchemaResult,
   StandardSchemaV1,
   Value,
-} from "./key_types.ts";
+} from "./types/key_types.ts";
 export type {
   Fence,
   HeldLock,
@@ -81,7 +88,7 @@ export type {
   LeaseOptions,
   Lifetime,
   LockOptions,
-} from "./lock_types.ts";
+} from "./types/lock_types.ts";
 export type {
   Acknowledges,
   AddedJob,
@@ -102,7 +109,7 @@ export type {
   Retrying,
   Taking,
   WorkOptions,
-} from "./queue_types.ts";
+} from "./types/queue_types.ts";
 export type {
   Child,
   Condition,
@@ -120,14 +127,14 @@ export type {
   Scalar,
   Totaling,
   Totals,
-} from "./read_types.ts";
+} from "./types/read_types.ts";
 export type {
   Atomic,
   Checked,
   Requirement,
   Transaction,
   TransactionEntry,
-} from "./transaction_types.ts";
+} from "./types/transaction_types.ts";
 export type {
   AddOptions,
   ArithmeticOptions,
@@ -135,7 +142,7 @@ export type {
   Conditional,
   MergePatch,
   PatchOperation,
-} from "./write_types.ts";
+} from "./types/write_types.ts";
 
 /**
  * A connection to a node or a cluster. Disposing of it waits for the calls under way, but not for lists,

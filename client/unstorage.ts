@@ -4,8 +4,8 @@
  * @module
  */
 import type { AnkyloError, Client } from "./mod.ts";
-import { isFinal } from "./failures.ts";
-import { pauseBefore } from "./time.ts";
+import { isFinal } from "./core/failures.ts";
+import { pauseBefore } from "./core/time.ts";
 
 /** Options of a write: the time to live in seconds, as other drivers have it. */
 type Writing = { readonly ttl?: number } | undefined;

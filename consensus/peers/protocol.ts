@@ -119,7 +119,7 @@ export const protocolSince = {
   handoverNotes: 16,
   /** One call draws a version and closes it in the shards that the oracle's node leads (`read_index_batcher.ts`). */
   snapshotCalls: 16,
-  /** Jobs have IDs, records and markers (`server/wire/job_keys.ts`). */
+  /** Jobs have IDs, records and markers (`server/queues/formats/job_keys.ts`). */
   jobs: 16,
   /** A transaction can check that a lock or a lease is still held (`sharding/shard/commands/holder_check.ts`). */
   holderChecks: 16,
@@ -146,7 +146,7 @@ export const protocolSince = {
   jobReruns: 17,
   /** The leader layout records the CPU share of a throttled node (`sharding/placement/layout_planner.ts`). */
   cpuShares: 17,
-  /** A node asks the others to vacuum the items of a queue (`server/routes/keys/queue_reclaimer.ts`). */
+  /** A node asks the others to vacuum the items of a queue (`server/routes/queues/queue_reclaimer.ts`). */
   queueVacuum: 17,
   /** The idempotency record of a bulk enqueue holds a hash range (`server/queues/colocation.ts`). */
   bulkColocation: 17,

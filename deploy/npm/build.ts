@@ -134,22 +134,30 @@ export function withNamedExports(code: string, chunks: ReadonlyMap<string, strin
 
 /** Writes the client in both module formats, with type declarations, into `lib/client` of a directory. */
 export async function buildClient(stage: string): Promise<void> {
-  const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
-    .filter((path) => path.endsWith(".ts"));
+  const sources = filesBelow(`${root}client`, /^(?!python).*\.ts$/).map((name) => `client/${name}`);
   rmSync(`${stage}/lib/client`, { recursive: true, force: true });
   const flags = ["--quiet", "--declaration", "--outdir", `${stage}/lib`];
   await run(Deno.execPath(), ["transpile", ...flags, ...sources]);
-  for (const { name } of Deno.readDirSync(`${stage}/lib/client`)) {
+  for (const name of filesBelow(`${stage}/lib/client`, /\.[jt]s$/)) {
     const path = `${stage}/lib/client/${name}`;
     const code = Deno.readTextFileSync(path)
       .replace(/^\/\/\/ <amd-module .*\n/m, "")
       // The declaration of an inferred type imports it by its absolute URL.
-      .replaceAll(`"${new URL("../../client/", import.meta.url)}`, '"./')
-      .replaceAll(/("\.\/\w+)\.ts"/g, '$1.js"');
+      .replaceAll(
+        `"${new URL("../../client/", import.meta.url)}`,
+        name.includes("/") ? '"../' : '"./',
+      )
+      .replaceAll(/("\.\.?\/(?!server\/)[\w/]+)\.ts"/g, '$1.js"');
     const head = name.endsWith(".d.ts") ? '/// <reference lib="esnext.disposable" />\n' : "";
     Deno.writeTextFileSync(path, head + code);
   }
   await buildCommonJs(`${stage}/lib/client`);
+}
+
+/** Returns the relative paths below a directory that match a pattern, with forward slashes. */
+function filesBelow(folder: string, pattern: RegExp): string[] {
+  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .map((path) => path.replaceAll("\\", "/")).filter((path) => pattern.test(path));
 }
 
 /**
@@ -159,7 +167,7 @@ export async function buildClient(stage: string): Promise<void> {
  * client would have two copies, which do not recognize each other's errors, queues and jobs.
  */
 async function buildCommonJs(folder: string): Promise<void> {
-  const modules = readdirSync(folder).filter((name) => name.endsWith(".js"));
+  const modules = filesBelow(folder, /\.js$/);
   await run(Deno.execPath(), [
     ...bundleArguments,
     ...["--format=cjs", "--inline-imports=false", "--outdir", `${folder}/cjs`],
@@ -167,7 +175,8 @@ async function buildCommonJs(folder: string): Promise<void> {
   ]);
   for (const name of modules) {
     const path = `${folder}/cjs/${name}`;
-    const url = `require("node:url").pathToFileURL(__dirname + "/../${name}").href`;
+    const original = "/..".repeat(name.split("/").length) + `/${name}`;
+    const url = `require("node:url").pathToFileURL(__dirname + "${original}").href`;
     const code = Deno.readTextFileSync(path)
       .replace("import_meta = {}", `import_meta = { url: ${url} }`);
     // Node.js finds named exports by scanning the text for this form.

@@ -16,7 +16,7 @@ import {
   type RequestIdentity,
 } from "../node/mod.ts";
 import { findRoles, type RoleOptions, unmarkedWritesIn } from "../queues/mod.ts";
-import { itemType, openItem } from "../wire/queue_item.ts";
+import { itemType, openItem } from "../queues/formats/queue_item.ts";
 import type { Rights } from "./rights.ts";
 import type { RequestView } from "./request_view.ts";
 

@@ -23,7 +23,7 @@ import {
   type ThreadView,
   type TreeSize,
 } from "../telemetry/advice.ts";
-import type { Port } from "../wire/port.ts";
+import type { Port } from "../channels/port.ts";
 
 /** The part of the request server from which the load of a node's threads is read. */
 interface LoadSource {

@@ -19,7 +19,13 @@ import type { Rights } from "../access/rights.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/keys/commands.ts";
 import { RequestError } from "../wire/errors.ts";
-import { isPause, itemName, newSerial, termsDefault, withTerms } from "../wire/queue_item.ts";
+import {
+  isPause,
+  itemName,
+  newSerial,
+  termsDefault,
+  withTerms,
+} from "../queues/formats/queue_item.ts";
 import {
   kvDelayMsMax,
   queuePauseCountMax,

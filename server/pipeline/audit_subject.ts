@@ -11,7 +11,7 @@ import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { RouteDescription } from "../middleware/route.ts";
 import { keyDetails, keyText } from "../wire/keys.ts";
-import { parseDeliveryId } from "../wire/queue_item.ts";
+import { parseDeliveryId } from "../queues/formats/queue_item.ts";
 import { percentDecode } from "../wire/url.ts";
 import { refusals, type Subject, type Touched } from "../access/audit_notes.ts";
 

@@ -5,7 +5,7 @@
  */
 import { coverageMark } from "../../storage/env/mod.ts";
 import type { CommandResult, RequestIdentity } from "../node/mod.ts";
-import { recordKey } from "../wire/job_keys.ts";
+import { recordKey } from "./formats/job_keys.ts";
 import { headOf, type JobHead, type Reading, readJob } from "./jobs.ts";
 import { ifItFits, removalOf } from "./moves.ts";
 import { completionOf, contention, hasRerun, replanCountMax } from "./reruns.ts";

@@ -5,7 +5,7 @@
  */
 import type { Check, KeyRange } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
-import { markedId, markersOf, recordKey } from "../wire/job_keys.ts";
+import { markedId, markersOf, recordKey } from "./formats/job_keys.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
 import {
   deadFolder,
@@ -13,7 +13,7 @@ import {
   parseItemName,
   termsDefault,
   termsOf,
-} from "../wire/queue_item.ts";
+} from "./formats/queue_item.ts";
 import { gracePollMs } from "./grace.ts";
 import { readJobToMove } from "./job_memory.ts";
 import { isExhausted, type Job, readHolder, withReason } from "./jobs.ts";

@@ -5,7 +5,7 @@
  */
 import type { NewValue, RequestIdentity } from "../node/mod.ts";
 import { queueReasonLengthMax } from "../wire/limits.ts";
-import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "../wire/queue_item.ts";
+import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "./formats/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
 import { readJobToMove } from "./job_memory.ts";
 import { isExhausted, type Job, type Reading, withReason } from "./jobs.ts";

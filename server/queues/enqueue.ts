@@ -8,7 +8,7 @@
  * @module
  */
 import type { Check, CommandResult, Mutation, NewValue, RequestIdentity } from "../node/mod.ts";
-import { recordKey, recordValue } from "../wire/job_keys.ts";
+import { recordKey, recordValue } from "./formats/job_keys.ts";
 import {
   itemName,
   newSerial,
@@ -17,7 +17,7 @@ import {
   storedItem,
   termsOf,
   withParameter,
-} from "../wire/queue_item.ts";
+} from "./formats/queue_item.ts";
 import { type Holder, readHolder, type Reading } from "./jobs.ts";
 import { firstInShard } from "./moves.ts";
 import {

@@ -11,7 +11,7 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import type { StoredEntry } from "../node/mod.ts";
-import type { ItemName } from "../wire/queue_item.ts";
+import type { ItemName } from "./formats/queue_item.ts";
 
 /** Dependencies of a {@linkcode LeaseGrace}. */
 export interface LeaseGraceConfig {

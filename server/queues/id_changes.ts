@@ -4,8 +4,8 @@
  * @module
  */
 import { type Check, type Mutation, type NewValue, newValueOf } from "../node/mod.ts";
-import { recordKey } from "../wire/job_keys.ts";
-import { deadFolder, isDeadQueue } from "../wire/queue_item.ts";
+import { recordKey } from "./formats/job_keys.ts";
+import { deadFolder, isDeadQueue } from "./formats/queue_item.ts";
 import {
   dueOf,
   type EnqueueOutcome,

@@ -21,7 +21,7 @@ import {
   traitsOf,
 } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
-import { recordedPrefixLengthMax, recordKey } from "../wire/job_keys.ts";
+import { recordedPrefixLengthMax, recordKey } from "./formats/job_keys.ts";
 import { rolePreference } from "../wire/preferences.ts";
 import {
   isItemKey,
@@ -30,7 +30,7 @@ import {
   openItem,
   parseDeliveryId,
   parseItemName,
-} from "../wire/queue_item.ts";
+} from "./formats/queue_item.ts";
 import { readWithOwner } from "./ownership.ts";
 
 /** A mutation, or an operation of a batch. */

@@ -9,7 +9,7 @@ import {
   parseRecord,
   recordedPrefixLengthMax,
   recordKey,
-} from "../wire/job_keys.ts";
+} from "./formats/job_keys.ts";
 import {
   deadFolder,
   isDeadQueue,
@@ -19,7 +19,7 @@ import {
   openItem,
   parseItemName,
   pausesOf,
-} from "../wire/queue_item.ts";
+} from "./formats/queue_item.ts";
 import { readWithOwner } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 

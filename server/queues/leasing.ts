@@ -9,8 +9,8 @@
 import { coverageMark } from "../../storage/env/mod.ts";
 import type { Check } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
-import { recordKey } from "../wire/job_keys.ts";
-import { isDeadQueue, itemName, parseItemName, pausesOf } from "../wire/queue_item.ts";
+import { recordKey } from "./formats/job_keys.ts";
+import { isDeadQueue, itemName, parseItemName, pausesOf } from "./formats/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
 import { type Delivery, leaseDue, readingOf, slackOf } from "./deliveries.ts";
 import { isExhausted, type Job, jobIdOf, readJob, readRecord, withRecord } from "./jobs.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 import { queueItemCountMax } from "../wire/limits.ts";
-import { parseItemName } from "../wire/queue_item.ts";
+import { parseItemName } from "./formats/queue_item.ts";
 import { release } from "./deliveries.ts";
 import { headOf, readJob, readRecord } from "./jobs.ts";
 import { isLocal } from "./ownership.ts";

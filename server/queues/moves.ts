@@ -2,7 +2,7 @@
  * A move: the transaction that changes the state of a job by renaming its item.
  *
  * It checks that the old key is unchanged and the new one is free, so of two workers only one gets a job, and a worker's
- * `id` is gone once another worker has the job. It also rewrites the job's record and marker (`wire/job_keys.ts`).
+ * `id` is gone once another worker has the job. It also rewrites the job's record and marker (`queues/formats/job_keys.ts`).
  *
  * @module
  */
@@ -21,7 +21,7 @@ import {
   recordKey,
   recordValue,
   trackedPrefixLengthMax,
-} from "../wire/job_keys.ts";
+} from "./formats/job_keys.ts";
 import {
   hasParameter,
   itemName,
@@ -29,7 +29,7 @@ import {
   storedItem,
   withParameter,
   withTerms,
-} from "../wire/queue_item.ts";
+} from "./formats/queue_item.ts";
 import { isExhausted, type Job, type JobHead, jobIdOf } from "./jobs.ts";
 import { attemptOf, type Committed, type QueueStore, remembering } from "./store.ts";
 

@@ -8,7 +8,7 @@
  * @module
  */
 import type { StoredEntry } from "../node/mod.ts";
-import { isMarked } from "../wire/queue_item.ts";
+import { isMarked } from "./formats/queue_item.ts";
 import type { QueueStore } from "./store.ts";
 
 type ReadOptions = Pick<Parameters<QueueStore["database"]["scan"]>[1], "deadlineMs" | "snapshot">;

@@ -4,7 +4,7 @@
  * @module
  */
 import { Slices } from "../../storage/env/mod.ts";
-import { itemNameOf } from "../wire/queue_item.ts";
+import { itemNameOf } from "./formats/queue_item.ts";
 import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter } from "./time.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Check, Mutation, RequestIdentity } from "../node/mod.ts";
-import { parseRecord, recordsOf } from "../wire/job_keys.ts";
-import { deadFolder, itemRoleOf } from "../wire/queue_item.ts";
+import { parseRecord, recordsOf } from "./formats/job_keys.ts";
+import { deadFolder, itemRoleOf } from "./formats/queue_item.ts";
 import { buryAround, buryExpired } from "./dead_letters.ts";
 import { findJob, isLeased, type JobState, recordedJob } from "./jobs.ts";
 import { removalOf } from "./moves.ts";

@@ -8,7 +8,7 @@
  */
 import { invariant } from "../../storage/env/mod.ts";
 import { type Mutation, ShardError } from "../node/mod.ts";
-import { termsOf } from "../wire/queue_item.ts";
+import { termsOf } from "./formats/queue_item.ts";
 import { hasPayload, type Job, type JobHead } from "./jobs.ts";
 import { inOwnShard, removalOf, renaming, type Target } from "./moves.ts";
 import { requireLocal } from "./ownership.ts";

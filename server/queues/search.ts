@@ -9,7 +9,7 @@
  */
 import { Slices } from "../../storage/env/mod.ts";
 import { type KeyRange, prefixRange, type ScanResult, type StoredEntry } from "../node/mod.ts";
-import { deadFolder, itemRoleOf } from "../wire/queue_item.ts";
+import { deadFolder, itemRoleOf } from "./formats/queue_item.ts";
 import type { QueueStore } from "./store.ts";
 
 /** The keys under a prefix, from `start` on. */

@@ -19,7 +19,7 @@ import {
   type Mutation,
   type RequestIdentity,
 } from "../node/mod.ts";
-import { recordKey } from "../wire/job_keys.ts";
+import { recordKey } from "./formats/job_keys.ts";
 import { versionNever } from "../wire/times.ts";
 import { readItem } from "./acknowledgement.ts";
 import { colocate, type Colocation, scattered, shiftsOf } from "./colocation.ts";

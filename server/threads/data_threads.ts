@@ -24,7 +24,14 @@ import { type ClusterSetup, threadAddress } from "../config/cluster_settings.ts"
 import { ConfigError, type ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import type { DataThread } from "../http/context.ts";
-import { closePort, errorOf, type PlainError, Port, type PortEnd, portEnds } from "../wire/port.ts";
+import {
+  closePort,
+  errorOf,
+  type PlainError,
+  Port,
+  type PortEnd,
+  portEnds,
+} from "../channels/port.ts";
 import { isSetting } from "../config/settings.ts";
 
 /** The first message to a thread. Each later one is its end of a port to a front. */

@@ -18,7 +18,7 @@ import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { type ThreadOpening, threadSettings, type ThreadStart } from "./data_threads.ts";
 import { serveMachine } from "../http/machine.ts";
-import { plainError, Port, type PortEnd } from "../wire/port.ts";
+import { plainError, Port, type PortEnd } from "../channels/port.ts";
 
 const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">;
 const closing = new AbortController();

@@ -48,9 +48,9 @@ import {
 import { isSecondary } from "../wire/roles.ts";
 import { type Clock, invariant } from "../../storage/env/mod.ts";
 import type { WorkerDatabase } from "../http/context.ts";
-import { readData, writeData } from "../wire/data_codec.ts";
+import { readData, writeData } from "../channels/data_codec.ts";
 import { FrontWatches } from "./front_watches.ts";
-import { asRead, errorOf, type PlainError, plainError, type Port } from "../wire/port.ts";
+import { asRead, errorOf, type PlainError, plainError, type Port } from "../channels/port.ts";
 import {
   type DatabaseState,
   type DatabaseTime,

@@ -26,7 +26,7 @@ import type { ThreadView } from "../telemetry/advice.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { Commons } from "../http/commons.ts";
 import { answerRequests } from "./front_requests.ts";
-import type { Port } from "../wire/port.ts";
+import type { Port } from "../channels/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
 import type { AccessToken } from "../config/credentials.ts";
 

@@ -13,7 +13,7 @@ import { isWholeAnswer } from "../forwarding/passed_requests.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { type Original, originals } from "../middleware/shared_body.ts";
-import { asUrgent, type Port } from "../wire/port.ts";
+import { asUrgent, type Port } from "../channels/port.ts";
 import { wasReset } from "../wire/stream_resets.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;

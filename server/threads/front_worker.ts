@@ -18,7 +18,7 @@ import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
-import { Port, type PortEnd } from "../wire/port.ts";
+import { Port, type PortEnd } from "../channels/port.ts";
 
 /** The one message to the thread. */
 export interface FrontStart {

@@ -17,7 +17,7 @@ import { setNoDelay } from "../http/no_delay.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontStart } from "./front_worker.ts";
-import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../wire/port.ts";
+import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../channels/port.ts";
 
 /** The module of a front's thread. */
 export const frontModule: URL = new URL("./front_worker.ts", import.meta.url);

@@ -35,8 +35,8 @@ import {
   type Clock,
   PeriodicTask,
 } from "../../storage/env/mod.ts";
-import { readData, writeData } from "../wire/data_codec.ts";
-import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../wire/port.ts";
+import { readData, writeData } from "../channels/data_codec.ts";
+import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../channels/port.ts";
 import { type HeldVersion, serveHolds, serveWatches, writeValue } from "./served_watches.ts";
 
 /** Codes of the hot calls. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isConflict } from "../../client/errors.ts";
+import { isConflict } from "../../client/core/errors.ts";
 import type { Client } from "../../client/mod.ts";
 
 /** Takes `lock/NAME` as those releases do, renews it once, runs a function with its token, and releases it. */

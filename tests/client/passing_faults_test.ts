@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { sleep } from "../../client/time.ts";
+import { sleep } from "../../client/core/time.ts";
 import { inVirtualWorld, type Member, unreachable, until } from "./virtual_world.ts";
 
 /** Replaces the response to a request. `forward` lets the request reach the database. */

@@ -6,10 +6,10 @@
  */
 import "../support/invariants.ts";
 import { ok } from "node:assert/strict";
-import { defaultFetch } from "../../client/default_fetch.ts";
-import { AnkyloError } from "../../client/errors.ts";
-import type { Dispatcher } from "../../client/node_dispatcher.ts";
-import { interpretedStatuses, textFetch, textTransport } from "../../client/text_fetch.ts";
+import { defaultFetch } from "../../client/runtimes/default_fetch.ts";
+import { AnkyloError } from "../../client/core/errors.ts";
+import type { Dispatcher } from "../../client/runtimes/node_dispatcher.ts";
+import { interpretedStatuses, textFetch, textTransport } from "../../client/runtimes/text_fetch.ts";
 
 type Handler = Parameters<Dispatcher["dispatch"]>[1];
 type Dispatched = RequestInit & { readonly origin: string; readonly path: string };

@@ -15,9 +15,9 @@ import process from "node:process";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { brotliCompressSync, gzipSync } from "node:zlib";
-import { failureOf } from "../../client/failures.ts";
+import { failureOf } from "../../client/core/failures.ts";
 import { type AnkyloError, connect, Connection } from "../../client/mod.ts";
-import { type Dispatcher, globalDispatcher } from "../../client/node_dispatcher.ts";
+import { type Dispatcher, globalDispatcher } from "../../client/runtimes/node_dispatcher.ts";
 
 type Reply = (response: ServerResponse, request: IncomingMessage) => unknown;
 

@@ -6,7 +6,7 @@
 import { ok } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { type Client, connect } from "../../client/mod.ts";
-import { sleep } from "../../client/time.ts";
+import { sleep } from "../../client/core/time.ts";
 import { recorded, virtualTime } from "./stand_ins.ts";
 
 /** A client whose network a test controls. */

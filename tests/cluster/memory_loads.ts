@@ -12,7 +12,7 @@ import { encodeMessage } from "../../server/etcd/messages.ts";
 import { batchSizeBytesMax, pageSizeBytesMax } from "../../server/wire/limits.ts";
 import type { NodeProcess } from "./node_process.ts";
 import { message } from "../server/kv_connect/kv_client.ts";
-import { parseDeliveryId, parseItemName } from "../../server/wire/queue_item.ts";
+import { parseDeliveryId, parseItemName } from "../../server/queues/formats/queue_item.ts";
 
 /** Concurrent requests of one kind. */
 export interface MemoryLoad {

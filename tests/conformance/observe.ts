@@ -7,10 +7,10 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { isItemKey, openItem } from "../../server/wire/queue_item.ts";
+import { isItemKey, openItem } from "../../server/queues/formats/queue_item.ts";
 import { type Caller, errorOf, escaped, type Json, until } from "./caller.ts";
 import { type Fixture, type Item, itemIdOf, queueOf } from "./fixture.ts";
-import { markerKey } from "../../server/wire/job_keys.ts";
+import { markerKey } from "../../server/queues/formats/job_keys.ts";
 import { failureReason, isJob, type JobState, type Kind, type State } from "./kinds.ts";
 
 /** A copy gets the remaining TTL, which its transfer extends. It never expires earlier. */

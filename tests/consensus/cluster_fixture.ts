@@ -14,12 +14,12 @@ import type {
 } from "../../consensus/mod.ts";
 import { GroupHost, NodeLog, PeerChannel, WitnessMachine } from "../../consensus/mod.ts";
 import type { NodeLogOptions, SnapshotOptions, StateMachine } from "../../consensus/mod.ts";
-import type { Damage } from "../sim/disk_damage.ts";
-import { crashed, processKill } from "../sim/disk_damage.ts";
-import { DiskImage } from "../sim/disk_image.ts";
-import { PowerLossError, Scheduler } from "../sim/scheduler.ts";
-import { SimClock } from "../sim/sim_clock.ts";
-import { SimDisk } from "../sim/sim_disk.ts";
+import type { Damage } from "../sim/disk/disk_damage.ts";
+import { crashed, processKill } from "../sim/disk/disk_damage.ts";
+import { DiskImage } from "../sim/disk/disk_image.ts";
+import { PowerLossError, Scheduler } from "../sim/time/scheduler.ts";
+import { SimClock } from "../sim/time/sim_clock.ts";
+import { SimDisk } from "../sim/disk/sim_disk.ts";
 import { LossyTransport } from "./lossy_transport.ts";
 import { channelOver, MemoryHub } from "./memory_transport.ts";
 import { TextMachine } from "./text_machine.ts";

@@ -32,7 +32,11 @@ async function main(): Promise<boolean> {
     ...await runLongTests([...new Set(paths)], { settings, flags }),
   ];
   // Tests that run the client under another configuration replace its transpiled code, which the report needs.
-  await runProcess(["sh", "-c", "deno cache -q --lock=deno.lock --frozen client/*.ts"]);
+  await runProcess([
+    "sh",
+    "-c",
+    "deno cache -q --lock=deno.lock --frozen client/*.ts client/*/*.ts",
+  ]);
   const report = `${root}coverage/lcov.info`;
   const merged = await runProcess(["deno", "coverage", "--lcov", `--output=${report}`, profiles]);
   if (!merged.succeeded) throw new Error(`Cannot merge the profiles: ${merged.output}`);

@@ -19,7 +19,7 @@ import {
   answerItems,
   itemProperties,
   type ShownItem,
-} from "../../server/routes/keys/queue_requests.ts";
+} from "../../server/routes/queues/queue_requests.ts";
 import { segment } from "../../server/cli/support/api_paths.ts";
 import type { ServerCalls } from "../../server/cli/support/server_calls.ts";
 import { withQuery } from "../../server/cli/support/key_argument.ts";

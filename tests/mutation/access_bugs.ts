@@ -161,10 +161,10 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "an item with an empty key in its terms ends the node",
-    file: "server/wire/queue_item.ts",
+    file: "server/queues/formats/queue_item.ts",
     find: "length >= 1 && ",
     replace: "",
-    tests: ["tests/server/wire/queue_item_test.ts"],
+    tests: ["tests/server/queues/formats/queue_item_test.ts"],
   },
   {
     name: "an early answer works without a place",

@@ -5,8 +5,8 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const queue = ["tests/server/routes/keys/queue_test.ts"];
-const line = ["tests/server/routes/keys/queue_line_test.ts"];
+const queue = ["tests/server/routes/queues/queue_test.ts"];
+const line = ["tests/server/routes/queues/queue_line_test.ts"];
 
 /** The table. */
 export const apiBugs: readonly PlantedBug[] = [
@@ -71,28 +71,28 @@ export const apiBugs: readonly PlantedBug[] = [
     file: "server/queues/transaction.ts",
     find: "head.length === 0 || isById",
     replace: "isById",
-    tests: ["tests/server/routes/keys/queue_enqueue_test.ts"],
+    tests: ["tests/server/routes/queues/queue_enqueue_test.ts"],
   },
   {
     name: "a lease overwrites another item with its new name",
     file: "server/queues/moves.ts",
     find: "{ key: newKey, version: null }",
     replace: "{ key, version }",
-    tests: ["tests/server/routes/keys/queue_moves_test.ts"],
+    tests: ["tests/server/routes/queues/queue_moves_test.ts"],
   },
   {
     name: "an exhausted item waits for another take",
     file: "server/queues/moves.ts",
     find: "if (hasMarker(target))",
     replace: "if (!hasMarker(target))",
-    tests: ["tests/server/routes/keys/queue_moves_test.ts"],
+    tests: ["tests/server/routes/queues/queue_moves_test.ts"],
   },
   {
     name: "a redrive takes a last attempt that an older release keeps among the dead",
     file: "server/queues/dead_letters.ts",
     find: "job.due <= dueMax",
     replace: "job.due > 0",
-    tests: ["tests/server/routes/keys/queue_jobs_test.ts"],
+    tests: ["tests/server/routes/queues/queue_jobs_test.ts"],
   },
   {
     name: "an item that fails comes again without a pause",
@@ -131,7 +131,7 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "the terms of an item may name a key that cannot be",
-    file: "server/wire/queue_item.ts",
+    file: "server/queues/formats/queue_item.ts",
     find: "item.terms.undelivered.every(isKey)",
     replace: "true",
     tests: line,

@@ -72,7 +72,7 @@ export const boundaryBugs: readonly PlantedBug[] = [
     file: "storage/sstable/sstable_writer.ts",
     find: "if (!this.#isTemporary) {",
     replace: "if (!this.#isTemporary && this.#syncedBytes === 0) {",
-    tests: ["tests/sim/piecewise_syncs_test.ts"],
+    tests: ["tests/sim/crashes/piecewise_syncs_test.ts"],
     filter: "survives a power loss",
   },
 ];

@@ -11,7 +11,7 @@ const lockTests = ["tests/sim/cluster/locks/lock_clients_test.ts"];
 export const lockClientBugs: readonly PlantedBug[] = [
   {
     name: "lock client: a holder's signal aborts after its TTL",
-    file: "client/renewal.ts",
+    file: "client/locks/renewal.ts",
     find: "const trustedShare = 0.9;",
     replace: "const trustedShare = 1.1;",
     tests: lockTests,
@@ -19,7 +19,7 @@ export const lockClientBugs: readonly PlantedBug[] = [
   },
   {
     name: "lock client: a new candidate ignores the queue",
-    file: "client/lock.ts",
+    file: "client/locks/lock.ts",
     find: "    if (!blocker) {",
     replace: "    if (!blocker || !queue.hasJoined) {",
     tests: lockTests,
@@ -27,10 +27,10 @@ export const lockClientBugs: readonly PlantedBug[] = [
   },
   {
     name: "lock client: a renewal does not carry the fencing token",
-    file: "client/lock.ts",
+    file: "client/locks/lock.ts",
     find: "      label: renewalLabelOf(token),\n",
     replace: "",
-    tests: ["tests/client/lock_fence_test.ts"],
+    tests: ["tests/client/locks/lock_fence_test.ts"],
     filter: "across renewals",
   },
   {

@@ -98,7 +98,7 @@ export const partitionBugs: readonly PlantedBug[] = [
   },
   {
     name: "a mirror keeps the keys of a dropped partition",
-    file: "client/watch.ts",
+    file: "client/changes/watch.ts",
     find: "key ?? prefix",
     replace: "key",
     tests: verb,

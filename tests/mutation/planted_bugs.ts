@@ -70,8 +70,8 @@ import { pluralBugs } from "./plural_bugs.ts";
 import { upgradeBugs } from "./upgrade_bugs.ts";
 import { switchoverBugs } from "./switchover_bugs.ts";
 
-const crashPoints = ["tests/sim/crash_points_test.ts"];
-const simulation = ["tests/sim/simulate_test.ts"];
+const crashPoints = ["tests/sim/crashes/crash_points_test.ts"];
+const simulation = ["tests/sim/node/simulate_test.ts"];
 
 /** Bugs of a lone node: its log, its tree, its commands and its watches. */
 export const nodeBugs: readonly PlantedBug[] = [
@@ -171,7 +171,7 @@ export const nodeBugs: readonly PlantedBug[] = [
     file: "storage/model/errors.ts",
     find: "throw isFull ? asStorageError(error) : asSyncFailure(error);",
     replace: "void isFull;\n    throw asSyncFailure(error);",
-    tests: ["tests/storage/model/errors_test.ts", "tests/sim/disk_full_test.ts"],
+    tests: ["tests/storage/model/errors_test.ts", "tests/sim/crashes/disk_full_test.ts"],
   },
   {
     name: "a segment that has no room at its sync ends the node",
@@ -213,14 +213,14 @@ export const nodeBugs: readonly PlantedBug[] = [
     file: "storage/log/log_reader.ts",
     find: "if (log.end >= position) return;",
     replace: "if (log.end >= 0) return;",
-    tests: ["tests/sim/rot_test.ts"],
+    tests: ["tests/sim/crashes/rot_test.ts"],
   },
   {
     name: "the checksum of a block is not checked",
     file: "storage/sstable/physical_block.ts",
     find: "if (found === wanted) return;",
     replace: "if (found !== undefined) return;",
-    tests: ["tests/sim/rot_test.ts"],
+    tests: ["tests/sim/crashes/rot_test.ts"],
   },
   {
     name: "the checksum of a frame's body is not checked",
@@ -320,7 +320,7 @@ export const nodeBugs: readonly PlantedBug[] = [
     file: "consensus/log/node_log.ts",
     find: "    this.#isStopped = true;\n    if (this.#hasFailed) return;",
     replace: "    if (this.#hasFailed) return;",
-    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/io_failures_test.ts"],
+    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/crashes/io_failures_test.ts"],
   },
   {
     name: "the name of a new manifest in force is not made durable",
@@ -341,14 +341,14 @@ export const nodeBugs: readonly PlantedBug[] = [
     file: "consensus/log/node_log.ts",
     find: "      writer.erase();",
     replace: "",
-    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/io_failures_test.ts"],
+    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/crashes/io_failures_test.ts"],
   },
   {
     name: "a deadline in the log is said to leave nothing behind",
     file: "consensus/group/proposals.ts",
     find: 'batch.expireHanded(nowMs, () => outcomeUnknown("its deadline has passed"));',
     replace: "batch.expireHanded(nowMs, deadlineExceeded);",
-    tests: ["tests/sim/deadlines_test.ts"],
+    tests: ["tests/sim/node/deadlines_test.ts"],
   },
   {
     name: "the condition of a put is not checked",
@@ -482,7 +482,7 @@ export const nodeBugs: readonly PlantedBug[] = [
     find:
       "if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);",
     replace: "",
-    tests: ["tests/sim/holds_test.ts"],
+    tests: ["tests/sim/node/holds_test.ts"],
   },
   {
     name: "reads go on under a hold that was ended",

@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const jobs = ["tests/server/routes/keys/queue_jobs_test.ts"];
+const jobs = ["tests/server/routes/queues/queue_jobs_test.ts"];
 
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
@@ -18,24 +18,24 @@ export const queueBugs: readonly PlantedBug[] = [
   },
   {
     name: "queues: a take redelivers the expired job that it acknowledges",
-    file: "server/routes/keys/queue_take_acks.ts",
+    file: "server/routes/queues/queue_take_acks.ts",
     find: "?? 0) < soon",
     replace: "?? 0) < 0",
-    tests: ["tests/server/routes/keys/queue_take_acks_test.ts"],
+    tests: ["tests/server/routes/queues/queue_take_acks_test.ts"],
   },
   {
     name: "queues: a worker that stops ends the retries of a shared take",
-    file: "client/shared_takes.ts",
+    file: "client/queues/shared_takes.ts",
     find: "if (isCutShort && take.taker.mayRetry)",
     replace: "if (false)",
-    tests: ["tests/client/shared_takes_test.ts"],
+    tests: ["tests/client/queues/shared_takes_test.ts"],
   },
   {
     name: "queues: an acknowledgement drops the job that was to run once more",
     file: "server/queues/reruns.ts",
     find: "if (!hasRerun(job)) return removalOf(job);",
     replace: "if (job) return removalOf(job);",
-    tests: ["tests/server/routes/keys/queue_replace_test.ts"],
+    tests: ["tests/server/routes/queues/queue_replace_test.ts"],
   },
   {
     name: "queues: an ack commits its effects although its item is gone",

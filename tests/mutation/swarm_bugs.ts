@@ -35,14 +35,14 @@ export const swarmBugs: readonly PlantedBug[] = [
     file: "storage/merge/picker.ts",
     find: "allBelow(state.levels, outputLevel, merged)",
     replace: "allBelow(state.levels, outputLevel, rangeOf(upper))",
-    tests: ["tests/sim/simulate_engine_test.ts"],
+    tests: ["tests/sim/node/simulate_engine_test.ts"],
   },
   {
     name: "swarm: log recovery does not sync frames that it found intact",
     file: "consensus/log/recovery.ts",
     find: "if (dirtyEnd === end && start === end) continue;",
     replace: "if (dirtyEnd === end) continue;",
-    tests: ["tests/sim/simulate_test.ts"],
+    tests: ["tests/sim/node/simulate_test.ts"],
     filter: "keeps its word",
   },
 ];

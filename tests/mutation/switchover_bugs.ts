@@ -21,7 +21,7 @@ export const switchoverBugs: readonly PlantedBug[] = [
   },
   {
     name: "roles: a write in doubt moves to the successor's scope",
-    file: "client/retry_scope.ts",
+    file: "client/connection/retry_scope.ts",
     find: "if (this.#scope !== undefined) return false;",
     replace: "",
     tests: ["tests/server/pipeline/role_table_test.ts"],

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../consensus/mod.ts";
 import { retry } from "../../sharding/shard/rpc/retry.ts";
-import { Scheduler } from "../sim/scheduler.ts";
-import { SimClock } from "../sim/sim_clock.ts";
+import { Scheduler } from "../sim/time/scheduler.ts";
+import { SimClock } from "../sim/time/sim_clock.ts";
 import { TestCluster } from "../support/sharding/test_cluster.ts";
 
 const shardCount = 65;

@@ -11,12 +11,12 @@ import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateMembership } from "./cluster/simulate_membership.ts";
 import { simulateWorkload } from "./cluster/simulate_workload.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
-import { addCounts, noCounts } from "./judge.ts";
+import { addCounts, noCounts } from "./checkers/judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
-import { faultNames } from "./nemesis.ts";
+import { faultNames } from "./node/nemesis.ts";
 import { pluralKinds, simulatePlural } from "./plural/plural_kinds.ts";
-import { simulate } from "./simulate.ts";
-import { simulateEngine } from "./simulate_engine.ts";
+import { simulate } from "./node/simulate.ts";
+import { simulateEngine } from "./node/simulate_engine.ts";
 import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
 
 /** What one seed has done. */

@@ -6,11 +6,11 @@ import type { StorageError } from "../../storage/model/errors.ts";
 import { decodePiece } from "../../storage/mvcc/range_content.ts";
 import { BlockCache } from "../../storage/cache/block_cache.ts";
 import { treeOptions } from "../../storage/model/options.ts";
-import { FaultPlan } from "../sim/disk_faults.ts";
-import { DiskImage } from "../sim/disk_image.ts";
-import { Scheduler } from "../sim/scheduler.ts";
-import { SimClock } from "../sim/sim_clock.ts";
-import { SimDisk } from "../sim/sim_disk.ts";
+import { FaultPlan } from "../sim/disk/disk_faults.ts";
+import { DiskImage } from "../sim/disk/disk_image.ts";
+import { Scheduler } from "../sim/time/scheduler.ts";
+import { SimClock } from "../sim/time/sim_clock.ts";
+import { SimDisk } from "../sim/disk/sim_disk.ts";
 import {
   applyEntry,
   directory,

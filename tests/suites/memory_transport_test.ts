@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import type { Transport } from "../../consensus/peers/transport.ts";
-import { Scheduler } from "../sim/scheduler.ts";
-import { SimClock } from "../sim/sim_clock.ts";
+import { Scheduler } from "../sim/time/scheduler.ts";
+import { SimClock } from "../sim/time/sim_clock.ts";
 import { bytes, RecordingHandler, transportSuite } from "./transport_suite.ts";
 import { MemoryHub, MemoryTransport } from "../consensus/memory_transport.ts";
 

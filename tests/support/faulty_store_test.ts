@@ -2,8 +2,8 @@ import { deepEqual, ok } from "node:assert/strict";
 import { FolderStore } from "../../storage/archive/folder_store.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { FaultyStore } from "./faulty_store.ts";
-import { Scheduler } from "../sim/scheduler.ts";
-import { SimClock } from "../sim/sim_clock.ts";
+import { Scheduler } from "../sim/time/scheduler.ts";
+import { SimClock } from "../sim/time/sim_clock.ts";
 import { MemoryDisk } from "./storage/memory_disk.ts";
 import { objectStoreSuite } from "../suites/object_store_suite.ts";
 

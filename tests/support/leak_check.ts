@@ -2,7 +2,7 @@
  * Fails every test of the isolate that leaves a resource of a server behind (`held_resources.ts`).
  *
  * It finds servers and nodes itself, so a test needs no particular fixture. The suites load it through `together.ts`.
- * Those on a simulated clock are left to `sim/leak_judge.ts`, because their time may end at any point.
+ * Those on a simulated clock are left to `sim/checkers/leak_judge.ts`, because their time may end at any point.
  *
  * @module
  */

@@ -4,6 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 const ownRoot = fileURLToPath(new URL("../../", import.meta.url));
@@ -13,8 +14,10 @@ export async function transpileClient(
   folder: string,
   { root = ownRoot, files }: { readonly root?: string; readonly files: readonly string[] },
 ): Promise<void> {
-  const sources = [...Deno.readDirSync(`${root}/client`)].map(({ name }) => `client/${name}`)
-    .filter((path) => path.endsWith(".ts")).concat(files);
+  const sources = readdirSync(`${root}/client`, { recursive: true, encoding: "utf8" })
+    .filter((path) => /^(?!python).*\.ts$/.test(path)).map((path) => `client/${path}`).concat(
+      files,
+    );
   const { success, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["transpile", "--no-check", "--outdir", folder, ...sources],
     cwd: root,

@@ -4,7 +4,7 @@
  * @module
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import type { JobCopy } from "../../wire/job_copy.ts";
+import type { JobCopy } from "../../queues/formats/job_copy.ts";
 import type { EncodedValue, JobWrites } from "../support/job_copier.ts";
 import { isLockEntry } from "../support/lock_entry.ts";
 import type { ExactEntry } from "./exact_entries.ts";

@@ -6,7 +6,12 @@
  *
  * @module
  */
-import { isCompanion, isRunning, type JobCopy, renamedCompanion } from "../../wire/job_copy.ts";
+import {
+  isCompanion,
+  isRunning,
+  type JobCopy,
+  renamedCompanion,
+} from "../../queues/formats/job_copy.ts";
 import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import { JobCopier, jobIn, recordIn, takenAmong } from "../support/job_copier.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

@@ -18,7 +18,7 @@ import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
 import { timeText } from "../../wire/times.ts";
 import type { ItemRole } from "../../node/mod.ts";
 import { rolePreference } from "../../wire/preferences.ts";
-import { isItemKey } from "../../wire/queue_item.ts";
+import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";

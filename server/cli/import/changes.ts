@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../wire/tuples.js";
 import { bytesOfText, documentForm, isInvalidJson, utf8Text } from "../../node/values.ts";
-import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
+import { isCompanion, renamedCompanion } from "../../queues/formats/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
 import { type ExportedEntry, type ImportOperation, remainingTtl } from "./import_line.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { isCompanion, type JobCopy } from "../../wire/job_copy.ts";
+import { isCompanion, type JobCopy } from "../../queues/formats/job_copy.ts";
 import { transactionCheckCountMax } from "../../wire/limits.ts";
-import { isItemKey } from "../../wire/queue_item.ts";
+import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { hasRoleType, roleInType, withoutRoleType } from "../../wire/role_type.ts";
 import {
   jobCheckCountMax,

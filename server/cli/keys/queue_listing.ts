@@ -6,8 +6,13 @@
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { parseRecord, recordKey } from "../../wire/job_keys.ts";
-import { isMarked, isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { parseRecord, recordKey } from "../../queues/formats/job_keys.ts";
+import {
+  isMarked,
+  isOnLastAttempt,
+  openItem,
+  parseItemName,
+} from "../../queues/formats/queue_item.ts";
 import { roleInType } from "../../wire/role_type.ts";
 import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";

@@ -15,7 +15,7 @@
 import type { Command } from "commander";
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { storedTypeHeader } from "../../wire/charset.ts";
-import { isItemKey } from "../../wire/queue_item.ts";
+import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";

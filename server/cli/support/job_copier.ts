@@ -19,8 +19,8 @@ import {
   laterRecordKeysOf,
   parseItemKey,
   recordKeyOf,
-} from "../../wire/job_copy.ts";
-import { type JobRecord, parseRecord } from "../../wire/job_keys.ts";
+} from "../../queues/formats/job_copy.ts";
+import { type JobRecord, parseRecord } from "../../queues/formats/job_keys.ts";
 import { hasRoleType, roleInType } from "../../wire/role_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";

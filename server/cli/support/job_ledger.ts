@@ -5,7 +5,7 @@
  * @module
  */
 import { DatabaseSync } from "node:sqlite";
-import { isSameJob, type JobCopy } from "../../wire/job_copy.ts";
+import { isSameJob, type JobCopy } from "../../queues/formats/job_copy.ts";
 
 /** Where a job was seen: in the cluster, in the source, or among those that were chosen for copying. */
 export type Side = "cluster" | "source" | "copied";

@@ -1,5 +1,5 @@
 /**
- * The locks under a prefix, with their holders and waiters. `client/lock_queue.ts` defines the waiters' keys.
+ * The locks under a prefix, with their holders and waiters. `client/locks/lock_queue.ts` defines the waiters' keys.
  *
  * @module
  */

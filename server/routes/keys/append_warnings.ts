@@ -13,7 +13,7 @@ import { documentForm, isInvalidJson, type NewValue, traitsOf } from "../../node
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
 import { isJsonType } from "./json_warnings.ts";
-import type { EnqueuingTransaction } from "./queue_enqueue.ts";
+import type { EnqueuingTransaction } from "../queues/queue_enqueue.ts";
 
 type Write = EnqueuingTransaction["mutations"][number];
 

@@ -64,7 +64,7 @@ import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfInvalidBytes } from "./json_warnings.ts";
 import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
-import { refusingJobEdits } from "./queue_links.ts";
+import { refusingJobEdits } from "../queues/queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
@@ -75,10 +75,10 @@ import {
   refusingUnread,
   rolesOfBatch,
   settleQueueResults,
-} from "./queue_batch.ts";
-import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
-import { type Enqueue, enqueueSchema, readEnqueue } from "./queue_enqueue.ts";
-import { outcome } from "./queue_requests.ts";
+} from "../queues/queue_batch.ts";
+import { acknowledgedKeysOf, orEarlierResults, runTogether } from "../queues/queue_batch_acks.ts";
+import { type Enqueue, enqueueSchema, readEnqueue } from "../queues/queue_enqueue.ts";
+import { outcome } from "../queues/queue_requests.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { wellFormedJson } from "../../wire/portable_json.ts";

@@ -12,8 +12,8 @@ import {
 } from "../../middleware/measured_reads.ts";
 import type { BatchOperation, BatchOperationResult } from "../../node/mod.ts";
 import { parsedSizeOf } from "./mutations.ts";
-import { isAcknowledgement } from "./queue_batch.ts";
-import type { Enqueue } from "./queue_enqueue.ts";
+import { isAcknowledgement } from "../queues/queue_batch.ts";
+import type { Enqueue } from "../queues/queue_enqueue.ts";
 
 /** Runs a batch that has only gets and no idempotency key, and so may be repeated. */
 export function readGets(

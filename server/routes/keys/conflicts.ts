@@ -60,7 +60,12 @@ import {
 } from "../../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../../wire/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
-import { belongsToJob, checkLostDeletion, mayBelongToJob, prepareLostJob } from "./job_revert.ts";
+import {
+  belongsToJob,
+  checkLostDeletion,
+  mayBelongToJob,
+  prepareLostJob,
+} from "../queues/job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import { jsonAnswer } from "../../middleware/large_messages.ts";

@@ -55,7 +55,7 @@ import {
 } from "../../wire/schemas.ts";
 import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
 import { runCommand } from "./commands.ts";
-import { belongsToJob, revertJob, roleAt } from "./job_revert.ts";
+import { belongsToJob, revertJob, roleAt } from "../queues/job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 import { warnOfUnportableJson } from "./portability_warnings.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";

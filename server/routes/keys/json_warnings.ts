@@ -9,7 +9,7 @@ import { documentForm, type NewValue, newValueOf, traitsOf } from "../../node/mo
 import { isValidJson, isValidJsonInSteps, jsonStepSizeBytes } from "../../wire/json_validity.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
-import { isEnqueue } from "./queue_enqueue.ts";
+import { isEnqueue } from "../queues/queue_enqueue.ts";
 
 /** The fields that state a value, in an item that was parsed without an error. */
 interface GivenValue {

@@ -2,7 +2,7 @@
  * Warns of names in a merge patch that were probably meant as paths.
  *
  * `address.city` and `sizes.1` are paths in conditions and arithmetic, but RFC 7396 has only names.
- * `client/merge_paths.ts` has the same rules, because HTTP workers may lack the permission to read the client.
+ * `client/documents/merge_paths.ts` has the same rules, because HTTP workers may lack the permission to read the client.
  *
  * @module
  */

@@ -42,7 +42,7 @@ import { lease } from "../../wire/leases.ts";
 import { numberText } from "../../wire/numbers.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { parseConditionVersion } from "../../wire/times.ts";
-import { type Ack, type Cancel, type Enqueue, isEnqueue } from "./queue_enqueue.ts";
+import { type Ack, type Cancel, type Enqueue, isEnqueue } from "../queues/queue_enqueue.ts";
 
 const fieldLengthMax = 512;
 

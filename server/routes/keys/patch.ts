@@ -12,7 +12,7 @@ import { flag, ttl, unreadable } from "../../wire/fields.ts";
 import { acceptPatch, eitherPatchType, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
-import { checkJobEdits } from "./queue_links.ts";
+import { checkJobEdits } from "../queues/queue_links.ts";
 import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { checkedPatch } from "./mutations.ts";
 import {

@@ -25,7 +25,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { keyText } from "../../wire/keys.ts";
 import { versionNever } from "../../wire/times.ts";
 import { excerpt, warningCountMax } from "../../wire/warnings.ts";
-import type { EnqueuingTransaction } from "./queue_enqueue.ts";
+import type { EnqueuingTransaction } from "../queues/queue_enqueue.ts";
 
 const readCountAtOnce = 16;
 const explainedCountMax = 4 * warningCountMax;

@@ -57,13 +57,13 @@ import {
   readCancel,
   readEnqueue,
   runEnqueuing,
-} from "./queue_enqueue.ts";
-import { outcome, state } from "./queue_requests.ts";
+} from "../queues/queue_enqueue.ts";
+import { outcome, state } from "../queues/queue_requests.ts";
 import { warnOfInvalidBytes } from "./json_warnings.ts";
 import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { explainUnreadable, withStrictChecks } from "./strict_checks.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
-import { checkJobEdits } from "./queue_links.ts";
+import { checkJobEdits } from "../queues/queue_links.ts";
 import { warnOfUnpairedConditions } from "./unpaired_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";

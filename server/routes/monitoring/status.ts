@@ -16,7 +16,7 @@ import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { QueueGauges } from "../keys/queue_gauges.ts";
+import type { QueueGauges } from "../queues/queue_gauges.ts";
 import type { RequestServer } from "../../pipeline/serve.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";

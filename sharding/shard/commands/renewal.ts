@@ -19,7 +19,7 @@ export const renewalSizeBytesMax = 4_096;
 const lockPrefix = "lock/";
 const lockValue = /^"?(held|waiting)\b/;
 
-/** The key and the longest TTL of a waiter, as in `client/lock_queue.ts`. */
+/** The key and the longest TTL of a waiter, as in `client/locks/lock_queue.ts`. */
 const waiterSuffix = /\}\/\d{10}-\w+$/;
 const waiterInfix = "/waiting{";
 const waiterTtlMicrosMax = 5_000_000;

@@ -6,7 +6,7 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { damages } from "../../sim/disk_damage.ts";
+import { damages } from "../../sim/disk/disk_damage.ts";
 import type { TestNode } from "../cluster_fixture.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { GroupHost } from "../../../consensus/mod.ts";
 import type { RaftGroup } from "../../../consensus/mod.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 import { FaultDisk, openLog, settle } from "../log_fixture.ts";
 import { channelOver, MemoryHub } from "../memory_transport.ts";

@@ -11,7 +11,7 @@ import { ConsensusError } from "../../../consensus/errors.ts";
 import { GroupProposals, type ProposeOptions } from "../../../consensus/group/proposals.ts";
 import type { Entry } from "../../../consensus/raft/types.ts";
 import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
-import { drawOne, drawSize, drawSome, drawSubset } from "../../sim/configuration.ts";
+import { drawOne, drawSize, drawSome, drawSubset } from "../../sim/configuration/configuration.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { groupOf, votersOf } from "./group_fixture.ts";
 

@@ -1,7 +1,7 @@
 import type { RaftGroupOptions } from "../../../consensus/mod.ts";
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { StorageError } from "../../../storage/log/mod.ts";
-import { damages } from "../../sim/disk_damage.ts";
+import { damages } from "../../sim/disk/disk_damage.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 import { weather } from "./group_storm.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { StorageError } from "../../../storage/log/mod.ts";
-import { damages } from "../../sim/disk_damage.ts";
+import { damages } from "../../sim/disk/disk_damage.ts";
 import type { TestNode } from "../cluster_fixture.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 

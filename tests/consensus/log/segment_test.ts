@@ -9,9 +9,9 @@ import {
 } from "../../../consensus/log/segment.ts";
 import { DiskError, SeededRandom, SyncPacer } from "../../../storage/env/mod.ts";
 import { logMarkNone, StorageError } from "../../../storage/log/mod.ts";
-import { crashed, damages } from "../../sim/disk_damage.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damages } from "../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { copyOf, FaultDisk, readAll, writeAll } from "../log_fixture.ts";
 import { expectedInvariant } from "../../support/invariants.ts";
 

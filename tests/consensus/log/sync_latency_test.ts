@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { SyncLatency } from "../../../consensus/log/sync_latency.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
 import { PausableClock } from "../cluster_fixture.ts";
 
 function open() {

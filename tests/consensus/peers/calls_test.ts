@@ -7,8 +7,8 @@ import {
   SentCalls,
 } from "../../../consensus/peers/calls.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { isError } from "../../suites/transport_suite.ts";
 import * as fc from "../../support/fast_check.ts";
 

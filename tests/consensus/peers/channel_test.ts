@@ -4,8 +4,8 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { PeerCallError } from "../../../consensus/peers/calls.ts";
 import { PeerChannel } from "../../../consensus/peers/channel.ts";
 import type { AppendRequest, Message } from "../../../consensus/raft/message.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
 import { channelOver, MemoryHub } from "../memory_transport.ts";
 

@@ -7,8 +7,8 @@ import {
   readFrame,
 } from "../../../consensus/peers/frames.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import * as fc from "../../support/fast_check.ts";
 
 function gatherer(version = { of: 2 }) {

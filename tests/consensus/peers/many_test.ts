@@ -4,8 +4,8 @@ import { PeerCallError } from "../../../consensus/peers/calls.ts";
 import { bulkItemSizeBytes, itemKinds, readFrame } from "../../../consensus/peers/frames.ts";
 import { decodeMany } from "../../../consensus/peers/many.ts";
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { channelOver, MemoryHub } from "../memory_transport.ts";
 
 const textOf = (bytes: Uint8Array) => latin1Decode(bytes, 0, bytes.length);

@@ -11,8 +11,8 @@ import type { TransportHandler } from "../../../consensus/peers/transport.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { numbersTo } from "../../support/share.ts";
 import { SimNetwork, type SimTransport } from "../../sim/cluster/sim_network.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 interface Process {
   readonly channel: PeerChannel;

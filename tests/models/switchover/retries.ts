@@ -1,5 +1,5 @@
 /**
- * A model of one write that is retried across clusters (`client/retry_scope.ts`), explored exhaustively.
+ * A model of one write that is retried across clusters (`client/connection/retry_scope.ts`), explored exhaustively.
  *
  * There is a primary, its standby and an unrelated cluster. Each attempt reaches any of them, at any later time, and
  * its response may be lost. The standby is promoted by a switchover or a failover, from an archive that may lack the

@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
 import { admitCommand } from "../../../server/access/gate.ts";
 import { Rights } from "../../../server/access/rights.ts";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
-import { itemName, itemType, withTerms } from "../../../server/wire/queue_item.ts";
+import { itemName, itemType, withTerms } from "../../../server/queues/formats/queue_item.ts";
 import { type RightLevel, ShardError } from "../../../server/node/mod.ts";
 import { application } from "../../support/server/application.ts";
 import { cli, withNode as withServer } from "../cli/harness.ts";
@@ -140,7 +140,10 @@ Deno.test("no route runs a command past the gate", () => {
     .map(([path]) => path);
   // It has the gate admit each operation.
   // The reclaimer acts for the node, and only on a queue that its consumer may write.
-  deepEqual(found.sort(), ["server/routes/keys/batch.ts", "server/routes/keys/queue_reclaimer.ts"]);
+  deepEqual(found.sort(), [
+    "server/routes/keys/batch.ts",
+    "server/routes/queues/queue_reclaimer.ts",
+  ]);
 });
 
 Deno.test("admitCommand() needs read permission for an edit, whose errors reveal the value", () => {

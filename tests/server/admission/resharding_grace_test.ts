@@ -9,8 +9,8 @@ import { MemoryGuard } from "../../../server/admission/memory_guard.ts";
 import { extendedTimeoutMs, lingerMs } from "../../../server/admission/resharding_grace.ts";
 import type { ClusterAdmin } from "../../../server/node/mod.ts";
 import { timeoutMsDefault } from "../../../server/wire/limits.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 /** Closed-loop clients of a server that handles one request at a time. */
 interface Load {

@@ -15,7 +15,7 @@ import { fetchSegment } from "../../../storage/archive/fetched_segment.ts";
 import { SegmentMerge } from "../../../storage/archive/segment_merge.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import {
   foundersOf,

@@ -12,7 +12,7 @@ import { type ObjectStore, putTimelineRecord, type RetentionRule } from "../../.
 import { ByteWriter, latin1Decode } from "../../../storage/env/mod.ts";
 import { decodeValue, encodeHead } from "../../../sharding/shard/model/value.ts";
 import type { SegmentWrite } from "../../../storage/archive/log_segment.ts";
-import { wallStartMicros } from "../../sim/sim_clock.ts";
+import { wallStartMicros } from "../../sim/time/sim_clock.ts";
 import { folder, newestOf, TestArchive, write } from "../../storage/archive/archive_fixture.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 

@@ -12,7 +12,7 @@ import type {
 } from "../../../server/backup/standby/standby_commands.ts";
 import { ArchiveError, type ObjectStore, putTimelineRecord } from "../../../storage/mod.ts";
 import { foundersOf, type Power, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { folder } from "../../storage/archive/archive_fixture.ts";
 import { done, PairArchive, standbyOf, url } from "./pair_archive.ts";
 

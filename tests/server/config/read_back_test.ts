@@ -1,6 +1,6 @@
 /** Whatever Ankylo prints, it reads back. */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { parseDuration as parseInClient } from "../../../client/time.ts";
+import { parseDuration as parseInClient } from "../../../client/core/time.ts";
 import { openStore } from "../../../server/archive/open_store.ts";
 import { localTimeText, readMoment } from "../../../server/cli/support/moment_argument.ts";
 import { momentText } from "../../../server/cli/support/moment_text.ts";

@@ -10,7 +10,7 @@ import { RequestServer } from "../../../server/pipeline/serve.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { foundersOf, SimMember, type SimWorld } from "../../sharding/cluster/sim_members.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { fromJson, toJson } from "./gateway_client.ts";
 
 /** The settings of a node and of its API. */

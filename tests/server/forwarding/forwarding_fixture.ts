@@ -11,7 +11,7 @@ import { Timeouts } from "../../../server/middleware/timeouts.ts";
 import type { ArchiveAdmin, PeerChannel } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
-import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { application } from "../../support/server/application.ts";
 import { idleNode, noArchives } from "../../support/server/harness.ts";
 import { memberView, MemoryCluster } from "../../support/server/memory_cluster.ts";

@@ -2,8 +2,8 @@ import { deepEqual, equal } from "node:assert/strict";
 import { PassedBodies } from "../../../server/forwarding/passed_bodies.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 /** Two nodes in virtual time: the first reads what the second sends. */
 async function open() {

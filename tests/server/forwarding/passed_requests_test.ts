@@ -4,7 +4,7 @@ import type { PeerChannel } from "../../../server/node/mod.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
-import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { grant } from "../access/made_tokens.ts";
 import { application } from "../../support/server/application.ts";
 import { idleNode, problem } from "../../support/server/harness.ts";

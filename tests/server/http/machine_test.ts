@@ -4,7 +4,7 @@ import { ThreadMeter } from "../../../server/telemetry/thread_meter.ts";
 import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { FrontHost } from "../../../server/threads/front_host.ts";
 import { checkMachine, serveMachine, vacuumMachine } from "../../../server/http/machine.ts";
-import { Port, portEnds } from "../../../server/wire/port.ts";
+import { Port, portEnds } from "../../../server/channels/port.ts";
 import { serveDatabase } from "../../../server/threads/served_database.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";

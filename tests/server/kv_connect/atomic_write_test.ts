@@ -2,7 +2,7 @@ import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { serialize } from "node:v8";
 import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../server/node/mod.ts";
-import { parseItemName } from "../../../server/wire/queue_item.ts";
+import { parseItemName } from "../../../server/queues/formats/queue_item.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";
 import { accessToken, call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 

@@ -20,8 +20,8 @@ import type { NodeOptions } from "../../../server/node/options.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { type Clock, SeededRandom } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
-import { flushingOptions } from "../../sim/cluster_shapes.ts";
-import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { flushingOptions } from "../../sim/configuration/cluster_shapes.ts";
+import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { dataDirectory } from "../../support/sharding/test_node.ts";
 

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { drawOne, drawSize, drawSubset } from "../../sim/configuration.ts";
+import { drawOne, drawSize, drawSubset } from "../../sim/configuration/configuration.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters, type SiteShape } from "./linked_clusters.ts";
 

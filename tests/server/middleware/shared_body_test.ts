@@ -1,7 +1,7 @@
 import { deepEqual, equal, fail, notEqual, ok } from "node:assert/strict";
 import { SharedBody } from "../../../server/middleware/shared_body.ts";
 import { answerRequests, passRequests } from "../../../server/threads/front_requests.ts";
-import { Port, portEnds } from "../../../server/wire/port.ts";
+import { Port, portEnds } from "../../../server/channels/port.ts";
 import { ways } from "../../support/server/application.ts";
 import { spawnServe } from "../../support/server_process.ts";
 import { withFolder } from "../../support/temporary_folder.ts";

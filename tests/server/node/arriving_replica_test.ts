@@ -8,8 +8,8 @@ import { idsOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { PlainCluster } from "../../sim/cluster/plain_cluster.ts";
 import type { SimMember } from "../../sim/cluster/sim_member.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 
 type AdminCommand = Parameters<NonNullable<SimMember["node"]>["cluster"]["run"]>[0];
 

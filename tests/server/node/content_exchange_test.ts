@@ -4,8 +4,8 @@ import {
   ContentExchange,
   type ContentExchangeConfig,
 } from "../../../server/node/content_exchange.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
 import { keyOf, openFilled, rot } from "./filled_members.ts";
 import { compareWithMembers } from "../../support/server/node_inspection.ts";

@@ -4,9 +4,9 @@
  */
 import { equal, ok, rejects } from "node:assert/strict";
 import { withShare } from "../../support/share.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import {
   foundersOf,
   openMembers,

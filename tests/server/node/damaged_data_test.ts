@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { crashed, type Damage, damageName, damages } from "../../sim/disk_damage.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import { crashed, type Damage, damageName, damages } from "../../sim/disk/disk_damage.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import {
   foundersOf,

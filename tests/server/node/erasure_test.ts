@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { DenoDisk, type Disk, DiskError } from "../../../storage/env/mod.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import {
   createIndex,
   identity,

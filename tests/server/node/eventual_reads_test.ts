@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { keysIn, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import {
   foundersOf,

@@ -9,10 +9,10 @@ import {
 } from "../../../server/node/files/file_guard.ts";
 import { DenoDisk, type Disk, type FileStatus, silentLogger } from "../../../storage/env/mod.ts";
 import { openMembers, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory as root } from "../../sim/single_node.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory as root } from "../../sim/node/single_node.ts";
 
 const value = "x".repeat(1_000);
 const keyCount = 36;

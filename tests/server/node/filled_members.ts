@@ -5,7 +5,7 @@
  */
 import { groupName } from "../../../sharding/cluster/directory/data_folder.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import { openMembers, simWorld } from "../../sharding/cluster/sim_members.ts";
 
 /** Returns the name of a key. */

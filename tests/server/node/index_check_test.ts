@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { checkFolderIndexes } from "../../../server/node/lifecycle.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { place, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";

@@ -6,7 +6,7 @@ import type { Declaration } from "../../../sharding/shard/model/declarations.ts"
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { ArchiveError } from "../../../storage/mod.ts";
 import { KeyRing, latin1Decode, secureRandom, SeededRandom } from "../../../storage/env/mod.ts";
-import type { FaultRule } from "../../sim/disk_faults.ts";
+import type { FaultRule } from "../../sim/disk/disk_faults.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
 import {
   join,
@@ -22,7 +22,7 @@ import {
   transaction,
 } from "../../support/sharding/entry_building.ts";
 import { TokenNaming } from "../../../server/access/token_naming.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import type { MetaProposer } from "../../../sharding/backup/mod.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";

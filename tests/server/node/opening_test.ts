@@ -2,7 +2,7 @@ import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
+import { crashed, damageName, damages } from "../../sim/disk/disk_damage.ts";
 import {
   foundersOf,
   openMembers,

@@ -10,7 +10,7 @@ import { onLease } from "../../../sharding/shard/commands/lease_mutation.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { fewOf, numbersTo } from "../../support/share.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { createIndex, putText } from "../../support/sharding/entry_building.ts";
 import { commit, unplacedCluster } from "../../sharding/router/placed_cluster.ts";

@@ -7,10 +7,10 @@ import { checkDataFolder } from "../../../server/node/check.ts";
 import type { Freshness } from "../../../sharding/shard/api/database.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
-import { crashed, damages } from "../../sim/disk_damage.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { crashed, damages } from "../../sim/disk/disk_damage.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture.ts";
 import { type Power, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import {

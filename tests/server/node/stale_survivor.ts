@@ -6,10 +6,10 @@
 import { deepEqual } from "node:assert/strict";
 import type { Command } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import { shardProgress } from "../../support/server/node_inspection.ts";
 
 /** Has `a` miss some commands in one of two shards, and kills all nodes. Returns the folder of `a`. */

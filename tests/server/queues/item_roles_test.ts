@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { itemName } from "../../../server/wire/queue_item.ts";
+import { itemName } from "../../../server/queues/formats/queue_item.ts";
 import { LeaseCluster } from "../../sim/cluster/leases/lease_cluster.ts";
 
 const alone = { roles: ["data"], shardCount: 2 } as const;

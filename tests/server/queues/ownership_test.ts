@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/mod.ts";
-import { itemName } from "../../../server/wire/queue_item.ts";
+import { itemName } from "../../../server/queues/formats/queue_item.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { type HttpDoor, openDoor } from "../../sim/cluster/http_door.ts";
 import { LinkedClusters, type SiteShape } from "../links/linked_clusters.ts";

@@ -5,8 +5,8 @@ import { commandOfOperation, footprint, ShardError } from "../../../server/node/
 import type { Clock } from "../../../storage/env/mod.ts";
 import { text } from "../../sharding/resharding/resharded_cluster.ts";
 import { keysIn, moveTo, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { MemoryDatabase } from "../../support/server/memory_database.ts";
 import { simFront } from "./sim_front.ts";
 

@@ -8,7 +8,7 @@ import type { RequestServer } from "../../../server/pipeline/serve.ts";
 import type { Commons } from "../../../server/http/commons.ts";
 import { Front } from "../../../server/threads/front.ts";
 import { FrontHost } from "../../../server/threads/front_host.ts";
-import { Port, portEnds } from "../../../server/wire/port.ts";
+import { Port, portEnds } from "../../../server/channels/port.ts";
 import { serveDatabase } from "../../../server/threads/served_database.ts";
 import type { Database } from "../../../server/node/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";

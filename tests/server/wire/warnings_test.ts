@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { warningsOf } from "../../../client/warnings.ts";
+import { warningsOf } from "../../../client/core/warnings.ts";
 import {
   excerpt,
   type WarningCode,

@@ -9,9 +9,9 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { simulateTokens } from "../../sim/cluster/tokens/simulate_tokens.ts";
 import { root, TokenCluster, tokensPath } from "../../sim/cluster/tokens/token_cluster.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 
 function test(name: string, script: (cluster: TokenCluster) => Promise<void>): void {
   Deno.test(name, () => {

@@ -20,8 +20,8 @@ import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts"
 import type { AdminGroup, ClusterParts } from "../../../sharding/cluster/parts.ts";
 import { GroupCalls, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter, silentLogger } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
 

@@ -5,8 +5,8 @@ import {
   type PositionSources,
 } from "../../../sharding/cluster/archive_positions.ts";
 import { emptyMetaState } from "../../../sharding/cluster/state/meta_state.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 /** A member of the meta group, and what its leader answers. */
 function member(answer: () => Promise<number>) {

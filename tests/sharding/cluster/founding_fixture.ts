@@ -12,11 +12,11 @@ import type { ShardLayout } from "../../../sharding/cluster/state/shard_layout.t
 import { packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub, type MemoryTransport } from "../../consensus/memory_transport.ts";
-import { crashed, type Damage } from "../../sim/disk_damage.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, type Damage } from "../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { introduction } from "./member_fixture.ts";
 
 const directory = "/data";

@@ -16,11 +16,11 @@ import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import type { MemberClock } from "../../sim/cluster/member_clock.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { PowerLossError, Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { PowerLossError, Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import type { NodeClusterConfig, NodeConfig } from "../../../server/node/node_config.ts";
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
-import { dataDirectory } from "../../sim/single_node.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../sim/node/single_node.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { servingAt, setAll } from "../resharding/resharded_cluster.ts";
 import { settled } from "../router/placed_cluster.ts";

@@ -4,7 +4,7 @@ import { giveUp as runGiveUp } from "../../../sharding/placement/shard_recovery.
 import { PeerCallError } from "../../../consensus/mod.ts";
 import { placedCluster } from "./placement_fixture.ts";
 import { stepOf } from "../../../sharding/cluster/state/shards_state.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
 import {
   ArchivedCluster,
   type ArchivedOptions,

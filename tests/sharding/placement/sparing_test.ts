@@ -9,8 +9,8 @@ import {
 } from "../../../sharding/placement/sparing.ts";
 import { groupsOf } from "../../../sharding/cluster/parts.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { FakeCluster, FakeGroup, notLeader } from "../cluster/admin_fixture.ts";
 
 /** Returns true if the others can do without node 3 at these match indexes. */

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { CopyThrottle } from "../../../sharding/resharding/copy_throttle.ts";
 import type { ThrottledWrite } from "../../../sharding/shard/replica/write_throttle.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 /** A throttle without credit, whose writes take a millisecond and cost 1 KiB. */
 async function exhausted() {

@@ -2,8 +2,8 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { CopyWindow, windowPieceCountMax } from "../../../sharding/resharding/copy_window.ts";
 import { PieceFeed, type PieceFeedConfig } from "../../../sharding/resharding/piece_feed.ts";
 import { EntryKind } from "../../../storage/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 const keys = Array.from({ length: 50 }, (_, at) => `k${at}`);
 

@@ -3,7 +3,7 @@ import { ChangeFeed } from "../../../sharding/router/change_feed.ts";
 import { ChangeKind } from "../../../sharding/shard/model/change_record.ts";
 import type { AppliedChange } from "../../../sharding/shard/commands/commit.ts";
 import type { HubEntry } from "../../../sharding/shard/watch/hub.ts";
-import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { eventsThrough, keysIn, unplacedCluster } from "./placed_cluster.ts";
 
 /** Two shards, and what the watches are told. */

@@ -7,8 +7,8 @@ import {
 import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
 import { PeerBudget } from "../../../sharding/shard/rpc/peer_budget.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { SetView } from "../shard/rpc/call_fixture.ts";
 import { commit, eventsThrough, placedCluster, textOf, watchAt } from "./placed_cluster.ts";

@@ -5,8 +5,8 @@ import {
   type NodeReport,
   type ShardReport,
 } from "../../../sharding/router/neighbours.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { SetView } from "../shard/rpc/call_fixture.ts";
 
 /** Nodes 1 and 2, which hear each other unless that is switched off. They are not started. */

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { PlacedHolds } from "../../../sharding/router/placed_holds.ts";
 import { noHorizons } from "../../../storage/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { all, keys, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import { moveTo, place, restart, textOf, unplacedCluster } from "./placed_cluster.ts";

@@ -3,8 +3,8 @@ import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { PulledChanges } from "../../../sharding/router/pulled_changes.ts";
 import type { Watch, WatchEvent } from "../../../sharding/shard/api/database.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { keys, setAll, text } from "../resharding/resharded_cluster.ts";
 import {

@@ -6,8 +6,8 @@ import { offerOf, partToPrepare } from "../../../sharding/router/transaction_ste
 import { emptyPart, partOf } from "../../../sharding/shard/commands/part.ts";
 import type { AppliedResult } from "../../../sharding/shard/model/command_result.ts";
 import type { Offer } from "../../../sharding/shard/replica/leader.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 /** A shard whose prepares end when the test says so. */
 class World {

@@ -6,7 +6,7 @@
  */
 import type { Client, Entry } from "../../../client/mod.ts";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
-import { drawOne, drawSize } from "../configuration.ts";
+import { drawOne, drawSize } from "../configuration/configuration.ts";
 import { failedOutcome } from "./client_process.ts";
 import {
   accountKeys,

@@ -27,7 +27,7 @@ import type { Random } from "../../../storage/env/mod.ts";
 import type { Catalog } from "../../../storage/mod.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { numbersTo } from "../../support/share.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import {
   ask,
   type ClusterStage,

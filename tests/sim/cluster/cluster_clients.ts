@@ -8,9 +8,9 @@ import type { CommandResult, Freshness, RequestIdentity } from "../../../server/
 import { ShardError } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import type { AppendEvent } from "../shards/list_append.ts";
-import { drawSize } from "../configuration.ts";
+import { drawSize } from "../configuration/configuration.ts";
 import { hasOneShard, type RunKind } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 

@@ -6,8 +6,8 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { prefixRange } from "../../../server/node/mod.ts";
-import { allKeys, scanToLimit } from "../scan_to_limit.ts";
-import type { Scheduler } from "../scheduler.ts";
+import { allKeys, scanToLimit } from "../checkers/scan_to_limit.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import { whyNotSerializable } from "../shards/list_append.ts";
 import { whyNotWatched } from "../shards/watch_order.ts";
 import { type ClusterNotes, counterKey, setPrefix } from "./cluster_clients.ts";

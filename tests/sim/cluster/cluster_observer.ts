@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Scheduler } from "../scheduler.ts";
-import { wallStartMicros } from "../sim_clock.ts";
+import type { Scheduler } from "../time/scheduler.ts";
+import { wallStartMicros } from "../time/sim_clock.ts";
 import type { ClusterNotes } from "./cluster_clients.ts";
 import { LockAgreement } from "./lock_agreement.ts";
 import type { SimMember } from "./sim_member.ts";

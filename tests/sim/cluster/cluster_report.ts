@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { FaultTable } from "../nemesis.ts";
+import type { FaultTable } from "../node/nemesis.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
 
 /** Result of one seed, as plain data. */

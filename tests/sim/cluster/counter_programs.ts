@@ -5,7 +5,7 @@
  * @module
  */
 import { isDeepStrictEqual } from "node:util";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { accountKeys, type ClusterStage } from "./cluster_clients.ts";
 import { callOptions, runProgram, type Step } from "./program.ts";
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { note } from "../nemesis.ts";
+import { note } from "../node/nemesis.ts";
 import { clusterFaults } from "./cluster_nemesis.ts";
 import { type ClusterNemesis, type Faults, sleep, sleepExactly } from "./faults/fault.ts";
 import { networkFaults } from "./faults/network_faults.ts";

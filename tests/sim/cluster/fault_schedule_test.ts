@@ -1,6 +1,6 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../scheduler.ts";
+import { Scheduler } from "../time/scheduler.ts";
 import { clusterFaultNames, faultGroups } from "./cluster_nemesis.ts";
 import { injectFaults, type Lane, lanes } from "./fault_schedule.ts";
 import { type ClusterNemesis, type Fault, sleep } from "./faults/fault.ts";

@@ -6,7 +6,7 @@
 import { ok } from "node:assert/strict";
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import { LocalDatabase } from "../../../sharding/shard/database_local.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 
 const waitMsMax = 20_000;
 

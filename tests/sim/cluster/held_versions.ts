@@ -18,8 +18,8 @@ import {
   sleep,
   versionsAheadMsMax,
 } from "./cluster_clients.ts";
-import { wallStartMicros } from "../sim_clock.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { wallStartMicros } from "../time/sim_clock.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import type { SimMember } from "./sim_member.ts";
 
 const pauseMsMax = 4_000;

@@ -13,7 +13,7 @@ import { RequestServer } from "../../../server/pipeline/serve.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import { withEtcdPort } from "./etcd/port.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 

@@ -7,7 +7,7 @@
 import { equal } from "node:assert/strict";
 import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import type { SimMember } from "./sim_member.ts";
 import type { SimNetwork } from "./sim_network.ts";
 

@@ -5,7 +5,7 @@
  */
 import type { ClusterSettings } from "../../../sharding/cluster/state/member.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import type { SimMember } from "./sim_member.ts";
 
 /** A value of the cluster setting. */

@@ -18,7 +18,7 @@ import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { coverageMark, type Random } from "../../../storage/env/mod.ts";
 import { leaseKeyOf } from "../../../storage/mod.ts";
-import { note } from "../nemesis.ts";
+import { note } from "../node/nemesis.ts";
 import { type ClusterStage, text } from "./cluster_clients.ts";
 import { type ClusterNemesis, sleepExactly } from "./faults/fault.ts";
 import { cutGroup } from "./faults/group_cut.ts";

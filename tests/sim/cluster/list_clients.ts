@@ -7,8 +7,8 @@
 import type { Check, CommandResult, StoredValue } from "../../../server/node/mod.ts";
 import { prefixRange } from "../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../shards/list_append.ts";
-import { drawSize, drawSome } from "../configuration.ts";
-import { allKeys, scanToLimit } from "../scan_to_limit.ts";
+import { drawSize, drawSome } from "../configuration/configuration.ts";
+import { allKeys, scanToLimit } from "../checkers/scan_to_limit.ts";
 import {
   ask,
   askInTime,

@@ -6,7 +6,7 @@
  * @module
  */
 import type { Client } from "../../../client/mod.ts";
-import { drawOne, drawSize, drawSubset } from "../configuration.ts";
+import { drawOne, drawSize, drawSubset } from "../configuration/configuration.ts";
 import type { Lists } from "../shards/list_append.ts";
 import { ClientProcess, failedOutcome } from "./client_process.ts";
 import { type ClusterStage, think } from "./cluster_clients.ts";

@@ -8,11 +8,11 @@ import { equal } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { NodeLog } from "../../../consensus/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import type { DiskImage } from "../disk_image.ts";
-import { Scheduler } from "../scheduler.ts";
-import { SimClock } from "../sim_clock.ts";
-import { SimDisk } from "../sim_disk.ts";
-import { dataDirectory } from "../single_node.ts";
+import type { DiskImage } from "../disk/disk_image.ts";
+import { Scheduler } from "../time/scheduler.ts";
+import { SimClock } from "../time/sim_clock.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
+import { dataDirectory } from "../node/single_node.ts";
 
 /** A node's disk, and up to which entry of a group it has applied. */
 export interface LogOwner {

@@ -8,9 +8,9 @@ import { segmentsIn } from "../../../consensus/log/recovery.ts";
 import { openSegment } from "../../../consensus/log/segment.ts";
 import { logDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import { FrameReader } from "../../../storage/log/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
-import { SimDisk } from "../sim_disk.ts";
-import { dataDirectory } from "../single_node.ts";
+import type { Scheduler } from "../time/scheduler.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
+import { dataDirectory } from "../node/single_node.ts";
 import { keyPerShard } from "./lasting_faults.ts";
 import type { SimMember } from "./sim_member.ts";
 

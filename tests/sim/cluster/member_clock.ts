@@ -6,8 +6,8 @@
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
-import { wallStartMicros } from "../sim_clock.ts";
+import type { Scheduler } from "../time/scheduler.ts";
+import { wallStartMicros } from "../time/sim_clock.ts";
 
 /** A timer may fire so much early by its own clock, as fractions are rounded. */
 const roundingMs = 0.001;

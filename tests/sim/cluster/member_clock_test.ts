@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { Scheduler } from "../scheduler.ts";
+import { Scheduler } from "../time/scheduler.ts";
 import { MemberClock } from "./member_clock.ts";
 
 Deno.test("MemberClock: timers fall due while the process is paused, and not while its machine is suspended", async () => {

@@ -4,10 +4,10 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import { readingTransaction, statusOf } from "./faults/overload_faults.ts";
 import type { SimMember } from "./sim_member.ts";
-import { judgeLeaks } from "../leak_judge.ts";
+import { judgeLeaks } from "../checkers/leak_judge.ts";
 
 /** Outlasts the requests that clients have abandoned. */
 const returnedMsMax = 70_000;

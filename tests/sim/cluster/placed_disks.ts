@@ -23,9 +23,9 @@ import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
 import { firstShards } from "../../../sharding/cluster/state/shards_state.ts";
 import { place } from "../../../sharding/placement/placement.ts";
 import { type Clock, silentLogger } from "../../../storage/env/mod.ts";
-import type { DiskImage } from "../disk_image.ts";
-import { SimDisk } from "../sim_disk.ts";
-import { dataDirectory } from "../single_node.ts";
+import type { DiskImage } from "../disk/disk_image.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
+import { dataDirectory } from "../node/single_node.ts";
 
 /** Small files, because all disks are in memory. */
 export const smallLog = { segmentSizeBytes: 1_048_576, frameSizeBytesMax: 524_288 } as const;

@@ -6,7 +6,7 @@
 import { deepEqual, ok } from "node:assert/strict";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../scheduler.ts";
+import { Scheduler } from "../time/scheduler.ts";
 import { type LeaderLayout, setLeaderLayout } from "./leader_layouts.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";

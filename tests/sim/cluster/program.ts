@@ -4,7 +4,7 @@
  * @module
  */
 import type { Call, Client, Reading } from "../../../client/types.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { ClientProcess, failedOutcome } from "./client_process.ts";
 import { type ClusterStage, sleepToBeat } from "./cluster_clients.ts";
 import { forkStage } from "./workload_tools.ts";

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { markedId, parseRecord } from "../../../server/wire/job_keys.ts";
-import { isItemKey } from "../../../server/wire/queue_item.ts";
+import { markedId, parseRecord } from "../../../server/queues/formats/job_keys.ts";
+import { isItemKey } from "../../../server/queues/formats/queue_item.ts";
 import { leaseMsMin } from "../shards/queue_history.ts";
 import { leftCountMin, queueAnomalies } from "../shards/queue_history_ids.ts";
 import type { Delivery } from "../shards/queue_history_types.ts";

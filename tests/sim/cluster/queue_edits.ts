@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { isItemKey } from "../../../server/wire/queue_item.ts";
+import { isItemKey } from "../../../server/queues/formats/queue_item.ts";
 import { sleep } from "./cluster_clients.ts";
 import type { QueueLedger } from "./queue_ledger.ts";
 import { type Committed, type Reply, timeOf, versionOf } from "./queue_requests.ts";

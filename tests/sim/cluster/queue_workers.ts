@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { deadFolder } from "../../../server/wire/queue_item.ts";
+import { deadFolder } from "../../../server/queues/formats/queue_item.ts";
 import { isAcknowledged, leaseMsMin, mayBeAdded, mayHaveEffect } from "../shards/queue_history.ts";
 import type { Commit, Delivery, Done, Job } from "../shards/queue_history_types.ts";
-import { drawSize } from "../configuration.ts";
+import { drawSize } from "../configuration/configuration.ts";
 import { memberOf, sleep } from "./cluster_clients.ts";
 import type { Item, Queue, QueueLedger } from "./queue_ledger.ts";
 import type { QueueOperator } from "./queue_operator.ts";

@@ -1,5 +1,5 @@
 import { equal, notEqual, ok } from "node:assert/strict";
-import { dataDirectory } from "../single_node.ts";
+import { dataDirectory } from "../node/single_node.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 import { SimMember } from "./sim_member.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Entry, Page, Reading } from "../../../client/types.ts";
-import { drawSize } from "../configuration.ts";
+import { drawSize } from "../configuration/configuration.ts";
 import { firstRing, type RingEntry, ringPrefix, turnRing, whyNoRing } from "../shards/ring.ts";
 import { versionOf } from "../switchover/ledger.ts";
 import { type ClusterStage, identityOf, memberOf, sleep, text, write } from "./cluster_clients.ts";

@@ -4,7 +4,12 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { type Configuration, drawConfiguration, drawOne, type Limits } from "../configuration.ts";
+import {
+  type Configuration,
+  drawConfiguration,
+  drawOne,
+  type Limits,
+} from "../configuration/configuration.ts";
 
 /** Settings of a run. */
 export interface RunKind extends Configuration {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { FaultTable } from "../nemesis.ts";
+import type { FaultTable } from "../node/nemesis.ts";
 import { type ClusterCounts, noClusterCounts } from "./cluster_judge.ts";
 import { clusterFaultNames } from "./cluster_nemesis.ts";
 import { buggifyPoints } from "../../../storage/env/buggify.ts";

@@ -14,9 +14,9 @@ import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { allKeys, scanToLimit } from "../scan_to_limit.ts";
-import type { Scheduler } from "../scheduler.ts";
-import { SimClock } from "../sim_clock.ts";
+import { allKeys, scanToLimit } from "../checkers/scan_to_limit.ts";
+import type { Scheduler } from "../time/scheduler.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import { ask, type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";
 

@@ -19,7 +19,7 @@ import type {
   TransportIdentity,
 } from "../../../consensus/peers/transport.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 
 /** Current state of the network. */
 export interface Weather {

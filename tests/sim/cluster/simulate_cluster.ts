@@ -34,10 +34,10 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
-import { type FaultTable, note } from "../nemesis.ts";
-import { worldsFailure } from "../recovered.ts";
-import { PowerLossError, Scheduler } from "../scheduler.ts";
-import { checkSpace } from "../space_invariant.ts";
+import { type FaultTable, note } from "../node/nemesis.ts";
+import { worldsFailure } from "../checkers/recovered.ts";
+import { PowerLossError, Scheduler } from "../time/scheduler.ts";
+import { checkSpace } from "../checkers/space_invariant.ts";
 import {
   accountKeys,
   type ClusterStage,

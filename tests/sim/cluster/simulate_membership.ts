@@ -9,12 +9,18 @@
 import { ok } from "node:assert/strict";
 import type { AdminCommand, MemberRole } from "../../../server/node/mod.ts";
 import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
-import { drawConfiguration, drawOne, drawSize, drawSome, drawSubset } from "../configuration.ts";
-import { type FaultTable, note } from "../nemesis.ts";
+import {
+  drawConfiguration,
+  drawOne,
+  drawSize,
+  drawSome,
+  drawSubset,
+} from "../configuration/configuration.ts";
+import { type FaultTable, note } from "../node/nemesis.ts";
 import { mendCluster } from "./cluster_nemesis.ts";
 import { cut } from "./faults/fault.ts";
 import { expectProgress } from "./lasting_faults.ts";
-import { judgeLeaks } from "../leak_judge.ts";
+import { judgeLeaks } from "../checkers/leak_judge.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 import { isResharded } from "./resharding_operator.ts";
 import { clusterLimits } from "./run_kind.ts";

@@ -6,8 +6,8 @@
  */
 import { deepEqual } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { drawConfiguration, drawOne, drawSubset } from "../configuration.ts";
-import { damages } from "../disk_damage.ts";
+import { drawConfiguration, drawOne, drawSubset } from "../configuration/configuration.ts";
+import { damages } from "../disk/disk_damage.ts";
 import { type ClusterStage, runClusterClient } from "./cluster_clients.ts";
 import { type ClusterCounts, judgeCluster } from "./cluster_judge.ts";
 import { mendCluster } from "./cluster_nemesis.ts";
@@ -19,7 +19,7 @@ import { clusterLimits } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 import { waitUntil } from "./workload_tools.ts";
 import { type Workload, workloadNames, workloads } from "./workloads.ts";
-import { judgeLeaks } from "../leak_judge.ts";
+import { judgeLeaks } from "../checkers/leak_judge.ts";
 
 /** Begins a fault at a member. `mendCluster` ends it. */
 type Strike = (member: SimMember, cluster: PlainCluster, stage: ClusterStage) => unknown;

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { drawSubset } from "../configuration.ts";
+import { drawSubset } from "../configuration/configuration.ts";
 import { clusterFaultNames } from "./cluster_nemesis.ts";
 import { type FaultPlan, lanes } from "./fault_schedule.ts";
 import { hasOneShard, type RunKind } from "./run_kind.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 
 /** Takes all that happens, a line each. */
 export type TellLine = (line: string) => void;

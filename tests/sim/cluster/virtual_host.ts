@@ -7,7 +7,7 @@
  * @module
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { type Host, host, type Timer } from "../../../client/host.ts";
+import { type Host, host, type Timer } from "../../../client/core/host.ts";
 import type { Clock, Random } from "../../../storage/env/mod.ts";
 
 /** Calls a function in a simulated process. */

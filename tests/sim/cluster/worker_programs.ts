@@ -9,7 +9,7 @@
  * @module
  */
 import { AnkyloError, type Client, type Job } from "../../../client/mod.ts";
-import { drawOne, drawSize } from "../configuration.ts";
+import { drawOne, drawSize } from "../configuration/configuration.ts";
 import type { NetworkOptions } from "./client_network.ts";
 import { clientFaults, ClientProcess, failedOutcome } from "./client_process.ts";
 import { type ClusterStage, sleep, think } from "./cluster_clients.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { prefixRange, type StoredEntry } from "../../../server/node/mod.ts";
-import { allKeys, scanToLimit } from "../scan_to_limit.ts";
+import { allKeys, scanToLimit } from "../checkers/scan_to_limit.ts";
 import { ask, type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
 
 const readMs = 8_000;

@@ -5,7 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { Random } from "../../../storage/env/mod.ts";
-import { note } from "../nemesis.ts";
+import { note } from "../node/nemesis.ts";
 import { mendCluster } from "./cluster_nemesis.ts";
 import { type ClusterNemesis, isWhole, sleepExactly } from "./faults/fault.ts";
 import { expectProgress, failurePointsAt, killZone, noticedMs } from "./lasting_faults.ts";

@@ -10,9 +10,9 @@
 import { equal, ok } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { crashed, type Damage, damageName, processKill } from "../disk_damage.ts";
-import { DiskImage } from "../disk_image.ts";
-import { PowerLossError, Scheduler } from "../scheduler.ts";
+import { crashed, type Damage, damageName, processKill } from "../disk/disk_damage.ts";
+import { DiskImage } from "../disk/disk_image.ts";
+import { PowerLossError, Scheduler } from "../time/scheduler.ts";
 import {
   type Call,
   type FailureMode,

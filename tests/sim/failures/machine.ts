@@ -13,11 +13,11 @@ import {
 } from "../../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/mod.ts";
 import { keyOf } from "../../support/storage/key_fixture.ts";
-import type { OperationKind } from "../disk_faults.ts";
-import type { DiskImage } from "../disk_image.ts";
-import type { Scheduler } from "../scheduler.ts";
-import { SimClock } from "../sim_clock.ts";
-import { SimDisk } from "../sim_disk.ts";
+import type { OperationKind } from "../disk/disk_faults.ts";
+import type { DiskImage } from "../disk/disk_image.ts";
+import type { Scheduler } from "../time/scheduler.ts";
+import { SimClock } from "../time/sim_clock.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
 
 /** What outlasts a process. */
 export interface Stored {

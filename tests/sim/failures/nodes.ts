@@ -10,7 +10,7 @@ import type { NodeConfig } from "../../../server/node/node_config.ts";
 import { type Deadline, latin1Bytes, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { identity, transaction } from "../../support/sharding/entry_building.ts";
-import { tinyTree } from "../single_node.ts";
+import { tinyTree } from "../node/single_node.ts";
 import type { Machine } from "./machine.ts";
 
 /** The commit version of each acknowledged write. */

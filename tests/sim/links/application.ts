@@ -6,8 +6,8 @@
 import { AnkyloError, type Client, connect, type ErrorCode } from "../../../client/mod.ts";
 import { HttpConnections } from "../cluster/http_door.ts";
 import { type EnterProcess, virtualHost } from "../cluster/virtual_host.ts";
-import { drawOne } from "../configuration.ts";
-import { SimClock } from "../sim_clock.ts";
+import { drawOne } from "../configuration/configuration.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import type { Site } from "./site.ts";
 import { pause, type World } from "./world.ts";
 

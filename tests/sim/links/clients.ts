@@ -17,8 +17,8 @@
  * @module
  */
 import type { Command, Mutation, StoredValue } from "../../../server/node/mod.ts";
-import { drawOne, drawSize, drawSubset } from "../configuration.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { drawOne, drawSize, drawSubset } from "../configuration/configuration.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import { Application } from "./application.ts";
 import { commitWithLabel, type WriteOutcome } from "./client_commit.ts";
 import type { Written } from "./oracle.ts";

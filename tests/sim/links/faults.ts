@@ -6,8 +6,8 @@
 import { Traffic } from "../cluster/dense/traffic.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
-import { drawOne } from "../configuration.ts";
-import { damages } from "../disk_damage.ts";
+import { drawOne } from "../configuration/configuration.ts";
+import { damages } from "../disk/disk_damage.ts";
 import { valueOf } from "./clients.ts";
 import { addLink, askPolicies, endsOf, order, settle } from "./operator.ts";
 import { homedPrefix, prefixes, type Upset, wide } from "./plan.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { Application } from "./application.ts";
 import { prefixes } from "./plan.ts";
 import type { Site } from "./site.ts";

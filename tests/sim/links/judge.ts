@@ -16,10 +16,10 @@ import {
   versionMax,
 } from "../../../storage/mod.ts";
 import { compareReplicas } from "../cluster/cluster_judge.ts";
-import { SimClock } from "../sim_clock.ts";
-import { SimDisk } from "../sim_disk.ts";
-import { dataDirectory } from "../single_node.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { SimClock } from "../time/sim_clock.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
+import { dataDirectory } from "../node/single_node.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import { idOf, textOf } from "./clients.ts";
 import { endsOf } from "./operator.ts";
 import { whyNotHeld } from "./oracle.ts";

@@ -5,7 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { LinkView } from "../../../server/node/mod.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { homedPrefix, type LinkPlan, mergedPrefix, prefixes, sourcesOf } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import { siteOf, type Stage } from "./stage.ts";

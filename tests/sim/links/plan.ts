@@ -4,13 +4,13 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { drawClusters } from "../cluster_shapes.ts";
+import { drawClusters } from "../configuration/cluster_shapes.ts";
 import {
   type CommonOptions,
   type Configuration,
   drawConfiguration,
   drawOne,
-} from "../configuration.ts";
+} from "../configuration/configuration.ts";
 
 /** A cluster. */
 export interface SitePlan extends CommonOptions {

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { drawOne, drawSize } from "../configuration.ts";
+import { drawOne, drawSize } from "../configuration/configuration.ts";
 import { Application } from "./application.ts";
 import { readSite } from "./judge.ts";
 import { prefixes } from "./plan.ts";

@@ -15,8 +15,8 @@ import { equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../server/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { type TellLine, Trace } from "../cluster/trace.ts";
-import { drawOne, drawSubset } from "../configuration.ts";
-import { PowerLossError, Scheduler } from "../scheduler.ts";
+import { drawOne, drawSubset } from "../configuration/configuration.ts";
+import { PowerLossError, Scheduler } from "../time/scheduler.ts";
 import { Clients, textOf } from "./clients.ts";
 import { type Fault, siteFaults, upsets, wayFaults } from "./faults.ts";
 import { judgeTrees, readSite, whyNotAgreed } from "./judge.ts";
@@ -28,7 +28,7 @@ import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { eventually, pause, type World } from "./world.ts";
 import { type Step, Way } from "./way.ts";
-import { judgeLeaks } from "../leak_judge.ts";
+import { judgeLeaks } from "../checkers/leak_judge.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {

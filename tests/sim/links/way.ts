@@ -10,7 +10,7 @@ import { Buffer } from "node:buffer";
 import { type LinkCaller, LinkError, ShardError } from "../../../server/node/mod.ts";
 import type { MemberClock } from "../cluster/member_clock.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { unlinkedPrefix } from "./plan.ts";
 import type { World } from "./world.ts";
 

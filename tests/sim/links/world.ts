@@ -4,7 +4,7 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import type { Scheduler } from "../scheduler.ts";
+import type { Scheduler } from "../time/scheduler.ts";
 import type { Plan } from "./plan.ts";
 
 /** The part of the stage that clusters and the way between them know. */

@@ -17,7 +17,7 @@ import {
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { PlainCluster } from "../cluster/plain_cluster.ts";
-import { SimClock } from "../sim_clock.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import type { Draws } from "./draws.ts";
 
 /** A mutation, and the JSON that it changes. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
-import { drawOne, drawSome } from "../configuration.ts";
+import { drawOne, drawSome } from "../configuration/configuration.ts";
 
 const quantities = ["none", "one", "several"] as const;
 

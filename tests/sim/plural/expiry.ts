@@ -17,8 +17,8 @@ import {
   readInventory,
 } from "../../../storage/mod.ts";
 import { putPieces } from "../../storage/archive/empty_segments.ts";
-import { Scheduler } from "../scheduler.ts";
-import { SimClock } from "../sim_clock.ts";
+import { Scheduler } from "../time/scheduler.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import { SortedStore } from "../week/sorted_store.ts";
 import type { Draws } from "./draws.ts";
 

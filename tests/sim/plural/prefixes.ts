@@ -8,8 +8,8 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { plainConfiguration } from "../cluster/run_kind.ts";
 import { type Answer, type Asked, root, TokenCluster } from "../cluster/tokens/token_cluster.ts";
-import { drawSome } from "../configuration.ts";
-import { damages } from "../disk_damage.ts";
+import { drawSome } from "../configuration/configuration.ts";
+import { damages } from "../disk/disk_damage.ts";
 import type { Draws } from "./draws.ts";
 
 interface Grant {

@@ -22,8 +22,8 @@ import {
 } from "../../sharding/cluster/sim_members.ts";
 import { restoredState } from "../../support/restored_state.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import type { DiskImage } from "../disk_image.ts";
-import { SimClock } from "../sim_clock.ts";
+import type { DiskImage } from "../disk/disk_image.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import { SortedStore } from "../week/sorted_store.ts";
 import type { Draws } from "./draws.ts";
 

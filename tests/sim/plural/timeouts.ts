@@ -12,8 +12,8 @@ import { mendCluster } from "../cluster/cluster_nemesis.ts";
 import { cut, cutHalfOpen } from "../cluster/faults/fault.ts";
 import { PlainCluster } from "../cluster/plain_cluster.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
-import { drawSome } from "../configuration.ts";
-import { worldsFailure } from "../recovered.ts";
+import { drawSome } from "../configuration/configuration.ts";
+import { worldsFailure } from "../checkers/recovered.ts";
 import type { Draws } from "./draws.ts";
 
 /** The lower bound of `--election-timeout`. */

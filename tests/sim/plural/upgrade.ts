@@ -18,8 +18,8 @@ import { cut } from "../cluster/faults/fault.ts";
 import { PlainCluster } from "../cluster/plain_cluster.ts";
 import { releasedProtocols, type SimMember } from "../cluster/sim_member.ts";
 import { usesNewestProtocol } from "../cluster/upgrade_operator.ts";
-import { drawSome } from "../configuration.ts";
-import { SimClock } from "../sim_clock.ts";
+import { drawSome } from "../configuration/configuration.ts";
+import { SimClock } from "../time/sim_clock.ts";
 import { SortedStore } from "../week/sorted_store.ts";
 import type { Draws } from "./draws.ts";
 

@@ -6,8 +6,8 @@
 import { deepEqual, ok } from "node:assert/strict";
 import type { Client } from "../../../client/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import { type Configuration, drawOne, drawSize } from "../configuration.ts";
-import { KeyRange } from "../key_range.ts";
+import { type Configuration, drawOne, drawSize } from "../configuration/configuration.ts";
+import { KeyRange } from "../workloads/key_range.ts";
 import type { IsLost, Write } from "./ledger.ts";
 import type { Site } from "./sites.ts";
 

@@ -8,7 +8,7 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { exported, isFenced, reportsRival } from "../../server/backup/fencing/failover.ts";
-import { drawOne, drawSize, drawSome } from "../configuration.ts";
+import { drawOne, drawSize, drawSome } from "../configuration/configuration.ts";
 import type { Faults } from "./faults.ts";
 import { archiveUrl, type Site } from "./sites.ts";
 import type { Stage } from "./stage.ts";

@@ -5,7 +5,7 @@
  */
 import { ArchiveError } from "../../../storage/mod.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { documentPrefix } from "./documents.ts";
 import type { StrikeName } from "./plan.ts";
 import { archiveUrl, type Site } from "./sites.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { sleep } from "../../../client/time.ts";
+import { sleep } from "../../../client/core/time.ts";
 import { promote } from "../../server/backup/fencing/failover.ts";
 import { scenario } from "../../server/backup/switchover/pair.ts";
 import { isLongRun, isSweep } from "../../support/share.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { type IsLost, versionOf } from "./ledger.ts";
 import { SiteClients, urlsOf } from "./site_clients.ts";
 import type { Site, Sites } from "./sites.ts";

@@ -9,7 +9,7 @@
 import { SwitchoverProcedure } from "../../../server/backup/switchover_procedure.ts";
 import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import type { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import type { Faults } from "./faults.ts";
 import type { Site, Sites } from "./sites.ts";
 import { type Stage, unlessCoded } from "./stage.ts";

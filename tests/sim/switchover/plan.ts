@@ -4,8 +4,13 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { drawClusters } from "../cluster_shapes.ts";
-import { type Configuration, drawConfiguration, drawOne, drawSubset } from "../configuration.ts";
+import { drawClusters } from "../configuration/cluster_shapes.ts";
+import {
+  type Configuration,
+  drawConfiguration,
+  drawOne,
+  drawSubset,
+} from "../configuration/configuration.ts";
 import type { SiteOptions } from "./sites.ts";
 
 /** The programs of `switchover_clients.ts`. Every run also has one writer of batches and one of documents. */

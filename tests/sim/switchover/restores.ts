@@ -17,8 +17,8 @@ import type { Random } from "../../../storage/env/mod.ts";
 import { expireTimelines, type ObjectStore, withSelectedLogs } from "../../../storage/mod.ts";
 import { parseSegmentName } from "../../../storage/archive/segment.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { drawOne } from "../configuration.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { drawOne } from "../configuration/configuration.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 import { archiveUrl } from "./sites.ts";
 import { type Stage, unlessCoded } from "./stage.ts";
 

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { sleep } from "../../../client/time.ts";
+import { sleep } from "../../../client/core/time.ts";
 import { scenario } from "../../server/backup/switchover/pair.ts";
 import { SiteClients, type SiteCredentials, urlsOf } from "./site_clients.ts";
 

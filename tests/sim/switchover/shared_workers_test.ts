@@ -6,7 +6,7 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Client, QueueWorker } from "../../../client/mod.ts";
-import { sleep } from "../../../client/time.ts";
+import { sleep } from "../../../client/core/time.ts";
 import { ShardMap } from "../../../server/node/mod.ts";
 import { Pair } from "../../server/backup/switchover/pair.ts";
 import { isLongRun, isSweep, numbersTo } from "../../support/share.ts";

@@ -15,7 +15,7 @@ import { isDeepStrictEqual } from "node:util";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { createIndex, putJson, putText } from "../../support/sharding/entry_building.ts";
 import { withRarities } from "../cluster/rarities.ts";
-import { drawOne } from "../configuration.ts";
+import { drawOne } from "../configuration/configuration.ts";
 import { SortedStore } from "../week/sorted_store.ts";
 import { documentPrefix } from "./documents.ts";
 import { failOver, failoverNames, rebuildStandby } from "./failover.ts";
@@ -28,7 +28,7 @@ import { probeRoles } from "./role_probes.ts";
 import { type Site, Sites } from "./sites.ts";
 import type { Stage } from "./stage.ts";
 import { SwitchoverClients } from "./switchover_clients.ts";
-import { judgeLeaks } from "../leak_judge.ts";
+import { judgeLeaks } from "../checkers/leak_judge.ts";
 
 /** Rare paths that delay no call by much, so that runs without faults can take them too. */
 const harmlessPaths =

@@ -10,7 +10,7 @@ import { type Random, silentLogger } from "../../../storage/env/mod.ts";
 import type { SimMember } from "../../sharding/cluster/sim_members.ts";
 import { type DoorParts, type HttpDoor, openDoor } from "../cluster/http_door.ts";
 import { type EnterProcess, virtualHost } from "../cluster/virtual_host.ts";
-import { dataDirectory } from "../single_node.ts";
+import { dataDirectory } from "../node/single_node.ts";
 import type { Site, Sites } from "./sites.ts";
 
 /** The HTTP application of each node process. */

@@ -23,12 +23,12 @@ import {
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { MemberClock } from "../cluster/member_clock.ts";
-import { type CommonOptions, drawNodeOptions, drawOne } from "../configuration.ts";
-import { crashed, damages } from "../disk_damage.ts";
-import type { DiskImage } from "../disk_image.ts";
-import { PowerLossError } from "../scheduler.ts";
-import { SimClock } from "../sim_clock.ts";
-import { scanToLimit } from "../scan_to_limit.ts";
+import { type CommonOptions, drawNodeOptions, drawOne } from "../configuration/configuration.ts";
+import { crashed, damages } from "../disk/disk_damage.ts";
+import type { DiskImage } from "../disk/disk_image.ts";
+import { PowerLossError } from "../time/scheduler.ts";
+import { SimClock } from "../time/sim_clock.ts";
+import { scanToLimit } from "../checkers/scan_to_limit.ts";
 
 export const archiveUrl = "s3://backup";
 

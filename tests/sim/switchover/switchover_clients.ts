@@ -9,7 +9,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { AnkyloError, type Client, type Job, type QueueWorker } from "../../../client/mod.ts";
 import { type AbandonedSpan, isAbandoned } from "../../../sharding/shard/model/abandoned_span.ts";
-import { drawOne, drawSize, drawSome } from "../configuration.ts";
+import { drawOne, drawSize, drawSome } from "../configuration/configuration.ts";
 import { Documents } from "./documents.ts";
 import { LateRetries } from "./late_retries.ts";
 import { type IsLost, Ledger, numbersIn, versionOf, type Write } from "./ledger.ts";

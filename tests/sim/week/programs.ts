@@ -23,7 +23,7 @@ export async function loadPrograms(): Promise<Programs> {
   const [worker] = /payments\.work\(async[^]*?^\}.*\);$/m.exec(page) ?? [];
   ok(worker, "docs/clients.md has no payment worker");
   return await importSource(`
-    import { host } from "${new URL("client/host.ts", root)}";
+    import { host } from "${new URL("client/core/host.ts", root)}";
     const setTimeout = (fire, delayMs) => host.setTimeout(fire, delayMs);
     const crypto = { randomUUID: () => host.randomWords(4).join("-") };
     ${recipesSource()}

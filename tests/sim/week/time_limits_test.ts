@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { host } from "../../../client/host.ts";
+import { host } from "../../../client/core/host.ts";
 import type { Client } from "../../../client/mod.ts";
 import { isSweep } from "../../support/share.ts";
 import { SiteClients, urlsOf } from "../switchover/site_clients.ts";

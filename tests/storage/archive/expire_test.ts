@@ -13,8 +13,8 @@ import {
 import { restorableSpansOf } from "../../../storage/archive/restorable_spans.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import * as fc from "../../support/fast_check.ts";
 import { putPieces } from "./empty_segments.ts";

@@ -2,11 +2,11 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { DenoDisk, SeededRandom } from "../../../storage/env/mod.ts";
-import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { PowerLossError } from "../../sim/scheduler.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damageName, damages } from "../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { PowerLossError } from "../../sim/time/scheduler.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 

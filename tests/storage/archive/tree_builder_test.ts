@@ -7,9 +7,9 @@ import { type Disk, getU64, latin1Decode, SeededRandom, setU64 } from "../../../
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
-import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
-import type { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damageName, damages } from "../../sim/disk/disk_damage.ts";
+import type { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { drain, openEngine, textAt, tinyOptions } from "../../support/storage/engine_fixture.ts";
 import { ringOf } from "../../support/storage/key_fixture.ts";
 import {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { BlockCache } from "../../../storage/mod.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import {
   applyEntry,
   openEngine,

@@ -10,11 +10,11 @@ import { dropsOf } from "../../../storage/mvcc/drops.ts";
 import { horizonOf, largestHorizon } from "../../../storage/mvcc/retention.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
-import { crashed, damages } from "../../sim/disk_damage.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damages } from "../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import {
   drop,
   entryOf,

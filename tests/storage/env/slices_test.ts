@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { Slices } from "../../../storage/env/slices.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 
 Deno.test("Slices.next() pauses after two milliseconds, for long enough to keep to its share", async () => {
   const clock = new SimClock(new Scheduler());

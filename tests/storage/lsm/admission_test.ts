@@ -5,10 +5,10 @@ import { EntryKind } from "../../../storage/model/cursor.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { openTree } from "../../../storage/lsm/tree.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
 import {
   applyEntry,

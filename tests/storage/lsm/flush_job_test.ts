@@ -7,12 +7,12 @@ import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
 import { SstableCursor } from "../../../storage/reads/sstable_cursor.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { type EngineConfig, openTree } from "../../../storage/lsm/tree.ts";
-import { crashed, damages } from "../../sim/disk_damage.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk, type SimDiskOptions } from "../../sim/sim_disk.ts";
+import { crashed, damages } from "../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk, type SimDiskOptions } from "../../sim/disk/sim_disk.ts";
 import {
   configOf,
   directory,

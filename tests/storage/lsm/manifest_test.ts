@@ -7,9 +7,9 @@ import { StorageError } from "../../../storage/model/errors.ts";
 import { FrameWriter, logMarkNone } from "../../../storage/log/mod.ts";
 import { Manifest, readManifest } from "../../../storage/lsm/manifest.ts";
 import type { VersionEdit } from "../../../storage/lsm/version_edit.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const directory = "tree";

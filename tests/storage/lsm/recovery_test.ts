@@ -5,12 +5,12 @@ import type { Disk } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
 import { recoverTree, tableNumberOf } from "../../../storage/lsm/recovery.ts";
-import { crashed, damageName, damages, processKill } from "../../sim/disk_damage.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damageName, damages, processKill } from "../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import {
   applyEntry,

@@ -4,8 +4,8 @@ import { type Disk, SeededRandom } from "../../../storage/env/mod.ts";
 import { emptyCatalog } from "../../../storage/mod.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import type { SampleRequest } from "../../../storage/lsm/sampling.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import {
   applyEntry,
   directory,

@@ -4,12 +4,12 @@ import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mo
 import type { Clock, Disk } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { incomingName, IncomingPart, isIncomingName } from "../../../storage/lsm/snapshot_parts.ts";
-import { crashed, damageName, damages, processKill } from "../../sim/disk_damage.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damageName, damages, processKill } from "../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { directory, memoryDisk, openEngine } from "../../support/storage/engine_fixture.ts";
 import { bring, expectTree, fill, namesEnding } from "../../support/storage/snapshot_fixture.ts";

@@ -8,9 +8,9 @@ import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { treeOptionsDefault } from "../../../storage/model/options.ts";
 import { recoverTree } from "../../../storage/lsm/recovery.ts";
 import type { TreeFiles } from "../../../storage/lsm/tree_files.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { directory } from "../../support/storage/engine_fixture.ts";
 
 async function opened() {

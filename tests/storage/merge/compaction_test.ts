@@ -24,8 +24,8 @@ import {
   sorted,
   writeTable,
 } from "../sstable/table_fixture.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { jobOf } from "../compaction/job_fixture.ts";
 import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import * as fc from "../../support/fast_check.ts";

@@ -3,8 +3,8 @@ import type { CompactionJob, CompactionOutcome } from "../../../storage/merge/co
 import { CompactionQueue, InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { diskWith, readTable, writeTable } from "../sstable/table_fixture.ts";
 import { jobOf } from "../compaction/job_fixture.ts";
 

@@ -8,9 +8,9 @@ import {
   syncNames,
   syncNewFile,
 } from "../../../storage/model/errors.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 
 const cases: readonly { code: DiskErrorCode; want: string }[] = [
   { code: "disk_full", want: "disk_full" },

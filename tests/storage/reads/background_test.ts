@@ -4,8 +4,8 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { InvariantError } from "../../../storage/env/invariant.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { Lifecycle } from "../../../storage/model/lifecycle.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
 import { runInSlices } from "../../../storage/reads/read_task.ts";
 
 /** A lane whose jobs are what a test puts into `jobs`: undefined succeeds, an error is thrown. */

@@ -2,7 +2,7 @@ import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { Slices } from "../../../storage/env/mod.ts";
 import * as storage from "../../../storage/mod.ts";
 import { roundCountMax } from "../../../storage/reads/point_reads.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import { applyEntry, openEngine, tinyOptions } from "../../support/storage/engine_fixture.ts";
 import { TableReads } from "../../support/storage/table_reads.ts";
 import { expectedInvariant } from "../../support/invariants.ts";

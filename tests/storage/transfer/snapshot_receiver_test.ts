@@ -3,8 +3,8 @@ import { StorageError } from "../../../storage/model/errors.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
 import { readManifest } from "../../../storage/lsm/manifest.ts";
 import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import {
   applyEntry,
   directory,

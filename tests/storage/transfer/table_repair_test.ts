@@ -10,12 +10,12 @@ import { readManifest } from "../../../storage/lsm/manifest.ts";
 import { tableFileName } from "../../../storage/sstable/table_footer.ts";
 import type { ContentRequest } from "../../../storage/mvcc/range_content.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
-import { crashed, damageName, damages, processKill } from "../../sim/disk_damage.ts";
-import { FaultPlan } from "../../sim/disk_faults.ts";
-import { DiskImage } from "../../sim/disk_image.ts";
-import { Scheduler } from "../../sim/scheduler.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { crashed, damageName, damages, processKill } from "../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../sim/time/scheduler.ts";
+import { SimClock } from "../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../sim/disk/sim_disk.ts";
 import {
   applyEntry,
   directory,

@@ -11,7 +11,7 @@ import type { NodeOptions } from "../../../server/node/options.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
-import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
 import { dataDirectory } from "./test_node.ts";
 

@@ -1,6 +1,6 @@
 """The classification of failures, from which retries, workers, renewals and watches decide.
 
-It matches client/failures.ts. The tests of both read tests/client/failure_cases.json.
+It matches client/core/failures.ts. The tests of both read tests/client/failure_cases.json.
 """
 
 import re

@@ -27,7 +27,7 @@ _SCAN_MAX = 1000
 
 
 class _Waiters:
-    """The queue of a lock's waiters, in the format of client/lock_queue.ts.
+    """The queue of a lock's waiters, in the format of client/locks/lock_queue.ts.
 
     Each waiter has a key with a short TTL, and watches only the key before its own. The queue
     decides whose turn it is to try. Only the lock's own key excludes, so a waiter without a place

@@ -6,7 +6,7 @@ import { readInventory } from "../../../../storage/archive/inventory.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
 import { brokenInvariant, onBrokenInvariant } from "../../../../storage/env/mod.ts";
 import { segmentName } from "../../../../storage/archive/segment.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";
 import { allowInvariants } from "../../../support/invariants.ts";

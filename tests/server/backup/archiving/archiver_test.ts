@@ -2,10 +2,10 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { FaultyStore } from "../../../support/faulty_store.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 
 const names = ["a", "b", "c"];

@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ArchiveError } from "../../../../storage/mod.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 
 Deno.test("Archives.forget() refuses while a node ships, and then lets VACUUM go on", async () => {

@@ -4,7 +4,7 @@ import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";
 import { treeOptionsDefault, VersionClock } from "../../../../storage/mod.ts";
-import { drawConfiguration, drawOne, drawSize } from "../../../sim/configuration.ts";
+import { drawConfiguration, drawOne, drawSize } from "../../../sim/configuration/configuration.ts";
 import { SetClock } from "../../../support/sharding/driven_replica.ts";
 import {
   buildEntry,

@@ -3,8 +3,8 @@ import type { PeerChannel } from "../../../../consensus/mod.ts";
 import { WritePause } from "../../../../server/backup/archiving/write_pause.ts";
 import type { CommandResult } from "../../../../sharding/shard/model/command_result.ts";
 import type { Leader } from "../../../../sharding/shard/replica/leader.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 /** Node 1 with the peers 2 and 3, of which 2 has placed a hold for both. A write takes 10 ms. */
 class HeldNode {

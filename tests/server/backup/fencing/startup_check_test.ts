@@ -4,8 +4,8 @@ import {
   type StartupCheckConfig,
 } from "../../../../server/backup/fencing/startup_check.ts";
 import { ShardError } from "../../../../sharding/backup/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 // Guarantee: BAK-11
 Deno.test("a node that knows a leader but lags behind it checks only the current timeline", async () => {

@@ -19,7 +19,7 @@ import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
 import { ByteWriter, silentLogger } from "../../../../storage/env/mod.ts";
 import { noHorizons, segmentName } from "../../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import { commit } from "../../../sharding/router/placed_cluster.ts";
 import { buildUnique, putUser, setUsers, told } from "../../../support/sharding/unique_users.ts";

@@ -5,8 +5,8 @@ import { listHistoryFrom } from "../../../../server/backup/standby/timeline_end.
 import type { StandbyState } from "../../../../sharding/backup/mod.ts";
 import { type Logger, silentLogger } from "../../../../storage/env/mod.ts";
 import { putTimelineRecord } from "../../../../storage/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { folder } from "../../../storage/archive/archive_fixture.ts";
 import { fewOf } from "../../../support/share.ts";
 import { PairArchive } from "../pair_archive.ts";

@@ -3,8 +3,8 @@ import type { ReplayContext } from "../../../../server/backup/standby/replay_con
 import type { ShardImports } from "../../../../server/backup/standby/shard_imports.ts";
 import { ShardRelease } from "../../../../server/backup/standby/shard_release.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { HandArchive } from "../hand_archive.ts";
 
 Deno.test("time spent behind the archive's end does not shorten a promotion's margin", async () => {

@@ -3,10 +3,10 @@ import { ArchiveError, putTimelineRecord, versionMax } from "../../../../storage
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { FaultyStore } from "../../../support/faulty_store.ts";
 import { numbersTo, withShare } from "../../../support/share.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
-import { SimClock, wallStartMicros } from "../../../sim/sim_clock.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { SimClock, wallStartMicros } from "../../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
 import { foundersOf, SimMember, simWorld } from "../../../sharding/cluster/sim_members.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { target, TestStore } from "../archive_fixture.ts";

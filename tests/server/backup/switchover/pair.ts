@@ -10,7 +10,7 @@ import type {
   SwitchoverStep,
 } from "../../../../server/backup/switchover/switchover_steps.ts";
 import { ArchiveError } from "../../../../storage/mod.ts";
-import { flushingOptions } from "../../../sim/cluster_shapes.ts";
+import { flushingOptions } from "../../../sim/configuration/cluster_shapes.ts";
 import { type Site, type SiteOptions, Sites } from "../../../sim/switchover/sites.ts";
 import { type identity, putText } from "../../../support/sharding/entry_building.ts";
 import { isLongRun } from "../../../support/share.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { isItemKey, itemName } from "../../../../server/wire/queue_item.ts";
+import { isItemKey, itemName } from "../../../../server/queues/formats/queue_item.ts";
 import { Caller, errorOf, escaped, type Json } from "../../../conformance/caller.ts";
 import { withNode } from "../harness.ts";
 

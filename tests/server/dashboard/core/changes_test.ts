@@ -6,8 +6,8 @@ import {
   summarise,
   toLines,
 } from "../../../../server/dashboard/core/changes.js";
-import { recordValue } from "../../../../server/wire/job_keys.ts";
-import { termsDefault, withTerms } from "../../../../server/wire/queue_item.ts";
+import { recordValue } from "../../../../server/queues/formats/job_keys.ts";
+import { termsDefault, withTerms } from "../../../../server/queues/formats/queue_item.ts";
 
 const json = (value: unknown) => ({ op: "set", contentType: "application/json", value });
 const text = (value: string) => ({ op: "set", contentType: "text/plain", value });

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/commands/command.ts";
-import { wallStartMicros } from "../../../sim/sim_clock.ts";
+import { wallStartMicros } from "../../../sim/time/sim_clock.ts";
 import { openMembers, type SimMember, simWorld } from "../../../sharding/cluster/sim_members.ts";
 
 const dayMs = 86_400_000;

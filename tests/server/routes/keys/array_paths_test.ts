@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { filterOf as clientFilterOf } from "../../../../client/documents.ts";
+import { filterOf as clientFilterOf } from "../../../../client/documents/documents.ts";
 import { decodeCheck, encodeCheck } from "../../../../sharding/shard/commands/check.ts";
 import { meetsConditions } from "../../../../sharding/shard/commands/value_check.ts";
 import { documentOf, valuesOf } from "../../../../sharding/shard/documents/fields.ts";

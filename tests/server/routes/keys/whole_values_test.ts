@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { memory } from "../../../../client/memory.ts";
 import { connect } from "../../../../client/mod.ts";
-import { meetsCheck } from "../../../../client/mutations.ts";
+import { meetsCheck } from "../../../../client/documents/mutations.ts";
 import { v8OfJson } from "../../../../sharding/shard/documents/v8_values.ts";
 import { namesWholeValue } from "../../../../storage/mod.ts";
 import { placedCluster, restart } from "../../../sharding/router/placed_cluster.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { cp } from "node:fs/promises";
-import { Routing } from "../../../../client/routing.ts";
+import { Routing } from "../../../../client/connection/routing.ts";
 import { createServer, readConfig, type Server } from "../../../../server/mod.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";

@@ -9,7 +9,7 @@ import {
 } from "../../../../storage/mod.ts";
 import { SeededRandom, SystemClock } from "../../../../storage/env/mod.ts";
 import { PlainCluster } from "../../../sim/cluster/plain_cluster.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { SortedStore } from "../../../sim/week/sorted_store.ts";
 import { channelOver } from "../../../consensus/memory_transport.ts";
 import { FoundingWorld } from "../founding_fixture.ts";

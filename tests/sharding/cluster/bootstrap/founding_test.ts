@@ -2,10 +2,10 @@ import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict
 import { ConsensusError, PeerCallError } from "../../../../consensus/mod.ts";
 import { JoinPatience } from "../../../../sharding/cluster/bootstrap/founding.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
-import { crashed, type Damage } from "../../../sim/disk_damage.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { crashed, type Damage } from "../../../sim/disk/disk_damage.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { combinations, numbersTo, withShare } from "../../../support/share.ts";
 import { FoundingWorld, joinedIdMin } from "../founding_fixture.ts";
 import { foundersOf, openMembers, type Power, SimMember, simWorld } from "../sim_members.ts";

@@ -2,7 +2,7 @@ import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { LogEnds } from "../../../../sharding/cluster/bootstrap/log_ends.ts";
 import { channelOver } from "../../../consensus/memory_transport.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
 import {
   claimingAgain,
   foundersOf,

@@ -3,8 +3,8 @@ import { readIdentity } from "../../../../sharding/cluster/directory/identity.ts
 import { watchConfiguredPeers } from "../../../../sharding/cluster/bootstrap/peer_checks.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { channelOver } from "../../../consensus/memory_transport.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
 import { foundersOf, SimMember, type SimWorld, simWorld } from "../sim_members.ts";
 
 const names = ["a", "b", "c"];

@@ -5,12 +5,12 @@ import {
 } from "../../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { readIdentity, writeIdentity } from "../../../../sharding/cluster/directory/identity.ts";
 import { SeededRandom, silentLogger } from "../../../../storage/env/mod.ts";
-import { crashed, damageName, damages } from "../../../sim/disk_damage.ts";
-import { DiskImage } from "../../../sim/disk_image.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
+import { crashed, damageName, damages } from "../../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
 import { claimingAgain, foundersOf, openMembers, SimMember, simWorld } from "../sim_members.ts";
 
 /**

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import type { DiskImage } from "../../../sim/disk_image.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
 import { openMembers, SimMember, simWorld } from "../sim_members.ts";
 
 const isRefused = {

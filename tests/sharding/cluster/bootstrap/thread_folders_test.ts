@@ -15,8 +15,8 @@ import {
   tidyThread,
 } from "../../../../sharding/cluster/bootstrap/thread_folders.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
 const directory = "/data/threads/2";

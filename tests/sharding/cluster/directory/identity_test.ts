@@ -10,9 +10,9 @@ import {
 } from "../../../../sharding/cluster/directory/identity.ts";
 import { SeededRandom, silentLogger } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
-import { crashed } from "../../../sim/disk_damage.ts";
-import { DiskImage } from "../../../sim/disk_image.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
+import { crashed } from "../../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
 const directory = "/data";

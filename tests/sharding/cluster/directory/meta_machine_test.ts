@@ -7,10 +7,10 @@ import {
 import type { MetaCommand } from "../../../../sharding/cluster/state/meta_state.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
-import { crashed, damageName, damages, processKill } from "../../../sim/disk_damage.ts";
-import { FaultPlan } from "../../../sim/disk_faults.ts";
-import { DiskImage } from "../../../sim/disk_image.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
+import { crashed, damageName, damages, processKill } from "../../../sim/disk/disk_damage.ts";
+import { FaultPlan } from "../../../sim/disk/disk_faults.ts";
+import { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
 import { filesIn, ringOf } from "../../../support/storage/key_fixture.ts";
 import { SetClock } from "../../../support/sharding/driven_replica.ts";
 import { member } from "../member_fixture.ts";

@@ -5,11 +5,11 @@ import { IdentityFile } from "../../../../sharding/cluster/directory/identity.ts
 import type { AdminCommand } from "../../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../../storage/env/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { crashed, damages, processKill } from "../../../sim/disk_damage.ts";
-import { DiskImage } from "../../../sim/disk_image.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
-import { dataDirectory } from "../../../sim/single_node.ts";
+import { crashed, damages, processKill } from "../../../sim/disk/disk_damage.ts";
+import { DiskImage } from "../../../sim/disk/disk_image.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
+import { dataDirectory } from "../../../sim/node/single_node.ts";
 import { type ArchivedCluster, target, TestStore } from "../../../server/backup/archive_fixture.ts";
 import {
   done,

@@ -8,7 +8,7 @@ import { Leader } from "../../../../sharding/shard/replica/leader.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { isLongRun, numbersTo, withShare } from "../../../support/share.ts";
-import { SimDisk } from "../../../sim/sim_disk.ts";
+import { SimDisk } from "../../../sim/disk/sim_disk.ts";
 import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { createIndex, identity, transaction } from "../../../support/sharding/entry_building.ts";
 import { order, reshard, run, text } from "../../resharding/resharded_cluster.ts";

@@ -1,8 +1,8 @@
 import { deepEqual } from "node:assert/strict";
 import type { Database } from "../../../../sharding/shard/api/database.ts";
 import { readInTurn } from "../../../../sharding/shard/leases/members.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 Deno.test("large reads of members take turns, and one that hangs gives up its turn", async () => {
   const scheduler = new Scheduler();

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { IndexBuilder } from "../../../../sharding/shard/maintenance/builder.ts";
 import { indexSpace, StorageError } from "../../../../storage/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
 import { MemberClock } from "../../../sim/cluster/member_clock.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";

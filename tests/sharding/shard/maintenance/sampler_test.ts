@@ -3,8 +3,8 @@ import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import type { KeptEntry } from "../../../../sharding/shard/statistics/reservoir.ts";
 import { Sampler, type SamplerConfig } from "../../../../sharding/shard/maintenance/sampler.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { indexOf, SampledTree } from "../statistics/sampled_tree.ts";
 
 /**

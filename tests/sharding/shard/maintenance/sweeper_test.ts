@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { sweepClaims } from "../../../../sharding/shard/maintenance/sweeper.ts";
 import { decodeValue } from "../../../../sharding/shard/model/value.ts";
 import { MemberClock } from "../../../sim/cluster/member_clock.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
 import { putUser, UniqueShard } from "../../../support/sharding/unique_users.ts";
 
 Deno.test("A leader sweeps stale claims only, and all of an index that was dropped", async () => {

@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { atDeadline } from "../../../../sharding/shard/model/deadline_timers.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 Deno.test("atDeadline() fires on time, whichever deadlines beside it are cancelled", async () => {
   const scheduler = new Scheduler();

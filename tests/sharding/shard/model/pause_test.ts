@@ -1,7 +1,7 @@
 import { equal } from "node:assert/strict";
 import { pause } from "../../../../sharding/shard/model/pause.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 Deno.test("pause() waits for its time, or until the work is to stop", async () => {
   const scheduler = new Scheduler();

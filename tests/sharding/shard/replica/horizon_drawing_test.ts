@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { HorizonDrawing } from "../../../../sharding/shard/replica/horizon_drawing.ts";
 import { VersionClock } from "../../../../storage/mod.ts";
-import type { DiskImage } from "../../../sim/disk_image.ts";
+import type { DiskImage } from "../../../sim/disk/disk_image.ts";
 import { foundersOf, SimMember, type SimWorld, simWorld } from "../../cluster/sim_members.ts";
 import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";

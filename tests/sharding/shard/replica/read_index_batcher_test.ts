@@ -4,8 +4,8 @@ import {
   ReadIndexBatcher,
   type SnapshotOracle,
 } from "../../../../sharding/shard/replica/read_index_batcher.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 const mark = { mark: 7, index: 3 };
 

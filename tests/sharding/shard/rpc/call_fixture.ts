@@ -6,7 +6,7 @@
 import type { PeerChannel } from "../../../../consensus/mod.ts";
 import { GroupCalls, type GroupView } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { channelOver, MemoryHub } from "../../../consensus/memory_transport.ts";
-import { FlowingClock } from "../../../sim/flowing_clock.ts";
+import { FlowingClock } from "../../../sim/time/flowing_clock.ts";
 
 /** The view of one node of a group. */
 export class SetView implements GroupView {

@@ -9,8 +9,8 @@ import { ConsensusError, PeerCallError } from "../../../../consensus/mod.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { type CallEffect, retry } from "../../../../sharding/shard/rpc/retry.ts";
 import { StorageError } from "../../../../storage/mod.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 
 const effects: readonly CallEffect[] = ["read", "idempotent", "once"];
 const notLeader = new PeerCallError("not_leader", "No");

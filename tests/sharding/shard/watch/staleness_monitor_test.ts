@@ -3,8 +3,8 @@ import { StalenessMonitor } from "../../../../sharding/shard/watch/staleness_mon
 import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { message, textKey } from "../../../server/kv_connect/kv_client.ts";
 import { fewOf } from "../../../support/share.ts";
-import { Scheduler } from "../../../sim/scheduler.ts";
-import { SimClock } from "../../../sim/sim_clock.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import {
   eventsThrough,
   join,

@@ -14,8 +14,8 @@ import { type Check, type Database, prefixRange, ShardError } from "../../../../
 import type { AppendEvent, Lists } from "../../shards/list_append.ts";
 import { identityOf, text } from "../cluster_clients.ts";
 import { listPrefix, textsOf } from "../list_clients.ts";
-import { drawSize, drawSome } from "../../configuration.ts";
-import { scanToLimit } from "../../scan_to_limit.ts";
+import { drawSize, drawSome } from "../../configuration/configuration.ts";
+import { scanToLimit } from "../../checkers/scan_to_limit.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 
 /** Makes a request, and those that follow from it. @param id No other call has the same. */

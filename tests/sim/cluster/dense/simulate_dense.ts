@@ -11,7 +11,7 @@ import { ok } from "node:assert/strict";
 import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { threadNames } from "../../../sharding/cluster/threaded_cluster.ts";
-import { PowerLossError, Scheduler } from "../../scheduler.ts";
+import { PowerLossError, Scheduler } from "../../time/scheduler.ts";
 import { noClusterNotes } from "../cluster_clients.ts";
 import { judgeCluster } from "../cluster_judge.ts";
 import { ClusterObserver } from "../cluster_observer.ts";
@@ -19,7 +19,7 @@ import { isResharded, reshardedCountOf } from "../resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";
 import { type TellLine, Trace } from "../trace.ts";
-import { drawConfiguration, drawSubset, type Limits } from "../../configuration.ts";
+import { drawConfiguration, drawSubset, type Limits } from "../../configuration/configuration.ts";
 import { aimedFaults, spreadLeaders } from "./aimed_faults.ts";
 import type { DenseKind } from "./dense_kinds.ts";
 import { watchVotes } from "./machine_faults.ts";
@@ -27,7 +27,7 @@ import { requests } from "./requests.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import { Traffic } from "./traffic.ts";
 import { shardProgress } from "../../../support/server/node_inspection.ts";
-import { judgeLeaks } from "../../leak_judge.ts";
+import { judgeLeaks } from "../../checkers/leak_judge.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Random } from "../../../../storage/env/mod.ts";
-import type { Configuration } from "../../configuration.ts";
-import type { Scheduler } from "../../scheduler.ts";
+import type { Configuration } from "../../configuration/configuration.ts";
+import type { Scheduler } from "../../time/scheduler.ts";
 import type { ClusterNotes } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { Traffic } from "./traffic.ts";

@@ -5,8 +5,8 @@
  */
 import { Buffer } from "node:buffer";
 import type { Random } from "../../../../storage/env/mod.ts";
-import type { FaultTable } from "../../nemesis.ts";
-import type { Scheduler } from "../../scheduler.ts";
+import type { FaultTable } from "../../node/nemesis.ts";
+import type { Scheduler } from "../../time/scheduler.ts";
 import type { RunKind } from "../run_kind.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { SimNetwork } from "../sim_network.ts";

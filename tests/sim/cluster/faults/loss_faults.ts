@@ -13,8 +13,8 @@ import {
   logDirectory,
   metaGroupId,
 } from "../../../../sharding/cluster/directory/data_folder.ts";
-import { rotLog } from "../../rot.ts";
-import { dataDirectory } from "../../single_node.ts";
+import { rotLog } from "../../crashes/rot.ts";
+import { dataDirectory } from "../../node/single_node.ts";
 import type { SimMember } from "../sim_member.ts";
 import {
   anyOf,

@@ -4,7 +4,7 @@
  * @module
  */
 import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
-import { quiet } from "../../script.ts";
+import { quiet } from "../../crashes/script.ts";
 import { firstPort } from "../sim_member.ts";
 import { administer, anyOf, type Faults, isIntact, sleep, sleepExactly } from "./fault.ts";
 import { drawShardGroup, transferGroup } from "./transfers.ts";

@@ -10,9 +10,9 @@
 import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { recoverQuorum } from "../../../../server/node/lifecycle.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
-import { SimClock } from "../../sim_clock.ts";
-import { SimDisk } from "../../sim_disk.ts";
-import { dataDirectory } from "../../single_node.ts";
+import { SimClock } from "../../time/sim_clock.ts";
+import { SimDisk } from "../../disk/sim_disk.ts";
+import { dataDirectory } from "../../node/single_node.ts";
 import type { SimMember } from "../sim_member.ts";
 import { type ClusterNemesis, type Faults, isWhole, sleepExactly } from "./fault.ts";
 import { shardProgress } from "../../../support/server/node_inspection.ts";

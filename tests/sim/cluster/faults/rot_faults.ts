@@ -6,10 +6,10 @@
  *
  * @module
  */
-import type { DiskImage } from "../../disk_image.ts";
-import type { SimDisk } from "../../sim_disk.ts";
+import type { DiskImage } from "../../disk/disk_image.ts";
+import type { SimDisk } from "../../disk/sim_disk.ts";
 import type { Random } from "../../../../storage/env/mod.ts";
-import { quiet } from "../../script.ts";
+import { quiet } from "../../crashes/script.ts";
 import type { SimMember } from "../sim_member.ts";
 import {
   anyOf,

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { damages, processKill } from "../../disk_damage.ts";
-import { drawDiskOperation } from "../../nemesis.ts";
-import { drawOne, drawSize } from "../../configuration.ts";
+import { damages, processKill } from "../../disk/disk_damage.ts";
+import { drawDiskOperation } from "../../node/nemesis.ts";
+import { drawOne, drawSize } from "../../configuration/configuration.ts";
 import { anyOf, type Faults, leaderOf, sleep, sleepExactly } from "./fault.ts";
 
 export const storageFaults: Faults = {

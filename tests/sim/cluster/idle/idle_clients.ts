@@ -12,7 +12,7 @@
  */
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { ask, type ClusterStage, text, write } from "../cluster_clients.ts";
-import { scanToLimit } from "../../scan_to_limit.ts";
+import { scanToLimit } from "../../checkers/scan_to_limit.ts";
 import type { SimMember } from "../sim_member.ts";
 
 const prefix = "idle/";

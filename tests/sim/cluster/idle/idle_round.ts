@@ -4,7 +4,7 @@
  * @module
  */
 import type { Random } from "../../../../storage/env/mod.ts";
-import type { Scheduler } from "../../scheduler.ts";
+import type { Scheduler } from "../../time/scheduler.ts";
 import { sleepExactly } from "../faults/fault.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { SimNetwork } from "../sim_network.ts";

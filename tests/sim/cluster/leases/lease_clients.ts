@@ -23,7 +23,7 @@ import { leaseKeyOf } from "../../../../storage/mod.ts";
 import { type ClusterStage, memberOf, sleep, text, think } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
 import { AimedTransfers, drawItem, forkStage, leadsShardOf, waitUntil } from "../workload_tools.ts";
-import { scanToLimit } from "../../scan_to_limit.ts";
+import { scanToLimit } from "../../checkers/scan_to_limit.ts";
 
 /** A lease, as its holder and the readers know it. */
 interface HeldLease {

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { wallStartMicros } from "../../sim_clock.ts";
+import { wallStartMicros } from "../../time/sim_clock.ts";
 import { type ClusterStage, sleep } from "../cluster_clients.ts";
 import type { MemberClock } from "../member_clock.ts";
 

@@ -15,12 +15,12 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";
-import { damages } from "../../disk_damage.ts";
+import { damages } from "../../disk/disk_damage.ts";
 import type { SimMember } from "../sim_member.ts";
 import type { TellLine } from "../trace.ts";
-import { drawConfiguration } from "../../configuration.ts";
+import { drawConfiguration } from "../../configuration/configuration.ts";
 import { root, TokenCluster, tokensPath } from "./token_cluster.ts";
-import { judgeLeaks } from "../../leak_judge.ts";
+import { judgeLeaks } from "../../checkers/leak_judge.ts";
 
 interface Secret {
   readonly name: string;

@@ -6,8 +6,8 @@
 import { ok } from "node:assert/strict";
 import type { MemberRole } from "../../../../server/node/mod.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
-import { PowerLossError, Scheduler } from "../../scheduler.ts";
-import type { Configuration } from "../../configuration.ts";
+import { PowerLossError, Scheduler } from "../../time/scheduler.ts";
+import type { Configuration } from "../../configuration/configuration.ts";
 import { plainConfiguration } from "../run_kind.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";
 import { SimNetwork } from "../sim_network.ts";

@@ -1,0 +1,119 @@
+/**
+ * The earlier versions of one key.
+ *
+ * @module
+ */
+import type { Connection } from "../connection/connection.ts";
+import { AnkyloError } from "../core/errors.ts";
+import { ask } from "../queries/range.ts";
+import { jsonSizeOf, readAhead } from "../queries/read_ahead.ts";
+import { checkStored } from "../schemas/schema_checks.ts";
+import { schemaOf } from "../schemas/schemas.ts";
+import type { Client, Entry, Getting, Key, Moment, Reading, Revision } from "../types.ts";
+import { conditionHeaders, entryOf, momentOf, nameOf, pathOf, type Shown } from "../core/wire.ts";
+
+interface HistoryPage {
+  readonly versions: readonly (Shown & Pick<Revision, "node" | "token" | "label" | "cluster"> & {
+    readonly op: Revision["type"];
+    readonly time: string;
+  })[];
+  readonly cursor: string | null;
+}
+
+/** Reads a key at `options.at`. A range returns it in the same form as a batch, whatever its name. */
+export async function entryAt(
+  connection: Connection,
+  key: Key,
+  options: Getting,
+): Promise<Entry | undefined> {
+  const start = nameOf(key);
+  if (typeof start !== "string" || start === "") {
+    throw new AnkyloError("invalid", "Cannot get: the key must be a non-empty string");
+  }
+  const { at, maxStaleness } = options;
+  const query = { start, end: `${start}\0`, at: momentOf(at), maxStaleness };
+  const { entries: [found] } = await ask(connection, query, options);
+  return found && await entryOf(key, found);
+}
+
+/** Lists the retained versions of a key, newest first. */
+export async function* historyOf(
+  connection: Connection,
+  named: Key,
+  options: Reading & { readonly limit?: number; readonly values?: boolean },
+): AsyncGenerator<Revision> {
+  const { values } = options;
+  const key = nameOf(named);
+  // The oldest versions may be vacuumed while the consumer is busy.
+  const pages = readAhead((signal) => historyPages(connection, key, { ...options, signal }), {
+    sizeOf: jsonSizeOf,
+    signals: [options.signal],
+    closing: connection.closing.signal,
+  });
+  for await (const page of pages) {
+    for (const found of page.versions) {
+      const { op: type, versionstamp: version, time, node, token, label, cluster } = found;
+      const origin = {
+        time: new Date(time),
+        node,
+        token,
+        ...label && { label },
+        ...cluster && { cluster },
+      };
+      yield type === "set"
+        ? { type, ...await entryOf(values === false ? key : named, { ...found, key }), ...origin }
+        : { type, key, version, ...origin };
+    }
+  }
+}
+
+async function* historyPages(
+  connection: Connection,
+  key: string,
+  options: Parameters<typeof historyOf>[2],
+): AsyncGenerator<HistoryPage> {
+  const { maxStaleness, values } = options;
+  let cursor: string | null | undefined;
+  for (let left = options.limit ?? Infinity; left > 0 && cursor !== null;) {
+    const query = { cursor, values, maxStaleness, limit: Math.min(left, 100) };
+    const page: HistoryPage = await connection
+      .send<HistoryPage>({ path: pathOf(historyPath(key), query), key, options })
+      .catch((error) => {
+        if (error?.problem?.code === "key_not_found") return { versions: [], cursor: null };
+        throw error;
+      });
+    yield page;
+    left -= page.versions.length;
+    cursor = page.cursor;
+  }
+}
+
+/** Writes an earlier value again. Returns the new version. */
+export async function revert(
+  connection: Connection,
+  { key, to }: { readonly key: Key; readonly to: Moment },
+  options: NonNullable<Parameters<Client["revert"]>[2]>,
+): Promise<string> {
+  const { versionstamp } = await connection.send<Shown>({
+    path: historyPath(nameOf(key)),
+    key: nameOf(key),
+    headers: conditionHeaders(options.ifVersion),
+    body: JSON.stringify({
+      revertTo: momentOf(to),
+      ttl: options.ttl,
+      keepLease: options.keepLease,
+    }),
+    isWrite: true,
+    options,
+  });
+  if (schemaOf(key)) await checkStored(connection, key);
+  return versionstamp;
+}
+
+function historyPath(key: string): string {
+  // `fetch` would resolve a dot segment to another path.
+  if (typeof key !== "string" || /^\.{0,2}$|\p{Cs}/u.test(key)) {
+    throw new AnkyloError("invalid", `Cannot use the key ${JSON.stringify(key)} in a URL`);
+  }
+  return `/v1/history/${encodeURIComponent(key)}`;
+}

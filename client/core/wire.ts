@@ -1,0 +1,120 @@
+/**
+ * Keys, values and queries in the form of the HTTP API.
+ *
+ * @module
+ */
+import { AnkyloError, type ShownProblem } from "./errors.ts";
+import type { Entry, Key, KeyOf, Moment, Range, StandardSchemaV1, Value } from "../types.ts";
+import { parse } from "../schemas/schemas.ts";
+
+/** An entry, the result of an operation, an event or a problem, as the server writes it. */
+export interface Shown extends ShownProblem {
+  readonly key: string;
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly contentType?: string;
+  readonly versionstamp: string;
+  readonly expiresAt: string | null;
+  readonly lease?: string;
+  readonly deleted?: boolean;
+  readonly touched?: boolean;
+  /** Of a watch event, which has no headers. */
+  readonly warning?: string;
+}
+
+export async function entryOf<K extends Key | Range>(
+  named: K,
+  found: Shown,
+): Promise<Entry<Value<K>>> {
+  const { key, versionstamp, expiresAt, lease } = found;
+  return {
+    key,
+    value: await parse(named, valueOf(found), key) as Value<K>,
+    version: versionstamp,
+    expiresAt: expiresAt === null ? null : new Date(expiresAt),
+    ...lease && { lease },
+  };
+}
+
+/** Returns a path with a query: what is undefined is left out. */
+export function pathOf(
+  path: string,
+  { schema: _, maxStaleness, ...fields }: Record<string, unknown>,
+): string {
+  // The letters of a text that was spread in place of a range.
+  if (0 in fields) {
+    throw new AnkyloError("invalid", "Invalid range: expected an object such as { prefix }");
+  }
+  if (Object.values(fields).some((value) => /\p{Cs}/u.test(`${value}`))) {
+    throw new AnkyloError("invalid", "Cannot use a string with an unpaired surrogate");
+  }
+  const query = Object.entries({
+    ...fields,
+    consistency: maxStaleness && (maxStaleness === "any" ? "eventual" : "bounded"),
+    max_staleness: maxStaleness === "any" ? undefined : maxStaleness,
+  }).filter(([, value]) => value !== undefined)
+    .flatMap(([name, value]) =>
+      (name === "where" ? value as string[] : [value]).map((one) =>
+        `${name}=${encodeURIComponent(`${one}`)}`
+      )
+    ).join("&");
+  return query ? `${path}?${query}` : path;
+}
+
+/** Refuses conditions in a range or in options that take none: the call would reach more keys than were meant. */
+export function refuseWhere(...given: readonly object[]): void {
+  if (given.some((one) => (one as { where?: unknown })?.where !== undefined)) {
+    throw new AnkyloError("invalid", "Cannot use where: it is an option of list, count and group");
+  }
+}
+
+/** Compares texts by their UTF-8 bytes. */
+export function inOrder(left: string, right: string): number {
+  let at = 0;
+  while (at < left.length && left[at] === right[at]) at++;
+  // Surrogates stand for characters above all others.
+  const rank = (code: number) => code >= 0xd800 && code < 0xe000 ? code + 0x2800 : code;
+  return (rank(left.charCodeAt(at)) || 0) - (rank(right.charCodeAt(at)) || 0) ||
+    left.length - right.length;
+}
+
+/** Tells whether a key is in a range. */
+export function isIn(
+  key: string,
+  { prefix = "", start = "", end }: { readonly [Bound in "prefix" | "start" | "end"]?: unknown },
+): boolean {
+  return key.startsWith(String(prefix)) && inOrder(String(start), key) <= 0 &&
+    (end === undefined || inOrder(key, String(end)) < 0);
+}
+
+/** Returns a version or a time as the server reads it. */
+export function momentOf(moment: Moment | undefined): string | undefined {
+  if (!(moment instanceof Date)) return moment;
+  if (isNaN(+moment)) throw new AnkyloError("invalid", "Cannot use an invalid date");
+  return moment.toISOString();
+}
+
+/** Returns the headers of a JSON request that requires a version; null: no value. */
+export function conditionHeaders(ifVersion: string | null | undefined): Record<string, string> {
+  const headers: Record<string, string> = { "content-type": "application/json" };
+  if (ifVersion === null) headers["if-none-match"] = "*";
+  else if (ifVersion !== undefined) {
+    headers["if-match"] = ifVersion === "*" ? "*" : `"${ifVersion}"`;
+  }
+  return headers;
+}
+
+export function nameOf(key: Key): string {
+  return (key as Partial<KeyOf<StandardSchemaV1>>).key ?? key as string;
+}
+
+/** Returns the value that an answer shows. */
+export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
+  return valueBase64 === undefined
+    ? value
+    : Uint8Array.from(atob(valueBase64), (character) => character.charCodeAt(0));
+}
+
+export function base64Of(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}

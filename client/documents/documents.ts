@@ -1,0 +1,149 @@
+/**
+ * Evaluates the query language on one value, for a transaction's own writes and for `memory()`.
+ *
+ * The server has its own implementation, which the client's package cannot import. A test compares the two.
+ *
+ * @module
+ */
+import { refusal } from "../core/errors.ts";
+import { inOrder } from "../core/wire.ts";
+
+/** A key and its decoded value. */
+export interface Document {
+  readonly key: string;
+  readonly value: unknown;
+}
+
+type Comparable = string | number | bigint | boolean;
+
+const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
+const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
+const path = String.raw`(?:\.|${name}(?:\.${name})*)`;
+const conditionPattern = new RegExp(
+  `^(!?)(/[1-9]\\d*|${path})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`,
+  "s",
+);
+const pathPattern = new RegExp(`^${path}$`);
+const namePattern = new RegExp(name, "g");
+const itemPattern = new RegExp(`(${quoted}|[^,]*),`, "gy");
+const fieldPattern = new RegExp(`(?:${quoted}|[^,"])+`, "g");
+const numberPattern = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
+
+/** Returns a test of all conditions. @throws {AnkyloError} `invalid`. */
+export function filterOf(conditions: readonly string[]): (document: Document) => boolean {
+  const tests = conditions.map(testOf);
+  return (document) => tests.every((test) => test(document));
+}
+
+/** Returns the comparison for fields such as `-lat`. The key breaks ties. */
+export function orderOf(fields: readonly string[]): (left: Document, right: Document) => number {
+  return (left, right) => {
+    for (const given of fields) {
+      const [field, way] = given.startsWith("-") ? [given.slice(1), -1] : [given, 1];
+      const [first, second] = [left, right].map((document) =>
+        valuesOf(document, field).filter(isComparable).sort((a, b) => way * compare(a, b)).at(0)
+      );
+      // Missing values come last in both directions.
+      const order = first === undefined || second === undefined
+        ? Number(first === undefined) - Number(second === undefined)
+        : way * compare(first, second);
+      if (order !== 0) return order;
+    }
+    return inOrder(left.key, right.key);
+  };
+}
+
+/** Splits a list such as `country,"a,b"`. */
+export function fieldsIn(list: string): string[] {
+  return list.match(fieldPattern) ?? [];
+}
+
+/** Returns the names in a field such as `price.net`; none for `.`. @throws {AnkyloError} `invalid`. */
+export function namesOf(field: string): string[] {
+  if (field === ".") return [];
+  const names = pathPattern.test(field) ? field.match(namePattern) : null;
+  if (names === null) throw refusal(400, "invalid_request", `Cannot read the field ${field}`);
+  return names.map(unquoted);
+}
+
+/** Returns true for a JSON object. */
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value) &&
+    !(value instanceof Uint8Array);
+}
+
+export function isNumber(value: unknown): value is number | bigint {
+  return typeof value === "number" || typeof value === "bigint";
+}
+
+function testOf(condition: string): (document: Document) => boolean {
+  const [, not, field, operator, rest] = conditionPattern.exec(condition) ?? [];
+  if (field === undefined || (not && operator)) {
+    throw refusal(400, "invalid_request", `Cannot read the condition ${condition}`);
+  }
+  if (!operator) return (document) => valuesOf(document, field).length > 0 === !not;
+  const texts = operator === ":"
+    ? [...`${rest},`.matchAll(itemPattern)].map(([, item]) => item)
+    : [rest];
+  const operands = texts.map(operator === "^=" || field[0] === "/" ? unquoted : operandOf);
+  const passes = (value: Comparable, operand: Comparable) => {
+    if (rankOf(value) !== rankOf(operand)) return false;
+    if (operator === "^=") return `${value}`.startsWith(`${operand}`);
+    const order = compare(value, operand);
+    return order === 0 ? /[=:]/.test(operator) : operator[0] === (order < 0 ? "<" : ">");
+  };
+  return (document) =>
+    valuesOf(document, field).filter(isComparable)
+      .some((value) => operands.some((operand) => passes(value, operand))) === (operator !== "!=");
+}
+
+function valuesOf({ key, value }: Document, field: string): unknown[] {
+  if (field[0] === "/") return key.split("/").slice(Number(field.slice(1)) - 1).slice(0, 1);
+  if (field === ".") return value === undefined ? [] : itemsAt(value, []);
+  return isObject(value) ? itemsAt(value, namesOf(field)) : [];
+}
+
+/** Follows a path. A number selects an element of the array that it follows, and is a name in the other elements. */
+function itemsAt(item: unknown, names: readonly string[], isNested = false): unknown[] {
+  const [name, next] = names;
+  if (Array.isArray(item)) {
+    return item.flatMap((element, index) => {
+      const isSelected = !isNested && `${index}` === name &&
+        (!hasMember(element, name) || hasMember(element, next));
+      return itemsAt(element, isSelected ? names.slice(1) : names, !isSelected);
+    });
+  }
+  if (name === undefined) return item === null ? [] : [item];
+  return hasMember(item, name) ? itemsAt(item[name], names.slice(1)) : [];
+}
+
+function hasMember(item: unknown, name: string | undefined): item is Record<string, unknown> {
+  return name !== undefined && isObject(item) && Object.hasOwn(item, name);
+}
+
+function operandOf(text: string): Comparable {
+  if (text === "true" || text === "false") return text === "true";
+  if (!numberPattern.test(text)) return unquoted(text);
+  return /^-?\d{16,}$/.test(text) ? BigInt(text) : Number(text);
+}
+
+function unquoted(text: string): string {
+  try {
+    return /^".*"$/s.test(text) ? JSON.parse(text) : text;
+  } catch {
+    return text;
+  }
+}
+
+function isComparable(value: unknown): value is Comparable {
+  return typeof value !== "object";
+}
+
+function rankOf(value: Comparable): number {
+  return typeof value === "boolean" ? 0 : typeof value === "string" ? 2 : 1;
+}
+
+function compare(left: Comparable, right: Comparable): number {
+  if (typeof left === "string" && typeof right === "string") return inOrder(left, right);
+  return rankOf(left) - rankOf(right) || Number(left > right) - Number(left < right);
+}

@@ -1,0 +1,187 @@
+/**
+ * The warnings that a server gives for writes and checks, for `memory()`.
+ *
+ * @module
+ */
+import { isNumber, isObject, namesOf } from "../documents/documents.ts";
+import { pathWarningsOf } from "../documents/merge_paths.ts";
+import { documentOf, fieldPathOf, queriedValueOf } from "../documents/mutations.ts";
+import type { Content, KeyMutation } from "../types/operation_types.ts";
+import { find } from "../documents/patches.ts";
+import { isBareNumber } from "../core/time.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** As on a server. */
+const warningCountMax = 4;
+const quotedLengthMax = 60;
+const documentType = /^[^;]*[/+]json\s*(;|$)/i;
+const fieldPattern = /^(!?)((?:"(?:[^"\\]|\\.)*"|[^=<>:!^"])*)(!=)?/;
+const durationNames = ["ttl", "window", "delay", "backoff", "for"];
+const position = /^(?:0|[1-9]\d*)$/;
+
+/** The warnings of one response. */
+export class MemoryWarnings {
+  readonly #lines = new Set<string>();
+  /** These become true only if their commit succeeds. */
+  #pending: (readonly [code: string, text: string])[] = [];
+
+  get headers(): [string, string][] {
+    return Array.from(this.#lines, (line) => ["ankylo-warning", line]);
+  }
+
+  /** Examines the durations in a request. */
+  ofRequest(query: Fields, body: string): void {
+    const fields = body.startsWith("{") ? JSON.parse(body) : {};
+    for (const part of [query, fields, ...fields.operations ?? fields.mutations ?? []]) {
+      for (const name of durationNames) {
+        const bare = [part[name]].flat().find((one) => isBareNumber(one) && Number(one) > 0);
+        if (bare === undefined) continue;
+        const text = `${name} has no unit, so ${bare} means seconds; write ${bare}s or ${bare}ms`;
+        this.#add("duration_without_unit", text);
+      }
+    }
+  }
+
+  /** Examines a mutation. Its warning waits for `endCommit`. */
+  ofWrite(mutation: KeyMutation, before: Content | undefined, after: Content | undefined): void {
+    const { op } = mutation;
+    const subject = `the value of ${excerpt(String(mutation.key))}`;
+    if (
+      op === "merge" && !mutation.upsert &&
+      !(isObject(mutation.value) && before && isObject(documentOf(before)))
+    ) {
+      const cause = isObject(mutation.value) ? "the value was" : "the merge patch is";
+      this.#pending.push([
+        "merge_replaces_document",
+        `${cause} not an object, so the patch has replaced ${subject} entirely`,
+      ]);
+    }
+    if (op === "merge") {
+      for (
+        const { code, message } of pathWarningsOf(mutation.value, before && documentOf(before))
+      ) this.#pending.push([code, message]);
+    }
+    const hasWindow = "window" in mutation && mutation.window !== undefined;
+    if (hasWindow && after?.expiresAt === null && after.lease === undefined) {
+      this.#pending.push([
+        "window_ignored",
+        `${subject} will never expire, because window applies only to a new key`,
+      ]);
+    }
+    if (!after || !documentType.test(after.contentType ?? "") || documentOf(after) !== undefined) {
+      return;
+    }
+    if (op === "append") {
+      this.#pending.push([
+        "append_breaks_json",
+        `append adds bytes, so ${subject} is not valid JSON now; to extend an array, use a JSON Patch`,
+      ]);
+    } else if (op === "set") {
+      this.#pending.push(["invalid_json", `${subject} is declared as JSON but is not valid JSON`]);
+    }
+  }
+
+  endCommit(isApplied: boolean): void {
+    for (const [code, text] of isApplied ? this.#pending : []) this.#add(code, text);
+    this.#pending = [];
+  }
+
+  /** Examines a revert that has committed. */
+  ofRevert(earlier: Content, replaced: Content | undefined, { ttl, keepLease }: Fields): void {
+    if (earlier.lease === undefined && replaced?.lease !== undefined && keepLease !== false) {
+      this.#add("lease_detached", `the key is now detached from its lease, ${replaced.lease}`);
+    }
+    if (earlier.lease !== undefined && keepLease === undefined) {
+      this.#add(
+        "lease_detached",
+        `the key is now detached from that version's lease, ${earlier.lease}`,
+      );
+    }
+    if (earlier.expiresAt !== null && ttl === undefined) {
+      this.#add(
+        "expiry_dropped",
+        `that version had a TTL until ${earlier.expiresAt}, but the key now has none`,
+      );
+    }
+  }
+
+  /** Examines a check with `where`, whose conditions are known to be valid. */
+  ofCheck(
+    check: Fields,
+    { stored, mutations }: {
+      readonly stored: Content | undefined;
+      readonly mutations: readonly KeyMutation[];
+    },
+  ): void {
+    const conditions = (check.where as readonly string[]).filter((one) => !/^!?\//.test(one));
+    if (stored === undefined || conditions.length === 0) return;
+    const document = documentOf(stored);
+    const fields = conditions.map((condition) => {
+      const [, not, field = "", unequal] = fieldPattern.exec(condition) ?? [];
+      return { path: namesOf(field), isNegated: !!(not || unequal) };
+    });
+    const isReadable = fields.every(({ path }) =>
+      path.length === 0
+        ? queriedValueOf(stored) !== undefined
+        : isNumber(document) && `${path}` === "value"
+    );
+    if (!isObject(document) && !isReadable) {
+      const reason = isNumber(document)
+        ? "is a plain number, which has no fields; test the whole value, as in .>=1 or value>=1"
+        : "is not a valid JSON object, so it has no fields";
+      const key = excerpt(String(check.key));
+      this.#add("not_a_document", `the condition failed because the value of ${key} ${reason}`);
+    }
+    if (mutations.length === 0) return;
+    const changed = mutations.filter(({ key }) => key === check.key).map(fieldPathOf)
+      .filter((path) => path !== undefined);
+    const paths = fields.flatMap(({ path, isNegated }) => isNegated ? [] : [path]);
+    for (const path of paths) {
+      const parent = unpairedParent(path, { paths, changed, document });
+      if (parent === undefined) continue;
+      this.#add(
+        "unpaired_conditions",
+        `each condition under ${excerpt(parent.join("."))} can be met by a different array ` +
+          "element. To test one element, put its position in every path, as in sizes.0.stock>=1",
+      );
+    }
+  }
+
+  #add(code: string, text: string): void {
+    if (this.#lines.size === warningCountMax) return;
+    const escaped = text.replace(
+      /[^\x20-\x7e]|,(?= [a-z_]+: )/g,
+      (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,
+    );
+    this.#lines.add(`${code}: ${escaped}`);
+  }
+}
+
+/** Returns the array that a path crosses without a position, if another condition or a change assumes one element. */
+function unpairedParent(
+  path: readonly string[],
+  { paths, changed, document }: {
+    readonly paths: readonly (readonly string[])[];
+    readonly changed: readonly (readonly string[])[];
+    readonly document: unknown;
+  },
+): readonly string[] | undefined {
+  const length = path.findIndex((name, at) =>
+    !position.test(name) && Array.isArray(find(document, path.slice(0, at)))
+  );
+  if (length <= 0) return undefined;
+  const parent = path.slice(0, length);
+  const isUnder = (other: readonly string[]) =>
+    other.length > length && parent.every((name, at) => name === other[at]);
+  const rest = (other: readonly string[], start: number) => JSON.stringify(other.slice(start));
+  const own = rest(path, length);
+  const isUnpaired = paths.filter(isUnder)
+    .some((other) => !position.test(other[length]) && rest(other, length) !== own) ||
+    changed.filter(isUnder).some((field) => rest(field, length + 1) === own);
+  return isUnpaired ? parent : undefined;
+}
+
+function excerpt(text: string): string {
+  return text.length > quotedLengthMax ? `${text.slice(0, quotedLengthMax)}...` : text;
+}

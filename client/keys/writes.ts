@@ -1,0 +1,67 @@
+/**
+ * Turns the arguments of a write into an operation of the HTTP API, as the table in `operations.ts` describes.
+ *
+ * @module
+ */
+import { AnkyloError } from "../core/errors.ts";
+import { checkedQueueName } from "../core/identifiers.ts";
+import { type JsonCodec, locationOf } from "../core/numbers.ts";
+import type { Op, Operation, OptionsOf, Write } from "../types/operation_types.ts";
+import { isOfQueue, operations } from "./operations.ts";
+import type { Key } from "../types.ts";
+import { base64Of, nameOf } from "../core/wire.ts";
+
+/** Returns the write for a call's arguments. @throws {AnkyloError} `invalid`. */
+export function writeOf<Name extends Op>(
+  { op, key, given }: { readonly op: Name; readonly key: Key; readonly given?: unknown },
+  options: OptionsOf<Name>,
+): Write<Name> {
+  const row = operations[op];
+  const encoders: Readonly<Record<string, (given: never) => unknown>> = row.options;
+  const write = { op, key, given: given === undefined ? row.argumentDefault : given } as Write;
+  if (isOfQueue(write)) checkedQueueName(key);
+  for (const name in encoders) {
+    const option = (options as Readonly<Record<string, unknown>>)[name];
+    if (option !== undefined) Reflect.set(write, name, encoders[name](option as never));
+  }
+  return write as Write<Name>;
+}
+
+/** Returns an operation as JSON without consulting its schema. */
+export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
+  const { key } = operation;
+  if (operation.op === "get") return JSON.stringify({ op: "get", key: nameOf(key) });
+  const { given } = operation;
+  const { argument } = operations[operation.op];
+  const fields = isOfQueue(operation)
+    ? { ...operation, key: undefined, queue: checkedQueueName(key), given: undefined }
+    : { ...operation, key: nameOf(key), given: undefined };
+  if (argument === undefined) return JSON.stringify(fields);
+  if (argument !== "body") return codec.stringify({ ...fields, [argument]: given });
+  return `${JSON.stringify(fields).slice(0, -1)},${valueJson(given, codec)}}`;
+}
+
+/** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
+function valueJson(value: unknown, codec: JsonCodec): string {
+  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
+  if (value instanceof Uint8Array) return `"valueBase64":"${base64Of(value)}"`;
+  const json = codec.stringify(value, (holder, name) => {
+    const given = holder[name];
+    const isKept = given === undefined
+      // Such a field can be left out.
+      ? name && !Array.isArray(holder)
+      : given === null || Number.isFinite(given) ||
+        /^(Object|Array|String|Boolean|undefined)$/.test(
+          `${Object.getPrototypeOf(given)?.constructor?.name}`,
+        );
+    if (isKept) return;
+    const shown = Object(given) === given
+      ? `an instance of ${Object.getPrototypeOf(given).constructor.name || "a class"}`
+      : String(given);
+    throw new AnkyloError(
+      "invalid",
+      `Cannot store ${shown}${locationOf(value, holder, name)}: JSON would change it`,
+    );
+  });
+  return `"value":${json}`;
+}

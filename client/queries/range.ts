@@ -1,0 +1,309 @@
+/**
+ * Requests about a range of keys, and the pages of a list.
+ *
+ * @module
+ */
+import type { Connection } from "../connection/connection.ts";
+import { AnkyloError } from "../core/errors.ts";
+import { jsonSizeOf, readAhead } from "./read_ahead.ts";
+import { skipInvalid } from "../schemas/schemas.ts";
+import { now } from "../core/time.ts";
+import type {
+  Call,
+  Child,
+  Condition,
+  Entries,
+  Entry,
+  Filtering,
+  Listing,
+  Page,
+  Range,
+  Reading,
+  Scalar,
+} from "../types.ts";
+import { checkRange } from "../core/warnings.ts";
+import { entryOf, inOrder, momentOf, pathOf, refuseWhere, type Shown } from "../core/wire.ts";
+
+/** Options of a list, perhaps of some fields. */
+export type Selecting = Listing & {
+  readonly select?: readonly string[];
+  readonly keysOnly?: boolean;
+};
+
+/** The options of a list in a transaction. */
+export const listOptions = [
+  "where",
+  "index",
+  "limit",
+  "reverse",
+  "after",
+  "order",
+  "select",
+  "keysOnly",
+  "onInvalid",
+];
+/** The options that choose the version to read. */
+export const versionOptions = ["at", "maxStaleness"];
+
+/** An answer about a range: of a list, a count or a delete. */
+interface RangeAnswer {
+  readonly entries: readonly Shown[];
+  readonly cursor: string | null;
+  readonly versionstamp: string;
+  readonly count: number;
+  readonly groups: { readonly value: Scalar | null; readonly count: number }[];
+  readonly deleted: number;
+  /** Set if a delete has left some. */
+  readonly more: boolean;
+}
+
+/** Sends a request about a range. */
+export function ask<Answer = RangeAnswer>(
+  connection: Connection,
+  query: Record<string, unknown>,
+  options: Call,
+  method?: string,
+): Promise<Answer> {
+  return connection.send({
+    path: pathOf("/v1/kv", query),
+    method,
+    isWrite: !!method,
+    options,
+  });
+}
+
+/** Returns the query for the entries of a range that meet conditions. */
+export function queryOf(
+  range: Range,
+  { at, maxStaleness, where, index }: Filtering,
+): Record<string, unknown> {
+  refuseWhere(range);
+  checkRange(range);
+  // A field of that name is no word of the API.
+  const fields = index?.join().replace(/^none$/, '"none"');
+  return {
+    ...range,
+    ...at !== undefined && { at: momentOf(at) },
+    maxStaleness,
+    where: where && conditionsOf(where),
+    index: fields === "" ? "none" : fields,
+  };
+}
+
+/** Returns conditions in the query language. Values go as JSON, so they stay values. */
+export function conditionsOf(where: readonly Condition[]): string[] {
+  // With one pair of brackets too few, a condition would be read as three.
+  if (!Array.isArray(where) || /^([!<>^]?=|[<>:])$/.test(where[1])) {
+    throw new AnkyloError("invalid", 'Invalid where: expected a list such as [["stock", ">=", 1]]');
+  }
+  return where.map((condition: Condition) => {
+    if (typeof condition === "string") return condition;
+    const [field, operator, value] = condition;
+    if (!operator) return field;
+    const values = operator === ":" ? [value].flat() : [value];
+    const isScalar = (one: unknown) =>
+      /^(string|boolean|bigint)$/.test(typeof one) || Number.isFinite(one);
+    if (values.length > 0 && values.every(isScalar)) {
+      return field + operator +
+        values.map((one) => typeof one === "bigint" ? one : JSON.stringify(one));
+    }
+    throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
+  });
+}
+
+/** Returns the query for the first page of a list. */
+export function listQueryOf(range: Range, options: Selecting): Record<string, unknown> {
+  const { reverse, after, select } = options;
+  const order = options.order?.length ? options.order.join() : undefined;
+  const query: Record<string, unknown> = {
+    ...queryOf(range, options),
+    reverse,
+    order,
+    select: select?.join(),
+    keys_only: options.keysOnly || undefined,
+  };
+  if (typeof after === "string") {
+    if (order) throw new AnkyloError("invalid", "Cannot use after with an order: use page()");
+    // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
+    const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
+    if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
+  }
+  return query;
+}
+
+/** Counts a range in one request or, if that times out, in pages. */
+export async function countOf(
+  connection: Connection,
+  range: Range,
+  given: Filtering,
+): Promise<Pick<RangeAnswer, "count" | "versionstamp">> {
+  const options = given.timeout ? { ...given, endsAt: connection.endOf(given) } : given;
+  const query = queryOf(range, given);
+  const isPlain = !given.where?.length && !given.index?.length;
+  const isLate = (error: unknown) =>
+    isPlain && error instanceof AnkyloError && error.problem?.code === "deadline_exceeded";
+  try {
+    const path = pathOf("/v1/kv", { ...query, count_only: true });
+    const failed = (error: AnkyloError) => {
+      if (isLate(error)) throw error;
+    };
+    return await connection.send<RangeAnswer>({ path, options, failed });
+  } catch (error) {
+    if (!isLate(error)) throw error;
+  }
+  let position: Record<string, unknown> = { ...query, index: undefined };
+  for (let count = 0;;) {
+    const read = (shape: object) =>
+      readPage(connection, { ...position, keys_only: true, ...shape }, options);
+    const page = await read({ count_only: true, paged: true }).catch((error) => {
+      // An older node has no paged counts.
+      if (error?.problem?.parameter !== "paged") throw error;
+      return read({ limit: 10_000 });
+    });
+    count += page.count ?? page.entries.length;
+    if (!page.cursor) return { count, versionstamp: page.versionstamp };
+    if (now() >= connection.endOf(options)) {
+      throw new AnkyloError("unavailable", "Cannot finish the count within its timeout");
+    }
+    position = { cursor: page.cursor };
+  }
+}
+
+/** Lists a range page by page. All pages show one version. */
+export function pagesOf(
+  connection: Connection,
+  range: Range,
+  options: Selecting,
+): AsyncGenerator<RangeAnswer> {
+  return readAhead(
+    (signal, isFull) => readPages(connection, range, { ...options, signal, isFull }),
+    {
+      sizeOf: jsonSizeOf,
+      renews: true,
+      signals: [options.signal],
+      closing: connection.closing.signal,
+    },
+  );
+}
+
+async function* readPages(
+  connection: Connection,
+  range: Range,
+  options: Selecting & { isFull(): boolean },
+): AsyncGenerator<RangeAnswer> {
+  let query = listQueryOf(range, options);
+  let left = options.limit ?? Infinity;
+  let size = 100;
+  while (left > 0) {
+    const limit = options.isFull() ? 1 : Math.min(left, size);
+    const page = await readPage(connection, { ...query, limit }, options);
+    yield page;
+    if (!page.cursor) return;
+    query = { cursor: page.cursor };
+    left -= page.entries.length;
+    size = 1_000;
+  }
+}
+
+/** Reads a page, and renews its cursor if that has expired. */
+function readPage(
+  connection: Connection,
+  query: Record<string, unknown>,
+  options: Call,
+): Promise<RangeAnswer> {
+  const expects = query.count_only ? "count" : "entries";
+  return connection.send<RangeAnswer>({ path: pathOf("/v1/kv", query), expects, options }).catch(
+    (expired) => {
+      if (expired?.problem?.code !== "cursor_expired") throw expired;
+      // Older servers cannot renew a cursor.
+      return ask(connection, { ...query, renew: true }, options)
+        .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
+    },
+  );
+}
+
+/** Reads one page. With a cursor it sends the query too, so that the server rejects the cursor of another. */
+export async function pageOf(
+  connection: Connection,
+  range: Range,
+  options: Selecting & { readonly cursor?: string | null },
+): Promise<Page<never>> {
+  const cursor = options.cursor || undefined;
+  const query = { ...listQueryOf(range, options), limit: options.limit ?? 100, cursor };
+  const page = await readPage(connection, query, options);
+  const entries = await entriesOf([page], range, options).toArray();
+  return { entries, cursor: page.cursor, version: page.versionstamp };
+}
+
+/** Lists the folders and keys directly below a prefix. All pages show one version. */
+export function childrenOf(
+  ...[connection, prefix, options]: Parameters<typeof readChildren>
+): AsyncGenerator<Child> {
+  return readAhead((signal) => readChildren(connection, prefix, { ...options, signal }), {
+    sizeOf: jsonSizeOf,
+    signals: [options.signal],
+    closing: connection.closing.signal,
+  });
+}
+
+async function* readChildren(
+  connection: Connection,
+  prefix: string,
+  options: Reading & Pick<Filtering, "at"> & { readonly delimiter?: string },
+): AsyncGenerator<Child> {
+  const { delimiter = "/", maxStaleness } = options;
+  let at = momentOf(options.at);
+  for (let start = "";;) {
+    const path = pathOf("/v1/kv", { prefix, delimiter, at, maxStaleness, limit: 1_000 }) + start;
+    const page = await connection.send<
+      RangeAnswer & { folders: { prefix?: string }[]; next: string | null }
+    >({ path, options });
+    yield* [
+      ...page.folders.flatMap(({ prefix }) => prefix ? { name: prefix, isFolder: true } : []),
+      ...page.entries.flatMap(({ key }) => key ? { name: key, isFolder: false } : []),
+    ].sort((left, right) => inOrder(left.name, right.name));
+    if (page.next === null) return;
+    // It is percent-encoded already.
+    [start, at] = [`&start=${page.next}`, page.versionstamp];
+  }
+}
+
+/** Decodes the entries of a list. Keys that are not UTF-8 are left out. */
+export function entriesOf(
+  pages: AsyncIterable<Pick<RangeAnswer, "entries">> | readonly RangeAnswer[],
+  range: Range,
+  { select, keysOnly, onInvalid }: Selecting,
+): Entries<never> {
+  return collectable(async function* () {
+    const named = select || keysOnly ? {} : range;
+    for await (const { entries } of pages) {
+      for (const found of entries) {
+        if (!found.key) continue;
+        let entry;
+        try {
+          entry = await entryOf(named, keysOnly ? withoutValue(found) : found);
+        } catch (error) {
+          skipInvalid(error, onInvalid);
+          continue;
+        }
+        yield entry as Entry<never>;
+      }
+    }
+  }());
+}
+
+/** Adds `toArray`, which Node.js 20 lacks. */
+export function collectable<Item>(
+  items: AsyncIterable<Item>,
+): AsyncIterable<Item> & { toArray(): Promise<Item[]> } {
+  const toArray = async () => {
+    const all = [];
+    for await (const item of items) all.push(item);
+    return all;
+  };
+  return Object.assign(items, { toArray });
+}
+
+function withoutValue(found: Shown): Shown {
+  return { ...found, value: undefined, valueBase64: undefined };
+}

@@ -1,0 +1,409 @@
+/**
+ * The requests of one queue.
+ *
+ * @module
+ */
+import type { CallQueue } from "../keys/call_queue.ts";
+import type { Connection, Timed } from "../connection/connection.ts";
+import { AnkyloError, timedOut, withField } from "../core/errors.ts";
+import { failureOf } from "../core/failures.ts";
+import { checkedJobId } from "../core/identifiers.ts";
+import { RefusalFallback } from "./refused_runs.ts";
+import { TakeSeries } from "./take_series.ts";
+import { millisecondsOf, now } from "../core/time.ts";
+import type {
+  AddedJob,
+  Cancelling,
+  Duration,
+  JobState,
+  JobStatus,
+  LeasedItem,
+  Purging,
+  QueueItem,
+  QueueStats,
+  Releasing,
+  Taking,
+} from "../types.ts";
+import { pathOf, type Shown, valueOf } from "../core/wire.ts";
+
+/** An extension of a lease. Sending it again has no further effect. */
+export interface Extension {
+  readonly id: string;
+  readonly lease: Duration | undefined;
+  readonly idempotencyKey: string;
+}
+
+/** The part of a commit's response about its enqueues. Older servers send only `ids`. */
+export interface Enqueued {
+  readonly ids?: readonly string[];
+  readonly jobIds?: readonly string[];
+  readonly added?: readonly boolean[];
+  readonly outcomes?: readonly (AddedJob["outcome"] | null)[];
+}
+
+/** The response to a take. An acknowledgment that has failed has `code` instead of `deleted`. */
+export interface Taken<Item = LeasedItem> {
+  readonly items: readonly Item[];
+  readonly acks: readonly { readonly deleted?: boolean; readonly code?: string }[];
+}
+
+interface ShownItem extends Partial<Shown> {
+  readonly id: string;
+  readonly jobId: string;
+  readonly tries: number;
+  readonly until: string;
+  readonly reason?: string;
+}
+
+/** An enqueue that waits for its batch. */
+interface Addition {
+  readonly json: Promise<string>;
+  readonly options: Timed & { readonly endsAt: number };
+  resolve(job: AddedJob): void;
+  reject(error: unknown): void;
+}
+
+/** The server's limit for one take, peek, redrive or purge. */
+export const itemCountMax = 1_000;
+const batchCountMax = 256;
+const batchLengthMax = 262_144;
+/** Deadlines that differ by less than this share of the time left share a batch. */
+const slackShare = 0.1;
+/** An abandoned take may have leased items, which then wait for their lease to expire. */
+const takePatienceMs = 4_000;
+
+/** The enqueues that wait, by client and queue. A queue has an entry while one of its batches is in flight. */
+const additions = new WeakMap<Connection, Map<string, Addition[]>>();
+
+/** Returns the result of each enqueue of a commit. */
+export function addedJobsOf(
+  { ids = [], jobIds = [], added = [], outcomes = [] }: Enqueued,
+): AddedJob[] {
+  return ids.map((id, at) => ({
+    id,
+    jobId: jobIds[at],
+    added: added[at] ?? true,
+    ...outcomes[at] && { outcome: outcomes[at] },
+  }));
+}
+
+/** Sends the requests of a queue. */
+export class QueueCalls {
+  readonly connection: Connection;
+  readonly name: string;
+  readonly #calls: CallQueue;
+  readonly #encoded: string;
+  /** Sends all workers to one node, where they do not compete for the same items. */
+  readonly #key: string;
+  readonly #fallback = new RefusalFallback();
+
+  constructor(connection: Connection, calls: CallQueue, name: string) {
+    this.connection = connection;
+    this.#calls = calls;
+    this.name = name;
+    this.#encoded = encodeURIComponent(name);
+    this.#key = `${name}/0`;
+  }
+
+  /** Enqueues in order. One batch is in flight, and the calls made meanwhile form the next. */
+  add(json: Promise<string>, options: Timed): Promise<AddedJob> {
+    const { connection } = this;
+    const queues = additions.get(connection) ?? new Map<string, Addition[]>();
+    additions.set(connection, queues);
+    // Its batch reports a failure.
+    json.catch(() => {});
+    return new Promise((resolve, reject) => {
+      const timed = { signal: options.signal, endsAt: connection.endOf(options) };
+      const addition = { json, options: timed, resolve, reject };
+      if (queues.get(this.name)?.push(addition)) return;
+      const waiting = [addition];
+      queues.set(this.name, waiting);
+      void (async () => {
+        while (waiting.length > 0) await this.#sendBatch(waiting);
+        queues.delete(this.name);
+      })();
+    });
+  }
+
+  async take(
+    limit: number,
+    options: Taking & {
+      /** The IDs of items to acknowledge. Servers before 0.4.0 reject a take that has some. */
+      readonly acks?: readonly string[];
+      readonly series?: TakeSeries;
+      readonly failed?: (error: AnkyloError) => void;
+    },
+  ): Promise<Taken> {
+    const { lease, wait, series = new TakeSeries() } = options;
+    const waitMs = wait ? millisecondsOf(wait) : 0;
+    const ack = options.acks?.join() || undefined;
+    const { items = [], acks = [] } = await this.connection.send<Partial<Taken<ShownItem>>>({
+      path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit, ack }),
+      method: "POST",
+      key: this.#key,
+      waitMs: waitMs + takePatienceMs,
+      prefer: () => series.next(),
+      failed(error) {
+        series.fail(error);
+        options.failed?.(error);
+      },
+      options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
+      readsText: true,
+      read: async (answer) =>
+        answer.status === 204
+          ? {}
+          : withField(await this.connection.json.read<object>(answer), "items"),
+    });
+    return { items: items.map((item) => ({ ...itemOf(item), until: new Date(item.until) })), acks };
+  }
+
+  /** Acknowledgments are deletes, so that they share batches. */
+  async ack(id: string, options: Timed): Promise<boolean> {
+    const key = `${this.name}/${checkedId(id)}`;
+    return (await this.#calls.add({ op: "delete", key }, options)).deleted === true;
+  }
+
+  /** Returns false if the lease was lost. */
+  async release(id: string, options: Releasing & Timed): Promise<boolean> {
+    if (options.refused && !options.dead && !options.interrupted) {
+      return await this.#releaseRefused(id, options);
+    }
+    const released = await this.#release(id, options).catch((error) => {
+      if (!rejectsField(error, "interrupted")) throw error;
+      // An older server counts the attempt.
+      return this.#release(id, { ...options, interrupted: false, delay: options.delay ?? "0s" });
+    });
+    if (options.interrupted && released?.startsWith("dead/")) {
+      await this.redrive({ ...options, id: released });
+    }
+    return released !== undefined;
+  }
+
+  async extend(
+    { id, lease, idempotencyKey }: Extension,
+    options: Timed,
+  ): Promise<{ readonly id: string; readonly until: Date }> {
+    const kept = await this.connection.send<ShownItem>({
+      path: pathOf(`/v1/queue/${this.#encoded}/${encodeURIComponent(checkedId(id))}`, {
+        for: lease,
+      }),
+      headers: { "idempotency-key": idempotencyKey },
+      method: "PUT",
+      expects: "id",
+      key: this.#key,
+      isWrite: true,
+      options,
+    }).catch((error) => {
+      throw isLost(error) ? new AnkyloError("gone", error.message, error.problem) : error;
+    });
+    return { id: kept.id, until: new Date(kept.until) };
+  }
+
+  async inspect(
+    query: { readonly peek?: number; readonly fresh?: boolean },
+    options: Timed,
+  ): Promise<{ readonly stats: QueueStats; readonly items: QueueItem[] }> {
+    const path = pathOf(`/v1/queue/${this.#encoded}`, query);
+    const { ready, delayed, leased, dead, refused, remote, oldestAgeMs, items = [] } = await this
+      .connection
+      .send<QueueStats & { items?: ShownItem[] }>({ path, key: this.#key, options });
+    const stats = { ready, delayed, leased, dead, oldestAgeMs, ...refused && { refused } };
+    return { stats: remote ? { ...stats, remote } : stats, items: items.map(itemOf) };
+  }
+
+  async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
+    const found = await this.connection.send<
+      ShownItem & { state: JobState; due: string; rerun?: true; refusals?: number }
+    >({
+      path: this.#pathOfJob(jobId),
+      key: this.#key,
+      options,
+    }).catch(undefinedIfLost);
+    return found &&
+      {
+        ...itemOf(found),
+        state: found.state,
+        due: new Date(found.due),
+        ...found.rerun && { rerun: true },
+        ...found.refusals && { refusals: found.refusals },
+      };
+  }
+
+  async cancel(jobId: string, options: Cancelling & Timed): Promise<JobState | undefined> {
+    const cancelled = await this.connection.send<{ state: JobState }>({
+      path: pathOf(this.#pathOfJob(jobId), { state: options.state }),
+      method: "DELETE",
+      key: this.#key,
+      isWrite: true,
+      options,
+    }).catch(undefinedIfLost);
+    return cancelled?.state;
+  }
+
+  redrive(options: Timed & { readonly limit?: number; readonly id?: string }): Promise<number> {
+    return this.#inPages("redrive", { id: options.id }, options);
+  }
+
+  purge(options: Timed & Purging): Promise<number> {
+    return this.#inPages("purge", { state: options.state }, options);
+  }
+
+  async adopt(from: string, options: Timed & { readonly force?: boolean }): Promise<number> {
+    let count = 0;
+    let after: string | undefined;
+    for (;;) {
+      const page: { adopted: number; after: string | null } = await this.connection.send({
+        path: pathOf(`/v1/queues/${this.#encoded}/adopt`, { from, force: options.force, after }),
+        method: "POST",
+        key: this.#key,
+        isWrite: true,
+        waitMs: takePatienceMs,
+        options,
+      });
+      count += page.adopted;
+      if (page.after === null) return count;
+      after = page.after;
+    }
+  }
+
+  #pathOfJob(jobId: string): string {
+    return `/v1/queues/${this.#encoded}/jobs/${encodeURIComponent(checkedJobId(jobId))}`;
+  }
+
+  async #releaseRefused(id: string, options: Releasing & Timed): Promise<boolean> {
+    try {
+      return await this.#release(id, options, true) !== undefined;
+    } catch (error) {
+      if (!rejectsField(error, "refused")) throw error;
+    }
+    const item = await this.#calls.add({ op: "get", key: `${this.name}/${id}` }, options);
+    const older = this.#fallback.releaseOf(id, item);
+    return await this.release(id, { ...options, ...older, delay: options.delay ?? older.delay });
+  }
+
+  /** Returns the item's new ID; undefined if the lease was lost. */
+  async #release(
+    id: string,
+    options: Releasing & Timed,
+    refused?: true,
+  ): Promise<string | undefined> {
+    const { delay, dead } = options;
+    const body = JSON.stringify({
+      id: checkedId(id),
+      reason: options.reason?.slice(0, 1_000),
+      delay,
+      dead,
+      // Older servers reject the field, even when false.
+      interrupted: options.interrupted || undefined,
+      refused,
+    });
+    const path = `/v1/queues/${this.#encoded}/release`;
+    return await this.connection
+      .send<{ id: string }>({ path, body, expects: "id", key: this.#key, isWrite: true, options })
+      .then(({ id }) => id, undefinedIfLost);
+  }
+
+  /** Repeats a request until it has reached `limit` items or all of them. Returns their number. */
+  async #inPages(
+    action: "redrive" | "purge",
+    selection: object,
+    options: Timed & { readonly limit?: number },
+  ): Promise<number> {
+    const { limit = Infinity } = options;
+    let count = 0;
+    let before: string | undefined;
+    while (count < limit) {
+      const query = { limit: Math.min(limit - count, itemCountMax), ...selection, before };
+      const page = await this.connection.send<
+        { redriven?: number; purged?: number; more: boolean; before: string }
+      >({
+        path: pathOf(`/v1/queues/${this.#encoded}/${action}`, query),
+        method: "POST",
+        key: this.#key,
+        isWrite: true,
+        waitMs: takePatienceMs,
+        options,
+      }).catch(undefinedIfLost);
+      count += page?.redriven ?? page?.purged ?? 0;
+      if (!page?.more) break;
+      before = page.before;
+    }
+    return count;
+  }
+
+  /** Sends the first enqueues. Never rejects. */
+  async #sendBatch(waiting: Addition[]): Promise<void> {
+    const [{ options }] = waiting;
+    const batch: Addition[] = [];
+    const texts: string[] = [];
+    for (let length = 0; waiting.length > 0 && length < batchLengthMax;) {
+      const [next] = waiting;
+      const { signal, endsAt } = next.options;
+      const isAlike = signal === options.signal &&
+        Math.abs(endsAt - options.endsAt) <= Math.max(0, endsAt - now()) * slackShare;
+      if (!isAlike || batch.length === batchCountMax) break;
+      waiting.shift();
+      try {
+        const json = await next.json;
+        signal?.throwIfAborted();
+        if (endsAt < now()) {
+          throw timedOut("Request timed out in the client queue");
+        }
+        length += json.length;
+        texts.push(json);
+        batch.push(next);
+      } catch (error) {
+        next.reject(error);
+      }
+    }
+    if (batch.length > 0) await this.#commit(batch, texts);
+  }
+
+  /** Enqueues in one transaction: the retry of a partly applied batch would change the order. Never rejects. */
+  async #commit(batch: readonly Addition[], texts: readonly string[]): Promise<void> {
+    try {
+      const enqueued = await this.connection.send<Enqueued>({
+        path: "/v1/txn",
+        expects: "versionstamp",
+        body: `{"mutations":[${texts}]}`,
+        key: this.#key,
+        isWrite: true,
+        options: batch[0].options,
+      });
+      const jobs = addedJobsOf(enqueued);
+      batch.forEach(({ resolve }, at) => resolve(jobs[at]));
+    } catch (error) {
+      const mayBeOfOne = error instanceof AnkyloError && /^(invalid|not_unique)$/.test(error.code);
+      if (batch.length === 1 || !mayBeOfOne) return batch.forEach(({ reject }) => reject(error));
+      const half = batch.length >> 1;
+      await this.#commit(batch.slice(0, half), texts.slice(0, half));
+      await this.#commit(batch.slice(half), texts.slice(half));
+    }
+  }
+}
+
+function itemOf(shown: ShownItem): QueueItem {
+  const { id, jobId, tries, reason } = shown;
+  return { id, jobId, value: valueOf(shown), tries, ...reason !== undefined && { reason } };
+}
+
+/** An acknowledgment with any other text would delete a key that is no item. */
+function checkedId(id: string): string {
+  if (/^(dead\/)?[\da-f]{16}-[\da-f]{8}-\d\d$/.test(id)) return id;
+  throw new AnkyloError("invalid", `Cannot use ${id}: it is not the ID of a queue item`);
+}
+
+function rejectsField(error: unknown, field: string): boolean {
+  return error instanceof AnkyloError && error.problem?.field === field;
+}
+
+function undefinedIfLost(error: unknown): undefined {
+  if (!isLost(error)) throw error;
+}
+
+/** An older node may lack a route, which it reports with the same code. */
+function isLost(error: unknown): error is AnkyloError {
+  return error instanceof AnkyloError && error.problem?.code === "not_found" &&
+    failureOf(error).source === "cluster" &&
+    !error.message.startsWith("No such path");
+}

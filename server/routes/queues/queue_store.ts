@@ -1,0 +1,95 @@
+/**
+ * Gives the queue engine the database as one request may use it.
+ *
+ * @module
+ */
+import { ignore } from "../../../storage/env/mod.ts";
+import { ShardError } from "../../node/mod.ts";
+import { submit } from "../../access/gate.ts";
+import type { RequestView } from "../../access/request_view.ts";
+import { Rights } from "../../access/rights.ts";
+import type { WorkerContext } from "../../http/context.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { LeaseGrace, type QueueStore } from "../../queues/mod.ts";
+import { trackedPrefixLengthMax } from "../../queues/formats/job_keys.ts";
+import { timeoutMsDefault } from "../../wire/limits.ts";
+import { electionWaitMs } from "../../node/defaults.ts";
+import { refusalOf } from "../keys/commands.ts";
+
+/** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
+const enablingMsMax = 1_000;
+
+const graces = new WeakMap<WorkerContext, LeaseGrace>();
+
+/** Returns the store of a request. */
+export function storeOf(exchange: Exchange): QueueStore {
+  const { context, caller } = exchange;
+  const { database, clock, cluster, config: { valueSizeBytesMax } } = context;
+  const grace = graces.getOrInsertComputed(context, () => new LeaseGrace(context));
+  const stepMs = electionWaitMs(context.config, timeoutMsDefault);
+  return {
+    stepMs,
+    grace,
+    database,
+    clock,
+    shardMap: cluster.shardMap,
+    valueSizeBytesMax,
+    pageSizeBytesMax: exchange.resources.pageSizeBytesMax,
+    movedSizeBytesMax: exchange.resources.movedSizeBytesMax,
+    deadlineMs: exchange.deadlineMs,
+    caller,
+    owner: exchange.owner,
+    moveMemory: (deadlineMs) => exchange.resources.separateMemory(deadlineMs),
+    enableJobIds: () => tryJobIds(context),
+    mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
+    mayWrite: (key) => caller.rights.has("write", key),
+    submit(command, { purpose, request, label, callerKeys }) {
+      if (purpose === "write") {
+        return submit(exchange, command, {
+          request,
+          label,
+          roleOf: (key) => callerKeys?.has(key) ? undefined : "job",
+        });
+      }
+      const deadlineMs = clock.monotonicMs() + stepMs;
+      const view = purpose === "move" ? exchange : unrestricted(exchange);
+      return submit(view, command, { deadlineMs, request, isMove: true });
+    },
+    errorOf: (result, key) => refusalOf(result, { key }),
+    onFatal: (error) => context.onFatal(error),
+  };
+}
+
+/**
+ * Returns a test for whether the new jobs of a queue have IDs.
+ *
+ * @throws {ShardError} `upgrading` if an ID is given, and a member may run an older release.
+ */
+export async function enableJobIds(
+  { context, deadlineMs }: Exchange,
+  isGiven: boolean,
+): Promise<(prefix: string) => boolean> {
+  if (isGiven) await context.cluster.features.enable("jobs", deadlineMs);
+  const isEnabled = isGiven || await tryJobIds(context);
+  return (prefix) => isEnabled && prefix.length <= trackedPrefixLengthMax;
+}
+
+function tryJobIds({ cluster: { features }, clock }: WorkerContext): boolean | Promise<boolean> {
+  if (!features.isAvailable("jobs")) return false;
+  const enabling = features.enable("jobs", clock.monotonicMs() + enablingMsMax);
+  return enabling === undefined || enabling.then(() => true, ignore(ShardError)).then(Boolean);
+}
+
+/** Returns a view that has every permission, and leaves nothing in the request's audit record. */
+function unrestricted({ context, caller, quotas, deadlineMs }: Exchange): RequestView {
+  return {
+    context,
+    caller: { ...caller, rights: Rights.all },
+    quotas,
+    deadlineMs,
+    response: { isCut: false },
+    touched: undefined,
+    header: () => null,
+    failedChecks() {},
+  };
+}

@@ -1,0 +1,216 @@
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { z } from "zod";
+import { memory } from "../../../client/memory.ts";
+import { type AnkyloError, connect, keys, type Warning } from "../../../client/mod.ts";
+import { withClient } from "../real_client.ts";
+import { patient } from "../stand_ins.ts";
+
+const user = keys(
+  "user/",
+  z.object({
+    email: z.string().toLowerCase(),
+    role: z.string().default("reader"),
+    address: z.object({ zip: z.string().trim() }).optional(),
+    tags: z.array(z.string().toLowerCase()).optional(),
+  }),
+);
+const given = { email: "Ada@X.org", password: "secret" };
+const ada = { email: "ada@x.org", role: "reader" };
+
+function open(fetch = memory()) {
+  const warnings: Warning[] = [];
+  const db = connect("http://test", { ...patient, fetch, onWarning: (one) => warnings.push(one) });
+  return Object.assign(db, { codes: () => warnings.map(({ code }) => code) });
+}
+
+Deno.test("every write of a whole value stores the schema's output", async () => {
+  await using db = open();
+  await db.set(user("1"), given);
+  await db.set(user("2"), given, { ifVersion: null });
+  await db.set(user("2"), given, { where: [["role", "=", "reader"]] });
+  await db.atomic().set(user("3"), given).enqueue(user("jobs"), given).commit();
+  await db.transaction(async (tx) => {
+    deepEqual(await tx.set(user("4"), given).enqueue(user("jobs"), given).get("user/4"), ada);
+  });
+  await db.queue(user("jobs")).add(given);
+  for (const id of "1234") deepEqual(await db.get(`user/${id}`), ada);
+  deepEqual((await db.queue("user/jobs").peek()).map(({ value }) => value), [ada, ada, ada]);
+  deepEqual(db.codes(), []);
+});
+
+Deno.test("indexes and queries see what typed reads return", () =>
+  withClient(async (db) => {
+    await db.createIndex({ prefix: "user/", fields: ["email"], unique: true });
+    await db.set(user("1"), given);
+    await rejects(db.set(user("2"), { email: "ADA@x.org" }), { code: "not_unique" });
+    await db.set(user("2"), { email: "kay@x.org" });
+    await rejects(db.merge(user("2"), { email: "ADA@x.org" }), { code: "not_unique" });
+    await rejects(db.atomic().merge(user("2"), given).commit(), { code: "not_unique" });
+    equal(await db.count(user, { where: [["role", "=", "reader"]] }), 2);
+  }));
+
+Deno.test("a generated default is stored, so every read returns the same one", async () => {
+  await using db = open();
+  const order = keys("order/", z.object({ id: z.string().default(() => crypto.randomUUID()) }));
+  await db.set(order("1"), {});
+  deepEqual(await db.get(order("1")), await db.get("order/1"));
+});
+
+Deno.test("an output that cannot be read back keeps the input, with one warning", async () => {
+  const cases = [
+    [z.number().transform((euros) => euros * 100), 2, 200],
+    [z.string().transform((text) => text.length), "abc", 3],
+    [z.coerce.date(), "2026-01-01", new Date("2026-01-01")],
+  ] as const;
+  for (const [schema, input, output] of cases) {
+    await using db = open();
+    const key = keys("k/", schema);
+    for (const id of "12") await db.set(key(id), input);
+    deepEqual([await db.get("k/1"), await db.get(key("1"))], [input, output]);
+    deepEqual(db.codes(), ["schema_output_not_stored"]);
+  }
+});
+
+Deno.test("a value is stored as it was at the call, even with an asynchronous schema", async () => {
+  await using db = open();
+  const validate = (value: unknown) => Promise.resolve({ value });
+  const key = keys("k/", { "~standard": { version: 1, vendor: "test", validate } });
+  const value = { n: 1 };
+  const written = db.set(key("1"), value);
+  value.n = 2;
+  await written;
+  deepEqual(await db.get("k/1"), { n: 1 });
+});
+
+Deno.test("merges and patches store the output for their own fields, in call order", async () => {
+  await using db = open();
+  await Promise.all([
+    db.set(user("1"), given),
+    db.merge(user("1"), { ...given, email: "Kay@X.org", address: { zip: " 1010 " }, tags: [] }),
+    db.patch(user("1"), [{ op: "add", path: "/tags/-", value: "NEW" }]),
+  ]);
+  const kay = { email: "kay@x.org", role: "reader", address: { zip: "1010" }, tags: ["new"] };
+  deepEqual(await db.get("user/1"), kay);
+  await db.atomic().set(user("2"), given).merge(user("2"), { role: "admin", tags: ["A"] })
+    .merge(user("2"), { role: null }).commit();
+  deepEqual(await db.get("user/2"), { ...ada, tags: ["a"] });
+  await db.transaction((tx) => void tx.merge(user("2"), { tags: ["B"] }));
+  deepEqual(await db.get("user/2"), { ...ada, tags: ["b"] });
+  deepEqual(db.codes(), []);
+
+  await db.merge("user/2", { other: 1 });
+  await db.merge(user("2"), { email: "B@X.org", tags: null });
+  deepEqual(await db.get("user/2"), { ...ada, email: "b@x.org", other: 1 });
+  deepEqual(db.codes(), ["schema_output_not_stored"]);
+  await rejects(db.merge(user("none"), given), { code: "conflict" });
+});
+
+Deno.test("a patch stays as it is if the schema moves its values", async () => {
+  await using db = open();
+  const sorted = keys("k/", z.array(z.string()).transform((all) => all.toSorted()));
+  await db.set(sorted("1"), ["b"]);
+  await db.patch(sorted("1"), [{ op: "add", path: "/-", value: "a" }]);
+  deepEqual([await db.get("k/1"), db.codes()], [["b", "a"], ["schema_output_not_stored"]]);
+});
+
+Deno.test("a patch may not break a valid document, but may repair an old one in steps", async () => {
+  await using db = open();
+  await db.set(user("1"), given);
+  await rejects(db.merge(user("1"), { email: null }), /"user\/1".*field email/);
+  await rejects(db.atomic().merge(user("1"), { email: null }).commit(), { code: "invalid" });
+  await db.atomic().merge(user("1"), { email: null }).merge(user("1"), given).commit();
+  deepEqual(await db.get("user/1"), ada);
+  await db.set("user/2", { role: 1 });
+  await db.merge(user("2"), { role: "reader" });
+  await db.merge(user("2"), given);
+  deepEqual([await db.get("user/2"), db.codes()], [ada, ["schema_mismatch"]]);
+});
+
+Deno.test("a token that may only write can still patch, with a warning", async () => {
+  const inner = memory();
+  await using db = open((url, init) =>
+    `${init?.body}`.includes('"op":"get"')
+      ? Promise.resolve(Response.json({ code: "forbidden" }, { status: 403 }))
+      : inner(url, init)
+  );
+  await db.set(user("1"), given);
+  await db.merge(user("1"), { role: "admin" });
+  deepEqual(db.codes(), ["schema_not_checked"]);
+});
+
+Deno.test("errors name the key and the field, and onInvalid skips old documents", async () => {
+  await using db = open();
+  const from = await db.set("user/1", ada);
+  await db.set("user/2", { ...ada, address: { zip: 1010 } });
+  await db.set("user/3", ada);
+  await rejects(db.list(user).toArray(), ({ message, problem }: AnkyloError) => {
+    match(message, /"user\/2".*field address\.zip: /);
+    deepEqual([problem?.code, problem?.key, problem?.field], ["schema", "user/2", "address.zip"]);
+    return true;
+  });
+  const skipped: unknown[] = [];
+  const options = { onInvalid: ({ problem }: AnkyloError) => skipped.push(problem?.key) };
+  const lists = [
+    await db.list(user, options).toArray(),
+    (await db.page(user, options)).entries,
+    await db.transaction((tx) => tx.list(user, options).toArray()),
+  ];
+  for (const list of lists) deepEqual(list.map(({ key }) => key), ["user/1", "user/3"]);
+  const mirror = await db.mirror(user);
+  await mirror.close();
+  deepEqual([[...mirror.keys()], db.codes()], [["1", "3"], ["schema_mismatch"]]);
+  await db.set("user/2", ada);
+  const changes = [];
+  for await (const { key } of db.watch(user, { ...options, from, prev: true })) {
+    if (changes.push(key) === 2) break;
+  }
+  deepEqual([changes, skipped], [["user/3", "user/2"], Array(5).fill("user/2")]);
+});
+
+Deno.test("a typed upsert validates the document that it creates", () =>
+  withClient(async (db) => {
+    await rejects(db.merge(user("1"), { role: "admin" }, { upsert: true }), { code: "invalid" });
+    equal(await db.get("user/1"), undefined);
+    await db.merge(user("1"), { ...given, role: "reader" }, { upsert: true });
+    deepEqual(await db.get("user/1"), ada);
+  }));
+
+Deno.test("arithmetic, append and revert warn if they leave a value that fails the schema", async () => {
+  const count = keys("count/", z.number().min(0))("1");
+  const item = keys("item/", z.object({ stock: z.number().min(0) }))("1");
+  const name = keys("name/", z.string().max(2))("1");
+  await using db = open();
+  const invalid = await db.set("name/1", "too long");
+  await db.set(name, "a");
+  await db.add(count, 1);
+  await db.add(item, 1, { field: "stock" });
+  await db.append(name, "b");
+  await rejects(db.add(item, -2, { field: "stock", where: [["stock", ">=", 2]] }));
+  deepEqual(db.codes(), []);
+  const writes = [
+    () => db.add(count, -2),
+    () => db.min(item, -1, { field: "stock" }),
+    () => db.append(name, "c"),
+    () => db.revert(name, invalid),
+    () => db.atomic().add(count, -1).commit(),
+    () => db.transaction((tx) => void tx.max(item, -1, { field: "stock" })),
+  ];
+  for (const [at, write] of writes.entries()) {
+    await write();
+    deepEqual(db.codes(), Array(at + 1).fill("schema_mismatch"));
+  }
+  equal(await db.get("count/1"), -2);
+});
+
+Deno.test("typed increments share their reads, and succeed if those are denied", async () => {
+  const item = keys("item/", z.object({ stock: z.number() }))("1");
+  const inner = memory();
+  let readCount = 0;
+  await using db = open((url, init) => {
+    if (!`${init?.body}`.startsWith('{"reads"')) return inner(url, init);
+    readCount++;
+    return Promise.resolve(Response.json({ code: "forbidden" }, { status: 403 }));
+  });
+  const sums = await Promise.all([1, 1, 1].map((n) => db.add(item, n, { field: "stock" })));
+  deepEqual([sums, readCount, db.codes()], [[1, 2, 3], 1, ["schema_not_checked"]]);
+});
