@@ -23,13 +23,13 @@ export function withNote(
   message: Message,
 ): Message {
   if (message.kind === "heartbeat") {
-    const note = isLeading ? machine.note?.() ?? 0 : 0;
+    const note = isLeading ? machine.heartbeatPayload?.() ?? 0 : 0;
     return { ...message, note, noteIndex: machine.appliedIndex };
   }
   if (message.kind !== "heartbeatResponse") return message;
   const { appliedIndex } = machine;
   const syncMs = Math.round(log.syncLatency.currentMs);
-  return { ...message, note: machine.note?.() ?? 0, appliedIndex, syncMs };
+  return { ...message, note: machine.heartbeatPayload?.() ?? 0, appliedIndex, syncMs };
 }
 
 /** Passes the leader's note to the machine. Call it after the core has taken the message. */
@@ -37,7 +37,7 @@ export function takeNote({ node, machine }: GroupState<unknown>, message: Messag
   if (message.kind !== "heartbeat" || message.note === 0) return;
   // An old leader is not believed.
   if (message.term !== node.term || message.from !== node.leaderId) return;
-  machine.noted?.(message.note, message.noteIndex);
+  machine.onLeaderPayload?.(message.note, message.noteIndex);
 }
 
 /**
@@ -56,5 +56,5 @@ export function takeFollowersNotes(
     if (note === 0 || nowMs - heardAtMs > heardMs || !members.includes(nodeId)) continue;
     if (smallest === 0 || note < smallest) smallest = note;
   }
-  machine.noted?.(smallest);
+  machine.onFollowerPayloads?.(smallest);
 }

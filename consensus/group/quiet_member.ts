@@ -103,7 +103,7 @@ export class QuietMember implements QuietReads, SleepPolicy {
     if (started === undefined) return void reads.startRound();
     if (node.hasInput) this.#group.run();
     const { term, round, sentAtMs } = started;
-    const note = machine.note?.() ?? 0;
+    const note = machine.heartbeatPayload?.() ?? 0;
     return { member: this, term, round, sentAtMs, note, noteIndex: machine.appliedIndex };
   }
 
@@ -112,8 +112,8 @@ export class QuietMember implements QuietReads, SleepPolicy {
     const { node, machine } = this.#group;
     const { term, note, noteIndex } = heartbeat;
     if (!this.#parts.isRunning() || !node.hearQuietRound(from, term, nowMs)) return undefined;
-    if (note !== 0) machine.noted?.(note, noteIndex);
-    return machine.note?.() ?? 0;
+    if (note !== 0) machine.onLeaderPayload?.(note, noteIndex);
+    return machine.heartbeatPayload?.() ?? 0;
   }
 
   acknowledged(

@@ -469,7 +469,7 @@ export class RaftGroup<Result> implements Ticked {
       if (!this.#group.node.fence(term, nowMs)) return;
       this.#snapshots.giveUp();
       this.#reads.forgetEntries();
-      this.#group.machine.forgetNote?.();
+      this.#group.machine.discardLeaderPayload?.();
     });
   }
 

@@ -125,18 +125,20 @@ export interface StateMachine<Result> {
    * Returns a number for the machines of the other members; 0 for none. That of a leader goes to all
    * followers with heartbeats, that of a follower to its leader with the answers.
    */
-  note?(): number;
+  heartbeatPayload?(): number;
+
+  /** Receives the leader's payload on a follower. It is valid once the entry at `index` is applied. */
+  onLeaderPayload?(payload: number, index: number): void;
 
   /**
-   * Takes a note of another machine.
+   * Receives the smallest payload of the followers on the leader.
    *
-   * @param note On a follower, that of its leader. On a leader, the smallest of its followers: 0 if none
-   * has one, 1 while that of a follower is not known, `Infinity` if there are no followers.
-   * @param index The note of a leader holds once this entry is applied. Undefined on a leader.
+   * @param smallest 0 if no follower has one, 1 while one is unknown, `Infinity` if there are no followers.
    */
-  noted?(note: number, index?: number): void;
-  /** Forgets a leader's note that does not hold yet. Its entry may be lost with the majority, and another come. */
-  forgetNote?(): void;
+  onFollowerPayloads?(smallest: number): void;
+
+  /** Discards a leader's payload that is not valid yet, because a forced recovery may replace its entry. */
+  discardLeaderPayload?(): void;
 }
 
 /** A header that a machine has begun to prepare. */

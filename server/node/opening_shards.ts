@@ -232,7 +232,7 @@ function openControl(
     keepsReplica: (groupId, step) => shards.keeps(groupId, step),
     servingShards: () => ({
       current: shards.serving.map(({ record }) => record),
-      epoch: Math.max(0, ...shards.serving.map(({ replica }) => replica.tenure.epoch)),
+      epoch: Math.max(0, ...shards.serving.map(({ replica }) => replica.lifecycle.epoch)),
     }),
     cannotStore: () => stores.log.hasLostFiles,
     freeBytes: () => disk.freeSpaceBytes(directory),
@@ -255,7 +255,7 @@ function openControl(
       const shard = holdsData ? shards.get(groupId) : undefined;
       return shard &&
         {
-          isWhole: shard.replica.tenure.isWhole,
+          isWhole: shard.replica.lifecycle.isWhole,
           lastVersion: lastLoggedVersion(stores.log, shard),
         };
     },

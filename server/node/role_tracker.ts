@@ -72,7 +72,7 @@ export class RoleTracker implements LocalRoleSource {
   get #fenceId(): number {
     const { shards, router } = this.#parts;
     let id = router.placed.holders.fenceId;
-    for (const { replica } of shards) id = Math.max(id, replica.tenure.writeFence?.id ?? 0);
+    for (const { replica } of shards) id = Math.max(id, replica.lifecycle.writeFence?.id ?? 0);
     return id;
   }
 }

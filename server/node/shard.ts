@@ -311,7 +311,7 @@ function openUpkeep(
       builder.wake();
       sampler.applied();
       watches.applied(entry);
-      if (!replica.isServing && replica.tenure.isWhole) onFilled();
+      if (!replica.isServing && replica.lifecycle.isWhole) onFilled();
     },
     restored: () => {
       gate.restored();
@@ -319,7 +319,7 @@ function openUpkeep(
       leases?.review();
       sampler.applied();
       watches.restored();
-      if (!replica.isServing && replica.tenure.isWhole) onFilled();
+      if (!replica.isServing && replica.lifecycle.isWhole) onFilled();
     },
     damaged: (error) => repair.met(error),
   });

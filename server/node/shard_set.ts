@@ -201,7 +201,7 @@ export class ShardSet {
     const next = current.flatMap(({ groupId }) => this.get(groupId) ?? []);
     const added = next.filter((shard) => this.#coming.includes(shard));
     if (next.length < current.length || added.length === 0) return;
-    if (holdsData && !added.every(({ replica }) => replica.tenure.isWhole)) return;
+    if (holdsData && !added.every(({ replica }) => replica.lifecycle.isWhole)) return;
     this.#serve(next);
     route(next);
   }

@@ -13,7 +13,7 @@ import type { GroupView } from "../shard/rpc/group_calls.ts";
 export interface FollowingShard {
   readonly replica: Pick<
     Replica,
-    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
+    "following" | "abandoned" | "versionNow" | "horizons" | "assignVersionsAbove"
   >;
   readonly leader: Pick<Leader, "runStep">;
   /** Makes one attempt to bring `replica` up to date with the shard's leader. */

@@ -95,7 +95,7 @@ export class PlacedReplay implements ReplayedData {
     const { abandoned, horizons } = shard;
     let fetched: ReplicaState = { appliedIndex: 0, following: undefined, abandoned, horizons };
     // This is called only on the first shard, which is local unless it has just moved.
-    const drawAbove = (): never => {
+    const assignVersionsAbove = (): never => {
       throw resharding();
     };
     const view: StandbyShard = {
@@ -105,7 +105,7 @@ export class PlacedReplay implements ReplayedData {
         const local = shard.readable?.replica;
         return local !== undefined && local.appliedIndex >= fetched.appliedIndex
           ? local
-          : { ...fetched, versionNow: holds.versionNow, drawAbove };
+          : { ...fetched, versionNow: holds.versionNow, assignVersionsAbove };
       },
       async catchUp(options) {
         const state = await shard.ask(stateKind, null, options);

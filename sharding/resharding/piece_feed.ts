@@ -9,7 +9,7 @@
 import { type Clock, coverageMark } from "../../storage/env/mod.ts";
 import type { ContentEntry } from "../../storage/mod.ts";
 import { type Reshard, sizeOf } from "../shard/commands/reshard.ts";
-import { type CopyPlace, placeAt } from "../shard/commands/tenure.ts";
+import { type CopyPlace, placeAt } from "../shard/commands/lifecycle.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { CopyWindow, windowPieceCountMax } from "./copy_window.ts";
 

@@ -184,8 +184,9 @@ export class Resharder {
 
   /** Has the sources of attempts that were given up take commands again. */
   async #reclaim({ epoch, current }: ShardsState): Promise<void> {
-    for (const { groupId, group, leader, replica: { tenure } } of this.#config.shards.serving) {
-      const isLeft = tenure.cededAt > 0 && tenure.epoch < epoch && idsOf(current).includes(groupId);
+    for (const { groupId, group, leader, replica: { lifecycle } } of this.#config.shards.serving) {
+      const isLeft = lifecycle.cededAt > 0 && lifecycle.epoch < epoch &&
+        idsOf(current).includes(groupId);
       if (!isLeft || !group.isLeader) continue;
       try {
         await runReshardStep(leader, { kind: "reshard", step: "reclaim", epoch }, this.#deadline());
@@ -201,7 +202,7 @@ export class Resharder {
     const [first, ...others] =
       job?.sources.map((id) => serving.find((one) => one.groupId === id)) ?? [];
     const isWorkerless = first?.group.leaderId === undefined &&
-      others.some((one) => one?.group.isLeader === true && one.replica.tenure.cededAt > 0);
+      others.some((one) => one?.group.isLeader === true && one.replica.lifecycle.cededAt > 0);
     const nowMs = clock.monotonicMs();
     this.#workerlessSinceMs = isWorkerless ? this.#workerlessSinceMs ?? nowMs : undefined;
     if (
@@ -252,7 +253,7 @@ export class Resharder {
     const { revision, job } = known;
     const before = this.#opened(job);
     const progress = JSON.stringify(
-      before?.map(({ groupId, replica }) => [groupId, replica.tenure.place]),
+      before?.map(({ groupId, replica }) => [groupId, replica.lifecycle.place]),
     );
     // The last worker releases its holds when it hears of the claim.
     using held = before && progress !== this.#resumedAt
@@ -341,7 +342,7 @@ function progressOf(sources: readonly LocalShard[], targets: readonly LocalShard
   return {
     writtenBytes: sources.reduce((sum, { engine }) => sum + engine.writtenBytes, 0),
     copiedBytes: targets.reduce((sum, { engine }) => sum + engine.writtenBytes, 0),
-    copiedVersion: Math.min(...targets.map(({ replica }) => replica.tenure.place?.after ?? 0)),
-    hasCeded: sources.some(({ replica }) => replica.tenure.cededAt > 0),
+    copiedVersion: Math.min(...targets.map(({ replica }) => replica.lifecycle.place?.after ?? 0)),
+    hasCeded: sources.some(({ replica }) => replica.lifecycle.cededAt > 0),
   };
 }

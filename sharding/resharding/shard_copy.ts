@@ -52,7 +52,7 @@ import { userKeyOf } from "../shard/model/key_codec.ts";
 import type { Leader, Offer } from "../shard/replica/leader.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
 import { firstKeyOfRequest } from "../shard/model/request_memory.ts";
-import type { CopyPlace } from "../shard/commands/tenure.ts";
+import type { CopyPlace } from "../shard/commands/lifecycle.ts";
 import type { RaftGroup } from "../../consensus/mod.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
@@ -197,7 +197,7 @@ class ShardCopy implements Disposable {
     await Promise.all(targets.map(async ({ leader, group, replica }) => {
       await this.#send(leader, { kind: "reshard", step: "open", number });
       const options = this.#deadline();
-      while (replica.tenure.pieceCount < number) {
+      while (replica.lifecycle.pieceCount < number) {
         await group.whenApplied(replica.appliedIndex + 1, options);
       }
     }));
@@ -308,7 +308,7 @@ class ShardCopy implements Disposable {
     await Promise.all(sources.map(async ({ leader, group, replica }) => {
       await this.#send(leader, { kind: "reshard", step: "cede", epoch });
       const options = this.#deadline();
-      while (replica.tenure.epoch < epoch || replica.tenure.cededAt === 0) {
+      while (replica.lifecycle.epoch < epoch || replica.lifecycle.cededAt === 0) {
         await group.whenApplied(replica.appliedIndex + 1, options);
       }
     }));
@@ -324,7 +324,7 @@ class ShardCopy implements Disposable {
   #checkHolds(): void {
     const { signal, sources, epoch } = this.#config;
     signal.throwIfAborted();
-    if (sources.some(({ replica }) => replica.tenure.epoch > epoch)) {
+    if (sources.some(({ replica }) => replica.lifecycle.epoch > epoch)) {
       throw new ShardError("no_leader", "Cannot continue: another attempt has begun");
     }
     if (this.#holds?.isEnded() === true) {
@@ -438,7 +438,7 @@ function holdIn(sources: CopyConfig["sources"], wanted: number): Holds {
 
 /** Returns the places of all targets; undefined if one has none. */
 function placesOf(targets: CopyConfig["targets"]): readonly CopyPlace[] | undefined {
-  const places = targets.flatMap(({ replica }) => replica.tenure.place ?? []);
+  const places = targets.flatMap(({ replica }) => replica.lifecycle.place ?? []);
   return places.length === targets.length ? places : undefined;
 }
 

@@ -209,8 +209,8 @@ export class MergedReplica implements ReplicaView {
     return hold !== undefined;
   }
 
-  noteIndexUse(indexVersion: number): void {
-    for (const replica of this.#replicas) replica.noteIndexUse(indexVersion);
+  recordIndexUse(indexVersion: number): void {
+    for (const replica of this.#replicas) replica.recordIndexUse(indexVersion);
   }
 
   /** Returns a number for a hold: that of a shard (from 1), or of all (0). */

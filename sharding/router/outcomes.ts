@@ -188,7 +188,7 @@ export class Outcomes {
     }
     // Its targets, which have larger ids, may run the attempt. A merge waits for the outcomes of all others.
     const homeId = parseInt(name.slice(0, 8), 16);
-    if (replica.tenure.cededAt > 0 && homeId > group.groupId) throw resharding();
+    if (replica.lifecycle.cededAt > 0 && homeId > group.groupId) throw resharding();
     if (this.#running.has(attempt)) return undefined;
     // Not the version of before: it may have been decided since.
     return read(replica.store, { treeKey, attempt }, replica.newestVersion);

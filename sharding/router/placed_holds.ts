@@ -162,7 +162,7 @@ export class PlacedHolds implements ReplicaView {
   }
 
   /** The holders of the shards note it. */
-  noteIndexUse(): void {}
+  recordIndexUse(): void {}
 
   #release(id: number): void {
     this.#holds.delete(id);

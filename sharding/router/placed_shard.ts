@@ -104,7 +104,7 @@ export class PlacedShard implements KnownGroup {
     const { before, holders } = this.#record.placement ?? {};
     const isComing = holders?.includes(nodeId) === true && before?.includes(nodeId) === false;
     const isMember = voters.includes(nodeId) || learners.includes(nodeId);
-    return isMember && !isComing && local.replica.tenure.isWhole ? local : undefined;
+    return isMember && !isComing && local.replica.lifecycle.isWhole ? local : undefined;
   }
 
   get isLeader(): boolean {

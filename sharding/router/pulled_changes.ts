@@ -109,7 +109,7 @@ export const changesKind: HolderKind<ChangesQuestion, Changes> = {
     const { shard, deadlineMs } = context;
     const { after, through, ranges } = question;
     await reachHere(shard, through, { deadlineMs });
-    const refusal = watchRefusal(shard.replica.tenure);
+    const refusal = watchRefusal(shard.replica.lifecycle);
     if (refusal !== undefined) throw refusal;
     const range = ranges.length === 1 ? ranges[0] : undefined;
     const options = { version: after, range, readsChanges: true };

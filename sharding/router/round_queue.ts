@@ -209,7 +209,9 @@ export class RoundQueue {
   #start(members: readonly Queued[]): void {
     if (members.length === 0) return;
     const { shards, here: { group, replica } } = members[0].plan;
-    if (shards !== this.#config.layout().shards || replica.tenure.cededAt > 0 || !group.isLeader) {
+    if (
+      shards !== this.#config.layout().shards || replica.lifecycle.cededAt > 0 || !group.isLeader
+    ) {
       for (const member of [...members, ...this.#waiting.splice(0)]) member.reject(resharding());
       this.#endSwaps(members);
       return;

@@ -130,7 +130,7 @@ export class Router {
         electionTimeoutMs: config.electionTimeoutMs,
       },
       refusal: () =>
-        this.#replicas.values().map(({ tenure }) => watchRefusal(tenure)).find(Boolean),
+        this.#replicas.values().map(({ lifecycle }) => watchRefusal(lifecycle)).find(Boolean),
       onLive: () => {
         if (isShared()) feed.wake();
       },
@@ -165,7 +165,7 @@ export class Router {
       this.replica.changed(shard);
     };
     const endIfFenced = (): void => {
-      const refusal = watchRefusal(replica.tenure);
+      const refusal = watchRefusal(replica.lifecycle);
       if (refusal !== undefined) watches.failAll(refusal);
     };
     return {

@@ -100,11 +100,15 @@ export class TextMachine implements StateMachine<string> {
     return Promise.resolve();
   }
 
-  note(): number {
+  heartbeatPayload(): number {
     return this.ownNote;
   }
 
-  noted(note: number, index?: number): void {
+  onFollowerPayloads(note: number): void {
+    this.notedLast = { note, index: undefined };
+  }
+
+  onLeaderPayload(note: number, index: number): void {
     this.notedLast = { note, index };
   }
 

@@ -19,13 +19,13 @@ export const reshardBugs: readonly PlantedBug[] = [
   {
     ...steps,
     name: "a source cedes for an attempt that was given up",
-    find: "if (epoch < tenure.epoch) return refused;",
+    find: "if (epoch < lifecycle.epoch) return refused;",
     replace: "",
   },
   {
     ...steps,
     name: "a source reclaims its keys from a later attempt",
-    find: "if (epoch > tenure.epoch) commit",
+    find: "if (epoch > lifecycle.epoch) commit",
     replace: "commit",
   },
   {
@@ -38,7 +38,7 @@ export const reshardBugs: readonly PlantedBug[] = [
     ...steps,
     name: "a source applies a write behind its cede",
     file: "sharding/shard/commands/apply.ts",
-    find: "commit.tenure.cededAt > 0 &&",
+    find: "commit.lifecycle.cededAt > 0 &&",
     replace: "false &&",
   },
   {
@@ -95,7 +95,7 @@ export const reshardBugs: readonly PlantedBug[] = [
     ...steps,
     name: "a target takes pieces of an attempt that was given up",
     find: "pieceCount: piece.number, place",
-    replace: 'pieceCount: piece.step === "open" ? tenure.pieceCount : piece.number, place',
+    replace: 'pieceCount: piece.step === "open" ? lifecycle.pieceCount : piece.number, place',
   },
   {
     ...worker,
@@ -161,13 +161,13 @@ export const reshardBugs: readonly PlantedBug[] = [
     ...set,
     name: "a source answers reads after it has ceded",
     file: "sharding/shard/replica/leadership.ts",
-    find: "return replica.tenure.cededAt > 0;",
+    find: "return replica.lifecycle.cededAt > 0;",
     replace: "return false;",
   },
   {
     ...set,
     name: "a target serves on a node before it is whole there",
-    find: "if (holdsData && !added.every(({ replica }) => replica.tenure.isWhole)) return;",
+    find: "if (holdsData && !added.every(({ replica }) => replica.lifecycle.isWhole)) return;",
     replace: "",
   },
   {

@@ -275,8 +275,8 @@ export const shardBugs: readonly PlantedBug[] = [
     ...outcomes,
     name: "a leader looks for a decision as of before it was confirmed",
     find: "// After a suspension that nobody has noticed,",
-    replace: `const { store, newestVersion, tenure } = replica;
-      replica = { store, newestVersion, tenure }; //`,
+    replace: `const { store, newestVersion, lifecycle } = replica;
+      replica = { store, newestVersion, lifecycle }; //`,
   },
   {
     ...transactions,

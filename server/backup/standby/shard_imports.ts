@@ -163,7 +163,7 @@ export class ShardImports {
     const { shards, oracle, clock, signal } = this.#context;
     // Only the leader of the first shard may advance the versions, and the signal ends with that leadership.
     signal.throwIfAborted();
-    if (oracle === undefined) return shards[0].replica.drawAbove(version);
+    if (oracle === undefined) return shards[0].replica.assignVersionsAbove(version);
     await oracle.draw(1, { above: version, deadlineMs: clock.monotonicMs() + shardCallMsMax });
   }
 

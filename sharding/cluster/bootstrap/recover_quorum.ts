@@ -326,10 +326,10 @@ function standOf(log: NodeLog, groupId: number, applied: EntryId): GroupStand {
 
 /** Tells whether a target of a split or a merge has its last piece, in its tree or in its log. */
 function isWhole(log: NodeLog, groupId: number, applied: AppliedState): boolean {
-  const { tenure } = decodeMachineState(applied.machine);
-  if (tenure?.isWhole === true) return true;
+  const { lifecycle } = decodeMachineState(applied.machine);
+  if (lifecycle?.isWhole === true) return true;
   // Pieces up to it are of attempts that were given up.
-  let opened = tenure?.pieceCount ?? 0;
+  let opened = lifecycle?.pieceCount ?? 0;
   for (const { kind, payload } of log.entriesOf(groupId, applied.index + 1)) {
     if (kind !== "command") continue;
     for (const reader = new ByteReader(payload, entryHeaderSizeBytes); reader.remaining > 0;) {

@@ -41,7 +41,7 @@ import { firstKey, hasKeys } from "./footprint.ts";
 import { Locks } from "./locks.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
 import { type RequestIdentity, RequestMemory, requestTreeKey } from "../model/request_memory.ts";
-import { firstTenure, type Tenure } from "./tenure.ts";
+import { initialLifecycle, type ShardLifecycle } from "./lifecycle.ts";
 import type { LeaseWrite } from "../model/lease.ts";
 import { isWriteFenced } from "../model/write_fence.ts";
 
@@ -68,7 +68,7 @@ export interface AppliedEntry {
   /** The place in the archive that the cluster follows, from now on. */
   readonly following: Following | undefined;
   /** That of the replica from now on. */
-  readonly tenure: Tenure;
+  readonly lifecycle: ShardLifecycle;
   /** Earliest expiry among the values that were written; `Infinity` if none expires. */
   readonly earliestDue: number;
   /** Writes of the records of leases, if there were any. */
@@ -121,7 +121,7 @@ export class Applier {
    * @param options.horizons Those of the replica.
    * @param options.abandoned That of the replica.
    * @param options.following That of the replica.
-   * @param options.tenure That of the replica.
+   * @param options.lifecycle That of the replica.
    * @param options.changes Receives the changes of the entry, if a watch wants them.
    * @throws {MalformedBytesError} if it is no entry: the log's checksums have ruled that out.
    * @throws {StorageError} What reading the tree throws. The caller takes back the writes of the entry.
@@ -133,17 +133,17 @@ export class Applier {
       readonly horizons: Horizons;
       readonly abandoned?: AbandonedSpan;
       readonly following?: Following;
-      readonly tenure?: Tenure;
+      readonly lifecycle?: ShardLifecycle;
       readonly changes?: AppliedChange[];
     },
   ): Steps<AppliedEntry> {
-    const { base, horizons, abandoned, following, tenure = firstTenure, changes } = options;
+    const { base, horizons, abandoned, following, lifecycle = initialLifecycle, changes } = options;
     const commit = this.#commit;
     this.locks.check(this.#store);
     commit.horizons = horizons;
     commit.abandoned = abandoned;
     commit.following = following;
-    commit.tenure = tenure;
+    commit.lifecycle = lifecycle;
     commit.earliestDue = Infinity;
     commit.leaseWrites = undefined;
     commit.observed = changes;
@@ -166,7 +166,7 @@ export class Applier {
       horizons: commit.horizons,
       abandoned: commit.abandoned,
       following: commit.following,
-      tenure: commit.tenure,
+      lifecycle: commit.lifecycle,
       earliestDue: commit.earliestDue,
       leaseWrites: commit.leaseWrites,
     };
@@ -201,7 +201,7 @@ export class Applier {
     commit.writer = writer;
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
-    if (commit.tenure.cededAt > 0 && !commandPolicyOf(command).runsWhenCeded) {
+    if (commit.lifecycle.cededAt > 0 && !commandPolicyOf(command).runsWhenCeded) {
       return { outcome: "blocked" };
     }
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
@@ -243,7 +243,7 @@ export class Applier {
     const isInRound = locks.holdsRequest(request);
     const result: AppliedResult = remembered !== undefined
       ? { outcome: "decided", isOwn: false, result: remembered }
-      : isInRound || isWriteFenced(this.#commit.tenure)
+      : isInRound || isWriteFenced(this.#commit.lifecycle)
       ? { outcome: "blocked" }
       : yield* stepsOf(applyCommand(command, this.#commit));
     yield* locks.remove(name, { store, version });
@@ -254,8 +254,8 @@ export class Applier {
   }
 
   #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
-    const { locks, tenure, version } = this.#commit;
-    if (isWriteFenced(tenure) && !commandPolicyOf(command).runsWhenFenced) {
+    const { locks, lifecycle, version } = this.#commit;
+    if (isWriteFenced(lifecycle) && !commandPolicyOf(command).runsWhenFenced) {
       return { outcome: "blocked" };
     }
     if (

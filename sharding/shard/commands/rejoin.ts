@@ -42,13 +42,13 @@ export const rejoin: CommandKind<Rejoin> = {
   footprint: () => ({ reads: noKeys, writes: noKeys }),
 
   apply({ id, version, worker }, commit) {
-    const { tenure, abandoned, horizons } = commit;
-    if (!isWriteFenced(tenure) || tenure.writeFence?.id !== id) return commit.committed();
+    const { lifecycle, abandoned, horizons } = commit;
+    if (!isWriteFenced(lifecycle) || lifecycle.writeFence?.id !== id) return commit.committed();
     // Imports at or below a horizon could not maintain the indexes.
     if (horizons.userVersion > version) return commit.committed();
     // A transaction that met the fence must be settled first.
     if (commit.locks.size > 0) return { outcome: "blocked" };
-    commit.tenure = { ...tenure, writeFence: { id, successor: "" } };
+    commit.lifecycle = { ...lifecycle, writeFence: { id, successor: "" } };
     commit.following = {
       whole: version,
       position: version,

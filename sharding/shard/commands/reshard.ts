@@ -1,5 +1,5 @@
 /**
- * The command `reshard`: the steps of a split or a merge in the logs of its shards (`tenure.ts`).
+ * The command `reshard`: the steps of a split or a merge in the logs of its shards (`lifecycle.ts`).
  *
  * ```
  * u8 step | varint number of the piece, or epoch
@@ -37,7 +37,7 @@ import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
 import { type Footprint, noKeys } from "./footprint.ts";
-import { type CopyPlace, decodePlace, encodePlace, placeAt } from "./tenure.ts";
+import { type CopyPlace, decodePlace, encodePlace, placeAt } from "./lifecycle.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** Has a target take the pieces that follow a number, and no others. */
@@ -159,7 +159,7 @@ export const reshard: CommandKind<Reshard> = {
     if (command.step !== "heed") {
       return "number" in command ? take(command, commit) : turn(command, commit);
     }
-    if (!commit.tenure.isWhole) addDrops(commit, command.drops);
+    if (!commit.lifecycle.isWhole) addDrops(commit, command.drops);
     return commit.committed();
   },
 };
@@ -177,14 +177,14 @@ function addDrops(commit: Commit, added: readonly Drop[]): void {
 }
 
 function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {
-  const { tenure, store } = commit;
+  const { lifecycle, store } = commit;
   // It has come before, or its attempt was given up.
-  if (piece.number <= tenure.pieceCount) return commit.committed();
-  if (tenure.isWhole) return refused;
-  if (piece.step !== "open" && piece.number > tenure.pieceCount + 1) return refused;
+  if (piece.number <= lifecycle.pieceCount) return commit.committed();
+  if (lifecycle.isWhole) return refused;
+  if (piece.step !== "open" && piece.number > lifecycle.pieceCount + 1) return refused;
   let place: CopyPlace | undefined;
   if (piece.step === "open") {
-    place = tenure.pieceCount === 0 ? placeAt(0) : tenure.place;
+    place = lifecycle.pieceCount === 0 ? placeAt(0) : lifecycle.place;
   } else if (piece.step === "copy") {
     place = piece.place;
     if (piece.entries.some(({ version }) => version >= commit.version)) return refused;
@@ -203,18 +203,18 @@ function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {
   }
   commit.following = undefined;
   const isWhole = piece.step === "complete";
-  commit.tenure = { ...tenure, pieceCount: piece.number, place, isWhole };
+  commit.lifecycle = { ...lifecycle, pieceCount: piece.number, place, isWhole };
   return commit.committed();
 }
 
 function turn({ step, epoch }: Turn, commit: Commit): AppliedResult {
-  const { tenure } = commit;
+  const { lifecycle } = commit;
   if (step === "reclaim") {
-    if (epoch > tenure.epoch) commit.tenure = { ...tenure, cededAt: 0, epoch };
+    if (epoch > lifecycle.epoch) commit.lifecycle = { ...lifecycle, cededAt: 0, epoch };
     return commit.committed();
   }
-  if (epoch < tenure.epoch) return refused;
+  if (epoch < lifecycle.epoch) return refused;
   if (commit.locks.size > 0) return blocked;
-  commit.tenure = { ...tenure, cededAt: tenure.cededAt || commit.version, epoch };
+  commit.lifecycle = { ...lifecycle, cededAt: lifecycle.cededAt || commit.version, epoch };
   return commit.committed();
 }

@@ -31,9 +31,9 @@ export const writeFence: CommandKind<SetWriteFence> = {
   footprint: () => ({ reads: noKeys, writes: noKeys }),
 
   apply({ id, successor }, commit) {
-    const knownId = commit.tenure.writeFence?.id ?? 0;
+    const knownId = commit.lifecycle.writeFence?.id ?? 0;
     if (id > knownId || (id === knownId && successor === "")) {
-      commit.tenure = { ...commit.tenure, writeFence: { id, successor } };
+      commit.lifecycle = { ...commit.lifecycle, writeFence: { id, successor } };
     }
     return commit.committed();
   },

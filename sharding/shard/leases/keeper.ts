@@ -72,7 +72,7 @@ export class LeaseKeeper {
   review(): Reaper | undefined {
     const { group, replica, clock } = this.#config;
     const mayLead = group.isLeader && !this.#isStopped && !replica.isFollowing &&
-      !hasCeded(replica) && !isWriteFenced(replica.tenure);
+      !hasCeded(replica) && !isWriteFenced(replica.lifecycle);
     const isActive = mayLead && replica.isServing;
     if (isActive && this.#reaper?.term === group.term) return this.#reaper;
     this.#handover.noteLeader();
@@ -83,7 +83,7 @@ export class LeaseKeeper {
     this.#reaper = isActive ? new Reaper(this.#config) : undefined;
     if (this.#reaper !== undefined) void this.#handover.adopt(this.#reaper);
     // The target of a split begins to serve without an entry of its own.
-    if (mayLead && !isActive && replica.tenure.isWhole) {
+    if (mayLead && !isActive && replica.lifecycle.isWhole) {
       this.#servingTimer ??= clock.setTimer(tickMs, () => {
         this.#servingTimer = undefined;
         this.review();
@@ -104,8 +104,8 @@ export class LeaseKeeper {
     const { op, lease: id, token } = request;
     const reaper = this.review();
     if (reaper === undefined) {
-      const { tenure } = this.#config.replica;
-      throw isWriteFenced(tenure) ? readOnlyError(tenure.writeFence) : resharding();
+      const { lifecycle } = this.#config.replica;
+      throw isWriteFenced(lifecycle) ? readOnlyError(lifecycle.writeFence) : resharding();
     }
     const loading = reaper.whenLoaded();
     if (loading !== undefined) await loading;

@@ -40,7 +40,7 @@ export interface IndexBuilderConfig {
     | "versionLimit"
     | "counts"
     | "isFollowing"
-    | "tenure"
+    | "lifecycle"
   >;
   readonly leader: Pick<Leader, "proposeInTurn">;
   readonly gate: Pick<ReadGate, "counts">;
@@ -114,7 +114,7 @@ export class IndexBuilder {
     // Imports come below the version of a step, so a standby has its own backfill.
     if (replica.isFollowing) return undefined;
     const { indexes } = replica.catalog;
-    if (indexes.length === 0 || isWriteFenced(replica.tenure)) return undefined;
+    if (indexes.length === 0 || isWriteFenced(replica.lifecycle)) return undefined;
     if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
     return indexes.find((index) => isBeingBuilt(index) && !isAtEnd(index)) ??
       (database && indexes.find(isBeingBuilt));

@@ -71,7 +71,7 @@ export type CheckedReplica = Pick<
   | "closedVersion"
   | "isFollowing"
   | "horizons"
-  | "tenure"
+  | "lifecycle"
 >;
 
 const namedCountMax = 100;
@@ -105,7 +105,7 @@ export async function checkIndexes(
   };
   for (const replica of replicas) {
     // The target of a split or merge receives its catalog after the index entries.
-    if (!replica.tenure.isWhole) continue;
+    if (!replica.lifecycle.isWhole) continue;
     report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {

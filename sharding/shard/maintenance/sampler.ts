@@ -37,7 +37,10 @@ export interface SamplerConfig {
 /** A shard on this node. */
 export interface SampledShard {
   readonly engine: Pick<Engine, "sample" | "tallyWrites">;
-  readonly replica: Pick<Replica, "samples" | "catalog" | "tenure" | "lastVersion" | "versionNow">;
+  readonly replica: Pick<
+    Replica,
+    "samples" | "catalog" | "lifecycle" | "lastVersion" | "versionNow"
+  >;
 }
 
 /** The result of `analyze` on one node. */
@@ -225,7 +228,7 @@ export class Sampler {
 
   /** Returns the shards that are not being filled by a split or a merge. */
   #whole(): SampledShard[] {
-    return [...this.#shards.keys()].filter(({ replica }) => replica.tenure.isWhole);
+    return [...this.#shards.keys()].filter(({ replica }) => replica.lifecycle.isWhole);
   }
 
   #prefixesOf({ replica }: SampledShard): Set<string> {

@@ -31,7 +31,7 @@ export interface StateComparisonConfig {
   readonly nodeId: NodeId;
   readonly replica: Pick<
     Replica,
-    "store" | "closedVersion" | "appliedIndex" | "marked" | "hold"
+    "store" | "closedVersion" | "appliedIndex" | "learnClosedVersion" | "hold"
   >;
   readonly group: GroupView & {
     readonly membership: Membership;
@@ -211,7 +211,7 @@ export class StateComparison {
     this.#isServing = true;
     try {
       await group.whenApplied(index, options);
-      replica.marked(version, index);
+      replica.learnClosedVersion(version, index);
       return await this.#hash(version, options.deadlineMs);
     } finally {
       this.#isServing = false;

@@ -22,7 +22,7 @@ import { claimsIn, ownerIn } from "../indexes/claims.ts";
 export interface SweepConfig {
   readonly replica: Pick<
     Replica,
-    "catalog" | "store" | "lastVersion" | "isLeading" | "isServing" | "isFollowing" | "tenure"
+    "catalog" | "store" | "lastVersion" | "isLeading" | "isServing" | "isFollowing" | "lifecycle"
   >;
   readonly database: Pick<Database, "getMany">;
   readonly clock: Clock;
@@ -62,8 +62,10 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
 }
 
 /** A removal at this cluster's own version would hide a claim that a replay later writes below it. */
-function maySweep({ isLeading, isServing, isFollowing, tenure }: SweepConfig["replica"]): boolean {
-  return isLeading && isServing && !isFollowing && !isWriteFenced(tenure);
+function maySweep(
+  { isLeading, isServing, isFollowing, lifecycle }: SweepConfig["replica"],
+): boolean {
+  return isLeading && isServing && !isFollowing && !isWriteFenced(lifecycle);
 }
 
 /** Sweeps the claims from a tree key on. Returns the start of the next step, if there is one. */

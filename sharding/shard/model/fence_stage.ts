@@ -18,14 +18,14 @@ export interface FenceStage {
 
 /** Returns the stage of a replica; undefined if it was never fenced. */
 export function fenceStageOf(
-  { tenure, isFollowing }: {
-    readonly tenure: { readonly writeFence?: WriteFence };
+  { lifecycle, isFollowing }: {
+    readonly lifecycle: { readonly writeFence?: WriteFence };
     readonly isFollowing: boolean;
   },
 ): FenceStage | undefined {
-  if (tenure.writeFence === undefined) return undefined;
-  const phase = isWriteFenced(tenure) ? "fenced" : isFollowing ? "following" : "open";
-  return { id: tenure.writeFence.id, phase };
+  if (lifecycle.writeFence === undefined) return undefined;
+  const phase = isWriteFenced(lifecycle) ? "fenced" : isFollowing ? "following" : "open";
+  return { id: lifecycle.writeFence.id, phase };
 }
 
 /** Tells whether a shard passes one stage before another. */

@@ -37,8 +37,10 @@ export function readOnlyError(
  * Returns the error that ends the watches of a fenced shard. Its versions keep rising, and a watch that reported them
  * as progress could skip the successor's first commits.
  */
-export function watchRefusal(tenure: { readonly writeFence?: WriteFence }): ShardError | undefined {
-  return isWriteFenced(tenure) ? readOnlyError(tenure.writeFence) : undefined;
+export function watchRefusal(
+  lifecycle: { readonly writeFence?: WriteFence },
+): ShardError | undefined {
+  return isWriteFenced(lifecycle) ? readOnlyError(lifecycle.writeFence) : undefined;
 }
 
 /** Appends a fence. */

@@ -43,7 +43,7 @@ const lockLookMs = 1_000;
 
 /** Returns whether the shard has given its keys to the targets of a split or merge. */
 export function hasCeded(replica: Replica): boolean {
-  return replica.tenure.cededAt > 0;
+  return replica.lifecycle.cededAt > 0;
 }
 
 /** Checks that this node has led ever since a term began. Otherwise its entries in flight may still commit. */

@@ -12,12 +12,12 @@ import {
   nothingFollowed,
 } from "../commands/following.ts";
 import {
+  decodeLifecycle,
   decodePlace,
-  decodeTenure,
+  encodeLifecycle,
   encodePlace,
-  encodeTenure,
-  type Tenure,
-} from "../commands/tenure.ts";
+  type ShardLifecycle,
+} from "../commands/lifecycle.ts";
 import { decodeWriteFence, encodeWriteFence } from "../model/write_fence.ts";
 
 /** The state of a replica outside its tree. */
@@ -29,7 +29,7 @@ export interface MachineState {
   /** The place in the archive that the cluster follows, or may begin to follow; undefined if it cannot. */
   readonly following?: Following;
   /** Undefined if no split, merge or switchover has touched the shard. */
-  readonly tenure?: Tenure;
+  readonly lifecycle?: ShardLifecycle;
 }
 
 // On disk: never renumber.
@@ -38,11 +38,11 @@ const stateFormat = 3;
 const stateFormatWithFields = 4;
 const fieldAbandoned = 1;
 const fieldFollowing = 2;
-const fieldTenure = 4;
+const fieldLifecycle = 4;
 const fieldPlace = 8;
 const fieldWriteFence = 16;
 const fieldHistory = 32;
-const fieldsKnown = fieldHistory | fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace |
+const fieldsKnown = fieldHistory | fieldAbandoned | fieldFollowing | fieldLifecycle | fieldPlace |
   fieldWriteFence;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
@@ -52,13 +52,14 @@ const out = new ByteWriter();
 
 /** Returns the state of a replica outside its tree as bytes, owned by the caller. */
 export function encodeMachineState(
-  { windowEnd, abandoned, following, tenure }: MachineState,
+  { windowEnd, abandoned, following, lifecycle }: MachineState,
 ): Uint8Array {
   out.clear();
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
-    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
-    (tenure?.place === undefined ? 0 : fieldPlace) |
-    (tenure?.writeFence === undefined ? 0 : fieldWriteFence) |
+    (following === undefined ? 0 : fieldFollowing) |
+    (lifecycle === undefined ? 0 : fieldLifecycle) |
+    (lifecycle?.place === undefined ? 0 : fieldPlace) |
+    (lifecycle?.writeFence === undefined ? 0 : fieldWriteFence) |
     (following?.historyFrom === undefined ? 0 : fieldHistory);
   out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
   out.u64(windowEnd);
@@ -68,9 +69,9 @@ export function encodeMachineState(
     out.u64(abandoned.before);
   }
   if (following !== undefined) encodeFollowing(out, following);
-  if (tenure !== undefined) encodeTenure(out, tenure);
-  if (tenure?.place !== undefined) encodePlace(out, tenure.place);
-  if (tenure?.writeFence !== undefined) encodeWriteFence(out, tenure.writeFence);
+  if (lifecycle !== undefined) encodeLifecycle(out, lifecycle);
+  if (lifecycle?.place !== undefined) encodePlace(out, lifecycle.place);
+  if (lifecycle?.writeFence !== undefined) encodeWriteFence(out, lifecycle.writeFence);
   if (following?.historyFrom !== undefined) out.u64(following.historyFrom);
   return out.copy();
 }
@@ -103,7 +104,7 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
     ? undefined
     : { after: reader.u64(), before: reader.u64() };
   const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
-  const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
+  const lifecycle = (fields & fieldLifecycle) === 0 ? undefined : decodeLifecycle(reader);
   const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
   const fenced = (fields & fieldWriteFence) === 0 ? {} : { writeFence: decodeWriteFence(reader) };
   const history = (fields & fieldHistory) === 0 ? {} : { historyFrom: reader.u64() };
@@ -112,6 +113,6 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
     windowEnd,
     abandoned,
     following: following && { ...following, ...history },
-    ...(tenure && { tenure: { ...tenure, ...filled, ...fenced } }),
+    ...(lifecycle && { lifecycle: { ...lifecycle, ...filled, ...fenced } }),
   };
 }

@@ -65,7 +65,10 @@ export interface GateGroup {
 /** Dependencies of a {@linkcode ReadGate}. */
 export interface ReadGateConfig {
   readonly replica:
-    & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked" | "versionLimit">
+    & Pick<
+      Replica,
+      "closedVersion" | "newestVersion" | "appliedIndex" | "learnClosedVersion" | "versionLimit"
+    >
     & Pick<Replica, "lastVersion">
     & { readonly locks: Pick<Locks, "isWritten" | "writtenAbove"> };
   readonly group: GateGroup;
@@ -342,7 +345,7 @@ export class ReadGate {
         (error) => isRetryable(error) ? false : Promise.reject(toShardError(error)),
       );
     }
-    replica.marked(closed.mark, closed.index);
+    replica.learnClosedVersion(closed.mark, closed.index);
     this.#prove(response.sentAtMs);
     return true;
   }
@@ -429,7 +432,7 @@ export class ReadGate {
     const startMs = clock.monotonicMs();
     const { mark, index } = await leader.readIndex(question, { deadlineMs });
     if (replica.appliedIndex < index) await group.whenApplied(index, { deadlineMs });
-    replica.marked(mark, index);
+    replica.learnClosedVersion(mark, index);
     this.#prove(startMs);
   }
 

@@ -81,7 +81,12 @@ import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.t
 import { requestHorizon } from "../model/request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "../model/retention_rules.ts";
 import { type Sample, Samples } from "../statistics/sample.ts";
-import { emptyTenure, firstTenure, type Tenure, versionLimitOf } from "../commands/tenure.ts";
+import {
+  emptyLifecycle,
+  initialLifecycle,
+  type ShardLifecycle,
+  versionLimitOf,
+} from "../commands/lifecycle.ts";
 import { isWriteFenced } from "../model/write_fence.ts";
 import type { LeaseWrite } from "../model/lease.ts";
 
@@ -163,9 +168,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
    * False while requests on this node go to other shards. Their holds will move here, so they count already.
    */
   isServing = true;
-  /** The tenure of a tree that names none. */
-  readonly #firstTenure: Tenure;
-  #tenure: Tenure;
+  /** The lifecycle of a tree that names none. */
+  readonly #initialLifecycle: ShardLifecycle;
+  #lifecycle: ShardLifecycle;
   readonly #heldInServing: ReplicaConfig["heldInServing"];
   readonly #onVersion: ReplicaConfig["onVersion"];
   #abandoned: AbandonedSpan | undefined;
@@ -177,9 +182,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   constructor(config: ReplicaConfig) {
     const { engine, versions: source, archived = nothingArchived } = config;
-    const { windowEnd, abandoned, following, tenure } = decodeMachineState(engine.applied.machine);
-    this.#firstTenure = config.isTarget === true ? emptyTenure : firstTenure;
-    this.#tenure = tenure ?? this.#firstTenure;
+    const { windowEnd, abandoned, following, lifecycle } = decodeMachineState(
+      engine.applied.machine,
+    );
+    this.#initialLifecycle = config.isTarget === true ? emptyLifecycle : initialLifecycle;
+    this.#lifecycle = lifecycle ?? this.#initialLifecycle;
     this.#engine = engine;
     this.#heldInServing = config.heldInServing;
     this.#onVersion = config.onVersion;
@@ -235,13 +242,13 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   /** The place of the shard in its life. */
-  get tenure(): Tenure {
-    return this.#tenure;
+  get lifecycle(): ShardLifecycle {
+    return this.#lifecycle;
   }
 
   /** The largest version of which this shard can tell: what comes later may be in others. */
   get versionLimit(): number {
-    return versionLimitOf(this.#tenure);
+    return versionLimitOf(this.#lifecycle);
   }
 
   /** The versions that a restore has given up, if there was one. */
@@ -353,7 +360,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#engine.endHold(id);
   }
 
-  noteIndexUse(indexVersion: number): void {
+  recordIndexUse(indexVersion: number): void {
     const { indexes } = this.catalog;
     if (this.#indexUses.size > indexes.length) {
       for (const known of this.#indexUses.keys()) {
@@ -407,33 +414,36 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   /** Returns the closed version on a leader, and the oldest held version on a follower. */
-  note(): number {
+  heartbeatPayload(): number {
     if (this.isLeading) return this.closedVersion;
     return this.#comingHold ?? this.#engine.oldestHeldVersionIn("") ?? 0;
   }
 
-  noted(note: number, index?: number): void {
-    if (index === undefined) this.#drawing.heldElsewhere = note;
-    else this.marked(note, index);
+  onLeaderPayload(closedVersion: number, index: number): void {
+    this.learnClosedVersion(closedVersion, index);
   }
 
-  forgetNote(): void {
-    this.#versions.forgetMark();
+  onFollowerPayloads(oldestPinnedVersion: number): void {
+    this.#drawing.heldElsewhere = oldestPinnedVersion;
+  }
+
+  discardLeaderPayload(): void {
+    this.#versions.discardPendingClosedVersion();
   }
 
   /** Has this leader draw versions above another one. Not among several shards: there the oracle gives them. */
-  drawAbove(version: number): void {
-    this.#versions.drawAbove(version);
+  assignVersionsAbove(version: number): void {
+    this.#versions.assignVersionsAbove(version);
   }
 
-  /** Closes a version of the oracle on the leader; see `ReplicaVersions.promise`. */
-  promise(version: number): void {
-    this.#versions.promise(version);
+  /** Closes a version of the oracle on the leader; see `ReplicaVersions.closeVersion`. */
+  closeVersion(version: number): void {
+    this.#versions.closeVersion(version);
   }
 
   /** Takes the closed version of the leader. It counts once `index` is applied here. */
-  marked(mark: number, index: number): void {
-    this.#versions.marked(mark, index);
+  learnClosedVersion(mark: number, index: number): void {
+    this.#versions.learnClosedVersion(mark, index);
   }
 
   snapshot(): SnapshotSource {
@@ -487,7 +497,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     invariant(
       header.watermark >= before.horizons.userVersion ||
         before.horizons.userVersion <= importedVersion ||
-        (header.watermark === 0 && this.#tenure.pieceCount > 0),
+        (header.watermark === 0 && this.#lifecycle.pieceCount > 0),
       () => `The watermark falls from ${before.horizons.userVersion} to ${header.watermark}`,
     );
     // A watch may begin between two slices.
@@ -497,14 +507,14 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       horizons: before.horizons,
       abandoned: this.#abandoned,
       following: this.#following,
-      tenure: this.#tenure,
+      lifecycle: this.#lifecycle,
       changes,
     });
     const applied = yield* this.#applyWhole(steps, isSliceOver);
     this.#drawing.idleSpans.add(idleSince, header.base, before.horizons);
     this.#versions.applied(header.windowEnd);
-    const { abandoned, following, tenure } = applied;
-    this.#tenure = tenure;
+    const { abandoned, following, lifecycle } = applied;
+    this.#lifecycle = lifecycle;
     const hasBegun = !this.isFollowing && isFollowing(following);
     this.#abandoned = abandoned;
     this.#following = following;
@@ -517,7 +527,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
         windowEnd: this.#versions.windowEnd,
         abandoned,
         following,
-        tenure: tenure === this.#firstTenure ? undefined : tenure,
+        lifecycle: lifecycle === this.#initialLifecycle ? undefined : lifecycle,
       }),
     };
     this.#engine.commit(state);
@@ -653,7 +663,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
    */
   get #oldestImported(): number {
     // A fenced primary will replay its successor's writes, which begin just above the fence.
-    if (isWriteFenced(this.#tenure)) return 1;
+    if (isWriteFenced(this.#lifecycle)) return 1;
     return (this.#following?.whole ?? Infinity) + 1;
   }
 
@@ -676,10 +686,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#recoverIdleSpans();
     this.#onVersion?.(this.lastVersion);
     this.#reloadLocks();
-    const { windowEnd, abandoned, following, tenure } = decodeMachineState(
+    const { windowEnd, abandoned, following, lifecycle } = decodeMachineState(
       this.#engine.applied.machine,
     );
-    this.#tenure = tenure ?? this.#firstTenure;
+    this.#lifecycle = lifecycle ?? this.#initialLifecycle;
     this.#abandoned = abandoned;
     this.#following = following;
     this.#versions.restored(windowEnd, indexBefore);

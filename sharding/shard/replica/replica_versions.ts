@@ -153,7 +153,7 @@ export class ReplicaVersions {
   }
 
   /** Has all later runs of this leader begin above a version. */
-  drawAbove(version: number): void {
+  assignVersionsAbove(version: number): void {
     invariant(this.#isLeading && this.#source.isShared !== true, "A leader alone draws above");
     this.#source.startAbove(version);
   }
@@ -167,7 +167,7 @@ export class ReplicaVersions {
    * Closes a version of the oracle on the leader. All entries that were on their way when a reader asked for
    * it are decided.
    */
-  promise(version: number): void {
+  closeVersion(version: number): void {
     invariant(this.#isLeading && this.#source.isShared === true, "A leader among others promises");
     this.#close(this.#source.close(version));
   }
@@ -208,7 +208,7 @@ export class ReplicaVersions {
   }
 
   /** Takes the leader's closed version `mark`. It counts once `index` is applied here. */
-  marked(mark: number, index: number): void {
+  learnClosedVersion(mark: number, index: number): void {
     // A mark that counts already must not be replaced by one that does not count yet.
     if (this.#isLeading || mark <= this.closed) return;
     if (index <= this.#engine.applied.index) this.#close(mark);
@@ -216,7 +216,7 @@ export class ReplicaVersions {
   }
 
   /** Forgets a mark that does not count yet. After a recovery, entries below it may follow its index. */
-  forgetMark(): void {
+  discardPendingClosedVersion(): void {
     if (this.isBehind) this.#told = { mark: 0, index: 0 };
   }
 

@@ -44,5 +44,5 @@ export interface ReplicaView {
   /** Ends a hold. Returns false if there is none of that id. */
   endHold(id: number): boolean;
   /** Notes that a query reads through the index of a version. Only this node remembers it, until it stops. */
-  noteIndexUse(indexVersion: number): void;
+  recordIndexUse(indexVersion: number): void;
 }

@@ -168,7 +168,9 @@ Deno.test("a witness begins where its log begins", async () => {
 Deno.test("a group whose floor rises counts on no entry that it has not applied", async () => {
   const opened = await logOf(2);
   let isForgotten = false;
-  const machine = Object.assign(new TextMachine(), { forgetNote: () => isForgotten = true });
+  const machine = Object.assign(new TextMachine(), {
+    discardLeaderPayload: () => isForgotten = true,
+  });
   const config = { groupId: 2, machine, initialMembership: votersOf(1, 2, 3) };
   const group = await new GroupHost(hostOver(opened)).openGroup(config);
   const waiting = group.whenApplied(3, { deadlineMs: Infinity });

@@ -229,7 +229,7 @@ export class DrivenArchive {
   /** Has both shards close a new version. */
   close(): number {
     const version = ++this.clock.micros;
-    for (const replica of this.replicas) replica.promise(version);
+    for (const replica of this.replicas) replica.closeVersion(version);
     return version;
   }
 

@@ -18,7 +18,7 @@ Deno.test("indexFigures() tells the last use, and leaves out other indexes and d
       .map(({ entryCount, usedAt }) => [entryCount, usedAt]);
   deepEqual(await figures(), [[1, 0]]);
   clock.micros += 1_000;
-  replica.noteIndexUse(version);
+  replica.recordIndexUse(version);
   deepEqual(await figures(), [[1, clock.micros]]);
   engine.sizeOf = () => {
     throw new StorageError("corruption", "Cannot read");

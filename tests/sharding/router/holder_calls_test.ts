@@ -51,7 +51,7 @@ function pair(
         return kind.answer.decode(bytes);
       },
     };
-    const shard = { replica: { tenure: {}, closedVersion: 7, abandoned } } as RoutedShard;
+    const shard = { replica: { lifecycle: {}, closedVersion: 7, abandoned } } as RoutedShard;
     const holders = new HolderCalls({
       ...{ nodeId, calls, clock, metaGroup: new SetView(1) },
       channel: { protocolOf: () => protocol },

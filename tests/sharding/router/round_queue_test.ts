@@ -39,7 +39,7 @@ async function retainedCountOf(keyOf: (client: number) => string): Promise<numbe
   const here = {
     group: { groupId: 1, term: 1, isLeader: true },
     replica: {
-      tenure: { cededAt: 0 },
+      lifecycle: { cededAt: 0 },
       locks: { size: 0 },
       store: { get() {} },
       catalog: emptyCatalog,

@@ -307,7 +307,7 @@ function bareContext(
         },
         versionNow: 2_000,
         horizons: noHorizons,
-        drawAbove: () => {},
+        assignVersionsAbove: () => {},
       },
       catchUp: () => Promise.resolve(),
       leader: {

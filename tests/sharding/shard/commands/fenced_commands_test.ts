@@ -54,11 +54,11 @@ class Shard {
       command,
       request: at === all.length - 1 ? request : undefined,
     }));
-    const { results, horizons, tenure, following } = this.applier.apply(
+    const { results, horizons, lifecycle, following } = this.applier.apply(
       buildEntry({ base }, drafts),
       this.#state,
     );
-    this.#state = { base: base + 10, horizons, tenure, following };
+    this.#state = { base: base + 10, horizons, lifecycle, following };
     return results[drafts.length - 1];
   }
 

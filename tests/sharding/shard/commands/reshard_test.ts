@@ -123,7 +123,7 @@ Deno.test("A target that an attempt has opened takes no piece of the one before,
   const shard = new Shard({ isTarget: true });
   const open = (number: number) => ({ kind: "reshard", step: "open", number } as const);
   const place = { after: 0, through: 9, start: "kb" };
-  const placeNow = () => decodeMachineState(shard.engine.applied.machine).tenure?.place;
+  const placeNow = () => decodeMachineState(shard.engine.applied.machine).lifecycle?.place;
   shard.run(open(100));
   deepEqual(placeNow(), { after: 0, through: 0, start: "" });
   shard.run({ ...copy(101, "ka"), place } as Reshard);
@@ -155,7 +155,7 @@ Deno.test("A shard that does not serve on a node keeps what is held in those tha
   shard.run(put);
   equal(replica.watermark, 6);
   replica.lead(false);
-  equal(replica.note(), 7);
+  equal(replica.heartbeatPayload(), 7);
 });
 
 Deno.test("The last piece lowers no horizon, though its leader knows less than the one before", () => {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import type { Command } from "../../../../server/node/mod.ts";
 import { checkIndexes } from "../../../../sharding/shard/maintenance/check.ts";
-import { emptyTenure } from "../../../../sharding/shard/commands/tenure.ts";
+import { emptyLifecycle } from "../../../../sharding/shard/commands/lifecycle.ts";
 import { severalFlag } from "../../../../sharding/shard/indexes/entries.ts";
 import { type DeclaredIndex, EntryKind, indexPrefix } from "../../../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
@@ -148,7 +148,7 @@ Deno.test("checkIndexes() skips a replica that is still applying a split", async
     value: { ...shard.replica.catalog, indexes: [] },
   });
   equal((await shard.check()).faultCount, 5);
-  Object.defineProperty(shard.replica, "tenure", { value: emptyTenure });
+  Object.defineProperty(shard.replica, "lifecycle", { value: emptyLifecycle });
   const { shardCount, faultCount } = await shard.check();
   deepEqual([shardCount, faultCount], [0, 0]);
 });

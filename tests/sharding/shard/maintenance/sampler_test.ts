@@ -184,9 +184,9 @@ Deno.test("Sampler rests between shards while clients write, and renews each in 
 Deno.test("Sampler leaves a shard alone while it is being filled, and once it has left", async () => {
   await using test = await open({}, 5);
   const { scheduler, tree, sampler, look } = test;
-  tree.replica.tenure.isWhole = false;
+  tree.replica.lifecycle.isWhole = false;
   await look();
-  tree.replica.tenure.isWhole = true;
+  tree.replica.lifecycle.isWhole = true;
   const analyzing = sampler.analyze("");
   await Promise.resolve();
   await scheduler.until(sampler.remove(tree));

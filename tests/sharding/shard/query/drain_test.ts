@@ -66,7 +66,7 @@ async function run(
     return opened;
   };
   const store = { cursor } as ReadStore;
-  const replica = { store, horizons: noHorizons, samplesOf: () => undefined, noteIndexUse() {} };
+  const replica = { store, horizons: noHorizons, samplesOf: () => undefined, recordIndexUse() {} };
   const hold = () => ({ isEnded: false, release() {} });
   const result = await walkStep({ replica, clock, hold, deadlineMs: Infinity }, step);
   return { result, visitCount };

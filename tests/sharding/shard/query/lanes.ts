@@ -48,7 +48,7 @@ export function laneOver(
   };
   const sizeOf = () => ({ count: stored.length, sizeBytes: 0 });
   const store = { cursor, sizeOf } as unknown as ReadStore;
-  const replica = { store, horizons: noHorizons, samplesOf: () => undefined, noteIndexUse() {} };
+  const replica = { store, horizons: noHorizons, samplesOf: () => undefined, recordIndexUse() {} };
   const hold = () => ({ id: "", version: 1, isEnded: false, release() {} });
   return (step) => walkStep({ replica, clock, hold, deadlineMs: Infinity }, step);
 }

@@ -93,7 +93,7 @@ Deno.test("ReplicaVersions closes what it has promised, and draws above it", () 
   versions.prepare(1)?.select();
   apply(versions.seal(1).base);
   oracle.known = 70;
-  versions.promise(70);
+  versions.closeVersion(70);
   equal(versions.closed, 70);
   versions.prepare(1)?.select();
   const { base } = versions.seal(1);

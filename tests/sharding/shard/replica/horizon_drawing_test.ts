@@ -24,10 +24,10 @@ Deno.test("HorizonDrawing draws no watermark past what another member holds", ()
   write(leader);
   const held = leader.replica.lastVersion;
   write(leader);
-  leader.replica.noted(held);
+  leader.replica.onFollowerPayloads(held);
   for (let count = 0; count < 5; count++) write(leader);
   equal(leader.replica.watermark <= held, true);
-  leader.replica.noted(Infinity);
+  leader.replica.onFollowerPayloads(Infinity);
   write(leader);
   equal(leader.replica.watermark > held, true);
 });
@@ -36,7 +36,7 @@ Deno.test("HorizonDrawing leaves followers a second to tell what they hold", () 
   const leader = driven();
   const rule = { kind: "versions", versionCount: 1 } as const;
   leader.run({ kind: "retention", prefix: "k", rule });
-  leader.replica.noted(0);
+  leader.replica.onFollowerPayloads(0);
   write(leader);
   const held = leader.replica.lastVersion;
   const horizons = () => {
@@ -88,7 +88,7 @@ Deno.test("HorizonDrawing draws no rule past what another member holds", () => {
   leader.run({ kind: "retention", prefix: "k", rule });
   write(leader);
   const held = leader.replica.lastVersion;
-  leader.replica.noted(held);
+  leader.replica.onFollowerPayloads(held);
   for (let count = 0; count < 3; count++) write(leader);
   const drawn = leader.replica.drawRuleHorizons();
   deepEqual(drawn.filter(({ version }) => version > held), []);
@@ -98,7 +98,7 @@ Deno.test("A watermark that was drawn above what is held elsewhere stays where i
   const leader = driven();
   for (let count = 0; count < 3; count++) write(leader);
   const { watermark } = leader.replica;
-  leader.replica.noted(1);
+  leader.replica.onFollowerPayloads(1);
   write(leader);
   equal(leader.replica.watermark >= watermark, true);
 });
@@ -118,19 +118,19 @@ Deno.test("A follower tells what it holds, and ends a hold that another leader's
   const leader = driven();
   const follower = driven({ isFollower: true });
   follower.apply(write(leader));
-  equal(follower.replica.note(), 0);
+  equal(follower.replica.heartbeatPayload(), 0);
   let endedCount = 0;
   const held = follower.replica.hold({ kind: "read", owner: "test" }, {
     onEnded: () => endedCount++,
   });
-  equal(follower.replica.note(), held.version);
+  equal(follower.replica.heartbeatPayload(), held.version);
   while (leader.replica.watermark <= held.version) {
     equal(held.isEnded, follower.engine.applied.horizons.userVersion > held.version);
     follower.apply(write(leader));
   }
   equal(held.isEnded, true);
   equal(endedCount, 1);
-  equal(follower.replica.note(), 0);
+  equal(follower.replica.heartbeatPayload(), 0);
   throws(
     () => follower.replica.hold({ kind: "read", owner: "test" }, { version: held.version }),
     { code: "version_vacuumed" },

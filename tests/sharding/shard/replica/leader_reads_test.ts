@@ -12,10 +12,10 @@ function open() {
     holdsLease: () => group.hasLease,
   };
   const replica = {
-    ...{ isCurrent: true, isFollowing: false, versionLimit: Infinity, tenure: { cededAt: 0 } },
+    ...{ isCurrent: true, isFollowing: false, versionLimit: Infinity, lifecycle: { cededAt: 0 } },
     ...{ appliedIndex: 3, newestVersion: 7, closedVersion: 7 },
     locks: { isWritten: () => false },
-    promise: (version: number) => replica.newestVersion = replica.closedVersion = version,
+    closeVersion: (version: number) => replica.newestVersion = replica.closedVersion = version,
   };
   const config = { group, replica, calls: { handle() {} }, isShared: true };
   return { group, replica, reads: new LeaderReads(config as unknown as LeaderReadsConfig) };

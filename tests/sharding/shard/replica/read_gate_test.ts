@@ -36,7 +36,7 @@ class Fixture {
     },
     appliedIndex: 10,
     versionLimit: Infinity,
-    marked: (mark: number, index: number) => {
+    learnClosedVersion: (mark: number, index: number) => {
       equal(index <= this.replica.appliedIndex, true);
       this.replica.closedVersion = Math.max(this.replica.closedVersion, mark);
     },

@@ -280,9 +280,13 @@ Deno.test("Replica lists no holds for an entry or a note of a follower, while th
     return holders();
   };
   for (let count = 0; count < 3; count++) run(put);
-  deepEqual([follower.replica.note(), held.isEnded, listCount], [held.version, false, 0]);
+  deepEqual([follower.replica.heartbeatPayload(), held.isEnded, listCount], [
+    held.version,
+    false,
+    0,
+  ]);
   run({ kind: "advance", horizons: leader.replica.drawRuleHorizons() });
-  deepEqual([follower.replica.note(), held.isEnded], [0, true]);
+  deepEqual([follower.replica.heartbeatPayload(), held.isEnded], [0, true]);
 });
 
 Deno.test("Replica.hold() refuses what lies ahead, and holds the closed version if not told", () => {

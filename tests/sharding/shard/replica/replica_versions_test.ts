@@ -76,11 +76,11 @@ Deno.test("ReplicaVersions draws above a handover note, and waits one window at 
 Deno.test("ReplicaVersions takes a leader's mark once its entry is applied, and keeps it", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);
-  versions.marked(2_000, 2);
+  versions.learnClosedVersion(2_000, 2);
   equal(versions.closed, 1_000);
   apply(1_500, 201_500);
   equal(versions.closed, 2_000);
-  versions.marked(1_800, 2);
+  versions.learnClosedVersion(1_800, 2);
   equal(versions.closed, 2_000);
   throws(() => versions.check(2_000), expectedInvariant(/was closed/));
 });
@@ -88,16 +88,16 @@ Deno.test("ReplicaVersions takes a leader's mark once its entry is applied, and 
 Deno.test("ReplicaVersions takes at once a mark whose entry is applied, whatever else it waits for", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);
-  versions.marked(5_000, 9);
-  versions.marked(2_000, 1);
+  versions.learnClosedVersion(5_000, 9);
+  versions.learnClosedVersion(2_000, 1);
   equal(versions.closed, 2_000);
 });
 
-Deno.test("ReplicaVersions.forgetMark() lets entries below a mark follow its index", () => {
+Deno.test("ReplicaVersions.discardPendingClosedVersion() lets entries below a mark follow its index", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);
-  versions.marked(5_000, 2);
-  versions.forgetMark();
+  versions.learnClosedVersion(5_000, 2);
+  versions.discardPendingClosedVersion();
   apply(1_500, 201_500);
   equal(versions.closed, 1_500);
 });
@@ -119,7 +119,7 @@ Deno.test("ReplicaVersions takes nothing back while the locks of transactions ca
 Deno.test("ReplicaVersions refuses a mark beyond all windows: no leader can have given it", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);
-  throws(() => versions.marked(201_001, 1), expectedInvariant(/within a window/));
+  throws(() => versions.learnClosedVersion(201_001, 1), expectedInvariant(/within a window/));
 });
 
 Deno.test("ReplicaVersions begins to lead above every window, and closes up to it", () => {
@@ -156,7 +156,7 @@ Deno.test("ReplicaVersions gives back what it closed until what was applied befo
   apply(1_000, 201_000);
   const before = engine.applied;
   apply(1_500, 201_500);
-  versions.marked(2_000, 2);
+  versions.learnClosedVersion(2_000, 2);
   equal(versions.closed, 2_000);
   engine.applied = before;
   versions.restored(201_000, 2);
@@ -239,7 +239,10 @@ class ThreeReplicas {
       case "mark": {
         const { replica } = this.peers[step.from];
         if (step.from !== step.to) {
-          this.peers[step.to].replica.marked(replica.closedVersion, replica.appliedIndex);
+          this.peers[step.to].replica.learnClosedVersion(
+            replica.closedVersion,
+            replica.appliedIndex,
+          );
         }
         return;
       }

@@ -5,7 +5,7 @@
  */
 import { entriesOf, entryValue } from "../../../../sharding/shard/indexes/entries.ts";
 import { Samples } from "../../../../sharding/shard/statistics/sample.ts";
-import { emptyTenure } from "../../../../sharding/shard/commands/tenure.ts";
+import { emptyLifecycle } from "../../../../sharding/shard/commands/lifecycle.ts";
 import { encodeHead, expiryFlag } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter, type Clock, latin1Decode } from "../../../../storage/env/mod.ts";
 import {
@@ -42,7 +42,7 @@ export class SampledTree {
   readonly replica = {
     samples: new Samples(),
     catalog: emptyCatalog,
-    tenure: { ...emptyTenure, isWhole: true },
+    lifecycle: { ...emptyLifecycle, isWhole: true },
     lastVersion: 0,
     versionNow: 0,
   };

@@ -33,7 +33,7 @@ export function placeAt(version: number): CopyPlace {
 }
 
 /** The place of a shard in its life. It is replicated. */
-export interface Tenure {
+export interface ShardLifecycle {
   /** The number of the last piece of its sources that it has taken. */
   readonly pieceCount: number;
   /** The part that is filled, if another attempt can go on from there. */
@@ -48,27 +48,32 @@ export interface Tenure {
   readonly writeFence?: WriteFence;
 }
 
-/** The tenure of a shard with which the cluster was made. */
-export const firstTenure: Tenure = { pieceCount: 0, isWhole: true, cededAt: 0, epoch: 0 };
+/** The lifecycle of a shard with which the cluster was made. */
+export const initialLifecycle: ShardLifecycle = {
+  pieceCount: 0,
+  isWhole: true,
+  cededAt: 0,
+  epoch: 0,
+};
 
-/** The tenure of a target before its first piece. */
-export const emptyTenure: Tenure = { ...firstTenure, isWhole: false };
+/** The lifecycle of a target before its first piece. */
+export const emptyLifecycle: ShardLifecycle = { ...initialLifecycle, isWhole: false };
 
 /** Returns the largest version of which a shard can tell. */
-export function versionLimitOf({ isWhole, cededAt }: Tenure): number {
+export function versionLimitOf({ isWhole, cededAt }: ShardLifecycle): number {
   return !isWhole ? 0 : cededAt === 0 ? Infinity : cededAt;
 }
 
-/** Appends a tenure without its place and its fence. */
-export function encodeTenure(out: ByteWriter, tenure: Tenure): void {
-  out.varint(tenure.pieceCount);
-  out.u8(tenure.isWhole ? 1 : 0);
-  out.varint(tenure.cededAt);
-  out.varint(tenure.epoch);
+/** Appends a lifecycle without its place and its fence. */
+export function encodeLifecycle(out: ByteWriter, lifecycle: ShardLifecycle): void {
+  out.varint(lifecycle.pieceCount);
+  out.u8(lifecycle.isWhole ? 1 : 0);
+  out.varint(lifecycle.cededAt);
+  out.varint(lifecycle.epoch);
 }
 
-/** Reads a tenure. @throws {MalformedBytesError} */
-export function decodeTenure(reader: ByteReader): Tenure {
+/** Reads a lifecycle. @throws {MalformedBytesError} */
+export function decodeLifecycle(reader: ByteReader): ShardLifecycle {
   return {
     pieceCount: reader.varint(),
     isWhole: reader.u8() === 1,
