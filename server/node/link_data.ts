@@ -9,8 +9,6 @@ import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
-import { roleRefusal } from "../../sharding/shard/api/role_table.ts";
-import { servingRoleOf } from "./role_tracker.ts";
 import type { NodeParts } from "./opening.ts";
 import type { NodeConfig } from "./node_config.ts";
 
@@ -96,7 +94,7 @@ export function openLinks(
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
-    refusal: () => roleRefusal(servingRoleOf(parts), "link"),
+    refusal: () => parts.serving.refusal("link"),
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };
       const deadlineMs = clock.monotonicMs() + eventMsMax;

@@ -42,6 +42,7 @@ import { OffsetRecorder } from "./offset_recorder.ts";
 import { nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
 import { Resharder } from "../../sharding/resharding/resharder.ts";
+import { NodeServingGate } from "./serving_gate.ts";
 import type { ShardParts } from "./shard.ts";
 import { StandbyShards } from "./standby_shards.ts";
 import type { StatisticsSources } from "./statistics.ts";
@@ -67,7 +68,7 @@ export interface NodeParts extends StatisticsSources {
   readonly trees: readonly Engine[];
   readonly archives: Archives;
   readonly cleanStop: CleanStop;
-  readonly writes: WritePause;
+  readonly serving: NodeServingGate;
   readonly fencing: Fencing;
   readonly readiness: PromotionReadiness;
   readonly calls: GroupCalls;
@@ -113,13 +114,7 @@ export async function openParts(
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
   const formerShards = new FormerShards();
-  const writes = new WritePause({
-    ...{ nodeId, clock, channel, closing: config.cluster?.closing },
-    hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
-    isChecking: () => fencing.isChecking,
-    refusal: () => fencing.refusal,
-    confirmApplied: (options) => fencing.confirmApplied(options),
-  });
+  const pause = new WritePause({ nodeId, clock, channel, closing: config.cluster?.closing });
   const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,
     formerShards,
@@ -128,7 +123,8 @@ export async function openParts(
     options,
     opened,
     stopping,
-    writes,
+    // The gate depends on the shards, so it is created below, before any of them starts.
+    leader: { run: (offer, options) => serving.run(offer, options) },
   });
   const role = (): ClusterRole => standby?.isActive === true ? standby.node.role : fencing.role;
   const archiving: ArchivingNode = {
@@ -166,11 +162,25 @@ export async function openParts(
     onFenced: (refusal) => router.watches.failAll(refusal),
   });
   opened.defer(() => void stopping.push(fencing.stop()));
+  const serving: NodeServingGate = new NodeServingGate({
+    clock,
+    identity,
+    holdsData,
+    machine,
+    control,
+    router,
+    shards,
+    fencing,
+    pause,
+    role,
+    standby: () => standby,
+    hasOwnArchive: (config.archives ?? []).length > 0,
+  });
   const storeOf = (url: string) => fencing.storeOf(url);
   const readiness = new PromotionReadiness({ ...archiving, archives, storeOf });
   opened.defer(() => readiness.stop());
   const cleanStop = new CleanStop({
-    ...{ node: archiving, writes, archives, handOverMs: options.handOverMs },
+    ...{ node: archiving, writes: pause, archives, handOverMs: options.handOverMs },
     shardGroups: () =>
       router.isPlaced
         ? router.placed.shards
@@ -285,7 +295,7 @@ export async function openParts(
     cleanStop,
     fencing,
     readiness,
-    writes,
+    serving,
     leases,
     stopping,
     formerShards,

@@ -12,10 +12,11 @@ import {
 } from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../../sharding/backup/placed_data.ts";
-import type { WritePause } from "../backup/archiving/write_pause.ts";
+import type { NodeServingGate } from "./serving_gate.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
 import { groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
+import { alwaysServing } from "../../sharding/shard/api/serving_gate.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
 import { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
@@ -44,7 +45,8 @@ interface Given extends Held, Setting {
   readonly formerShards: FormerShards;
   readonly calls: GroupCalls;
   readonly holdsData: boolean;
-  readonly writes: WritePause;
+  /** Runs the writes of background work. The role does not restrict them, but a pause and fencing do. */
+  readonly leader: Pick<NodeServingGate, "run">;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
 }
@@ -300,7 +302,8 @@ function workOpener(
   const { nodeId, clusterId } = identity;
   const servingCount = groups.shards.filter(({ replica }) => replica.isServing).length;
   const database = new LocalDatabase({
-    ...{ replica: router.replica, leader: given.writes.guard(router.leader), gate: router.gate },
+    serving: alwaysServing,
+    ...{ replica: router.replica, leader: given.leader, gate: router.gate },
     ...{ watches: router.watches, clock, valueSizeBytesMax: 0, nodeName: config.nodeName },
     identify: (touched) => router.identify(touched),
     placed: router.placed.reads,

@@ -8,24 +8,43 @@
  */
 import type { ClusterRole } from "../../sharding/cluster/state/cluster_role.ts";
 import {
-  type LocalRoleSource,
   primaryRole,
+  type RoleSource,
   type ServingRole,
 } from "../../sharding/shard/api/serving_role.ts";
-import type { NodeParts } from "./opening.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
+import type { Router } from "../../sharding/router/router.ts";
+import type { Fencing } from "../backup/fencing/fencing.ts";
+import type { Standby } from "../backup/standby/standby.ts";
+import type { ClusterControl } from "./admin/control.ts";
+import type { ShardSet } from "./shard_set.ts";
+
+/** Dependencies of a {@linkcode RoleTracker}. */
+export interface RoleTrackerConfig {
+  readonly holdsData: boolean;
+  readonly machine: Pick<MetaMachine, "state">;
+  readonly control: Pick<ClusterControl, "refreshAccess">;
+  readonly router: Router;
+  readonly shards: Pick<ShardSet, "serving">;
+  readonly fencing: Pick<Fencing, "role" | "view" | "isChecking" | "checked">;
+  /** Returns undefined on a node without data. */
+  standby(): Standby | undefined;
+  /** Returns the role of the cluster, as this node knows it. */
+  role(): ClusterRole;
+}
 
 const unconfirmedRole: ServingRole = { name: "unconfirmed" };
 const changingRole: ServingRole = { name: "standby", isChanging: true };
 
 /** The role of one node's cluster. */
-export class RoleTracker implements LocalRoleSource {
-  readonly #parts: NodeParts;
+export class RoleTracker implements RoleSource {
+  readonly #parts: RoleTrackerConfig;
   #recorded: ClusterRole | undefined;
   #derived: ServingRole = primaryRole;
   /** This node's meta state accounts for the fences up to this ID. */
   #knownFenceId = 0;
 
-  constructor(parts: NodeParts) {
+  constructor(parts: RoleTrackerConfig) {
     this.#parts = parts;
   }
 
@@ -65,20 +84,22 @@ export class RoleTracker implements LocalRoleSource {
     const { shards, router, machine, holdsData } = this.#parts;
     return router.isPlaced && holdsData && machine.state.demotionId !== undefined
       ? router.placed.shards.some(({ isFollowing }) => !isFollowing)
-      : shards.some(({ replica }) => !replica.isFollowing && replica.appliedIndex > 0);
+      : shards.serving.some(({ replica }) => !replica.isFollowing && replica.appliedIndex > 0);
   }
 
   /** The newest fence of a replica that this node holds or has read from. */
   get #fenceId(): number {
     const { shards, router } = this.#parts;
     let id = router.placed.holders.fenceId;
-    for (const { replica } of shards) id = Math.max(id, replica.lifecycle.writeFence?.id ?? 0);
+    for (const { replica } of shards.serving) {
+      id = Math.max(id, replica.lifecycle.writeFence?.id ?? 0);
+    }
     return id;
   }
 }
 
 /** Translates the role in a node's meta state into the one that its clients see. */
-export function servingRoleOf(parts: NodeParts): ServingRole {
+function servingRoleOf(parts: RoleTrackerConfig): ServingRole {
   const { role, successor } = parts.role();
   const { standby, switchover } = parts.machine.state;
   switch (role) {
@@ -90,10 +111,10 @@ export function servingRoleOf(parts: NodeParts): ServingRole {
     case "paused":
       return { name: "paused", successor };
     case "standby":
-      return { name: "standby", successor, reason: parts.standby?.reason };
+      return { name: "standby", successor, reason: parts.standby()?.reason };
     case "promoting":
     case "restoring":
-      return { name: "standby", reason: parts.standby?.reason };
+      return { name: "standby", reason: parts.standby()?.reason };
     case "demoted": {
       const lastVersion = switchover?.lastVersion ?? 0;
       return { name: "former-primary", successor, lastVersion, hasDiverged: false };

@@ -14,6 +14,7 @@ import type { Router } from "../../sharding/router/router.ts";
 import { encodeCommand, footprint } from "../../sharding/shard/commands/command.ts";
 import type { AppliedResult } from "../../sharding/shard/model/command_result.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
+import { alwaysServing } from "../../sharding/shard/api/serving_gate.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { resharding } from "../../sharding/shard/model/failures.ts";
 import type { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
@@ -202,6 +203,7 @@ function openReads(
   const replayed = (version: number): number =>
     replica.isFollowing ? replica.closedVersion : version;
   return new LocalDatabase({
+    serving: alwaysServing,
     replica,
     leader,
     gate: {

@@ -155,9 +155,6 @@ export { dataGroupId, idsOf } from "../cluster/state/shards_state.ts";
 
 // Pausing and fencing writes.
 
-/** Runs the commands of clients. Backup wraps it to pause them. */
-export type CommandRunner = Pick<Leader, "run">;
-
 /** Commits a command, such as a write fence, in one shard. */
 export type ShardLeader = Pick<Leader, "runStep">;
 

@@ -92,8 +92,7 @@ import {
 } from "./writes/array_path_commands.ts";
 import { sortedDocument } from "./query/examiner.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
-import { roleRefusal } from "./api/role_table.ts";
-import { primaryRole, type ServingRole } from "./api/serving_role.ts";
+import type { ServingRole } from "./api/serving_role.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
 import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 import { measureValues } from "./reads/sizes.ts";
@@ -114,8 +113,6 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
-  /** See `Database.isRestoreUnknown`. */
-  isRestoreUnknown?(): boolean;
   /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
   recoveredVersion?(deadlineMs: number): Promise<number>;
 }
@@ -164,19 +161,19 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get role(): ServingRole {
-    return this.#config.roles?.role ?? primaryRole;
+    return this.#config.serving.role;
   }
 
   confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole> {
-    return this.#config.roles?.confirmRole(options) ?? Promise.resolve(primaryRole);
+    return this.#config.serving.confirmRole(options);
   }
 
   get retryScope(): Database["retryScope"] {
-    return this.#config.retryScope?.();
+    return this.#config.serving.retryScope;
   }
 
   get isRestoreUnknown(): boolean {
-    return this.#config.isRestoreUnknown?.() === true;
+    return this.#config.serving.isRestoreUnknown;
   }
 
   get versionNow(): number {
@@ -491,7 +488,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   watch(request: WatchRequest): Watch {
-    const refusal = roleRefusal(this.#config.roles?.recordedRole ?? primaryRole, "watch");
+    const refusal = this.#config.serving.refusal("watch");
     if (refusal !== undefined) throw refusal;
     const { from } = request;
     if (from !== undefined) {

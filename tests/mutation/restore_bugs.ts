@@ -61,8 +61,8 @@ export const restoreBugs: readonly PlantedBug[] = [
   },
   {
     name: "a member that lags behind a promotion accepts a discarded session",
-    file: "server/node/node.ts",
-    find: " || lagsBehindPromotion(parts)",
+    file: "server/node/serving_gate.ts",
+    find: " || lagsBehindPromotion(this.#config)",
     replace: "",
     tests: ["tests/server/middleware/restore_wait_test.ts"],
   },

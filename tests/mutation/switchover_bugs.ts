@@ -35,9 +35,9 @@ export const switchoverBugs: readonly PlantedBug[] = [
   },
   {
     name: "fencing: writes do not wait for the first check",
-    file: "server/node/opening.ts",
-    find: "isChecking: () => fencing.isChecking,",
-    replace: "",
+    file: "server/node/serving_gate.ts",
+    find: "if (!fencing.isChecking) return undefined;",
+    replace: "return undefined;",
     tests: fencingTests,
   },
   {

@@ -1,7 +1,7 @@
 /**
  * Pauses the writes that enter through this node while another node completes the archives (`clean_stop.ts`).
  *
- * Writes and their results also wait while the node checks whether the cluster has a successor (`fencing/fencing.ts`).
+ * This module tracks the pauses and the running writes. The serving gate enforces them (`server/node/serving_gate.ts`).
  *
  * A node asks for a pause only if its stop ends a majority, so the writes would soon wait for a leader anyway. A pause
  * outlasts the nodes that it names: until they are gone, their votes could commit a write that nobody archives.
@@ -9,12 +9,8 @@
  * @module
  */
 import type { NodeId, PeerChannel } from "../../../consensus/mod.ts";
-import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import {
-  type CommandResult,
-  type CommandRunner,
-  ShardError,
-} from "../../../sharding/backup/mod.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { CommandResult } from "../../../sharding/backup/mod.ts";
 
 /** A request to pause writes. On the wire. */
 export interface PauseRequest {
@@ -31,14 +27,6 @@ export interface WritePauseConfig {
   readonly channel: Pick<PeerChannel, "isConnected" | "onPeer">;
   /** Aborted when the server begins to stop. */
   readonly closing?: AbortSignal;
-  /** Returns false if the cluster has no archive. Writes then pass without being counted. */
-  hasArchives(): boolean;
-  /** Returns true while writes must wait for a check of the archives. */
-  isChecking?(): boolean;
-  /** Returns the error for all writes of a fenced cluster. */
-  refusal?(): ShardError | undefined;
-  /** Returns a promise if a result must wait for such a check. It rejects if the cluster is fenced. */
-  confirmApplied?(options: { readonly deadlineMs: number }): Promise<void> | undefined;
 }
 
 /** A pause that another node, its owner, has requested. */
@@ -49,24 +37,15 @@ interface Pause {
   isOutdated: boolean;
 }
 
-interface WaitingWrite {
-  readonly deadlineMs: number;
-  resume(): void;
-  reject(error: ShardError): void;
-}
-
-const reviewMs = 20;
 /** How long a pause outlasts its nodes, so that the next stop can extend it before the remaining shards commit. */
 const lingerMs = 3_000;
 
-/** Counts and pauses the writes of one node. */
+/** The requested pauses and the running writes of one node. */
 export class WritePause {
   readonly #config: WritePauseConfig;
   /** The pauses in effect, by the node that has requested each. */
   readonly #pauses = new Map<NodeId, Pause>();
-  /** The paused writes, in order of arrival. Admission control bounds their number. */
-  readonly #waiting = new Set<WaitingWrite>();
-  #timer: Timer | undefined;
+  readonly #observers: (() => void)[] = [];
   #runningCount = 0;
   #acknowledgedVersion = 0;
   #isStopping = false;
@@ -80,12 +59,20 @@ export class WritePause {
 
   constructor(config: WritePauseConfig) {
     this.#config = config;
-    config.channel.onPeer({ up: (nodeId) => this.#onConnect(nodeId), down: () => this.#review() });
+    config.channel.onPeer({
+      up: (nodeId) => this.#onConnect(nodeId),
+      down: () => this.#onChange(),
+    });
   }
 
   /** True from the start of this node's shutdown. */
   get isStopping(): boolean {
     return this.#isStopping || this.#config.closing?.aborted === true;
+  }
+
+  /** Like `isPaused`, but reads no clock, so it stays true until `removeExpired` is called. */
+  get isRequested(): boolean {
+    return this.#pauses.size > 0;
   }
 
   /** True during a pause. */
@@ -104,25 +91,15 @@ export class WritePause {
     return this.#acknowledgedVersion;
   }
 
-  /** Returns a leader whose commands are counted, and wait during a pause. */
-  guard(leader: CommandRunner): CommandRunner {
-    const run: CommandRunner["run"] = (offer, options) => {
-      const refusal = this.#config.refusal?.();
-      if (refusal !== undefined) return Promise.reject(refusal);
-      const result = leader.run(offer, options);
-      if (!this.#config.hasArchives()) return result;
-      this.#runningCount++;
-      result.then(this.#onResult, this.#onFailure);
-      return result.then((applied) =>
-        this.#config.confirmApplied?.(options)?.then(() => applied) ?? applied
-      );
-    };
-    return {
-      run: (offer, options) =>
-        this.#admitsWrites && this.#waiting.size === 0
-          ? run(offer, options)
-          : this.#runAfterPause(() => run(offer, options), options.deadlineMs),
-    };
+  /** Counts a write as running until it settles. */
+  track(write: Promise<CommandResult>): void {
+    this.#runningCount++;
+    write.then(this.#onResult, this.#onFailure);
+  }
+
+  /** Calls a function whenever a pause may have changed, and when the shutdown begins. */
+  observe(observer: () => void): void {
+    this.#observers.push(observer);
   }
 
   /** Replaces the pause of a node. `undefined` releases it. */
@@ -132,63 +109,38 @@ export class WritePause {
       const endMs = this.#config.clock.monotonicMs() + request.durationMs;
       this.#pauses.set(ownerId, { nodeIds: request.nodeIds, endMs, isOutdated: false });
     }
-    this.#review();
+    this.#onChange();
   }
 
   /** From now on a pause rejects writes, because waiting would delay this node's own stop. */
   beginStop(): void {
     this.#isStopping = true;
-    this.#review();
+    this.#onChange();
   }
 
-  get #admitsWrites(): boolean {
-    return this.#pauses.size === 0 && this.#config.isChecking?.() !== true;
-  }
-
-  #runAfterPause(run: () => Promise<CommandResult>, deadlineMs: number): Promise<CommandResult> {
-    const { promise, resolve, reject } = Promise.withResolvers<CommandResult>();
-    const resume = (): void => resolve(Promise.try(run));
-    this.#waiting.add({ deadlineMs, resume, reject });
-    if (this.#timer === undefined) this.#review();
-    return promise;
-  }
-
-  /** Marks the pauses as outdated, because the new node may restore the majority. Running owners renew theirs. */
-  #onConnect(nodeId: NodeId): void {
-    this.#pauses.delete(nodeId);
-    for (const pause of this.#pauses.values()) pause.isOutdated = true;
-    this.#review();
-  }
-
-  #isPresent(nodeId: NodeId): boolean {
-    return nodeId === this.#config.nodeId || this.#config.channel.isConnected(nodeId);
-  }
-
-  /** Ends the pauses that are over, and resumes or rejects the writes that need not wait any longer. */
-  #review(): void {
-    const { clock } = this.#config;
-    const nowMs = clock.monotonicMs();
+  /** Removes the pauses that are over. */
+  removeExpired(nowMs: number): void {
     for (const [ownerId, pause] of this.#pauses) {
       const isOver = !pause.nodeIds.some((nodeId) => this.#isPresent(nodeId));
       if (isOver) pause.endMs = Math.min(pause.endMs, nowMs + lingerMs);
       const isAbandoned = pause.isOutdated && !this.#isPresent(ownerId);
       if (isAbandoned || nowMs >= pause.endMs) this.#pauses.delete(ownerId);
     }
-    for (const write of this.#waiting) {
-      if (this.#admitsWrites) write.resume();
-      else if (this.isStopping) {
-        write.reject(new ShardError("stopped", "Cannot write: the node is shutting down"));
-      } else if (nowMs >= write.deadlineMs) {
-        const reason = this.#pauses.size > 0
-          ? "a majority is shutting down"
-          : "the node waits for a leader, or checks the archive for a promoted standby";
-        write.reject(new ShardError("no_leader", `Cannot write: ${reason}`));
-      } else continue;
-      this.#waiting.delete(write);
-    }
-    this.#timer?.cancel();
-    this.#timer = this.#waiting.size === 0
-      ? undefined
-      : clock.setTimer(reviewMs, () => this.#review());
+  }
+
+  /** Marks the pauses as outdated, because the new node may restore the majority. Running owners renew theirs. */
+  #onConnect(nodeId: NodeId): void {
+    this.#pauses.delete(nodeId);
+    for (const pause of this.#pauses.values()) pause.isOutdated = true;
+    this.#onChange();
+  }
+
+  #isPresent(nodeId: NodeId): boolean {
+    return nodeId === this.#config.nodeId || this.#config.channel.isConnected(nodeId);
+  }
+
+  #onChange(): void {
+    this.removeExpired(this.#config.clock.monotonicMs());
+    for (const observer of this.#observers) observer();
   }
 }

@@ -45,9 +45,3 @@ export interface RoleSource {
    */
   confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole>;
 }
-
-/** The role on the thread that has the meta state. */
-export interface LocalRoleSource extends RoleSource {
-  /** The role by that state alone, which is cheaper. It suffices for writes, since the shards have fences. */
-  readonly recordedRole: ServingRole;
-}

@@ -6,6 +6,7 @@
 import { leaseKeyOf } from "../../../storage/mod.ts";
 import type { Command, CommandResult, WriteOptions } from "../api/database.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
+import type { ServingGate } from "../api/serving_gate.ts";
 import type { GroupCalls, GroupView } from "../rpc/group_calls.ts";
 import type { CallEffect } from "../rpc/retry.ts";
 import { isEtcdLease } from "../model/lease.ts";
@@ -20,10 +21,7 @@ export interface LeaseGatewayConfig {
   enable(deadlineMs: number, feature?: "etcd"): Promise<void> | undefined;
   /** Checks that no member is known to be too old. @throws {ShardError} `upgrading`. */
   checkMembers(): void;
-  /** Returns a promise while the cluster may have a successor. It rejects if there is one. */
-  confirmPrimary?(deadlineMs: number): Promise<void> | undefined;
-  /** The same after a write. It rejects with `outcome_unknown`. */
-  confirmApplied?(deadlineMs: number): Promise<void> | undefined;
+  readonly serving: Pick<ServingGate, "confirm">;
 }
 
 /** Proposes a command that is ready for the log. */
@@ -39,8 +37,8 @@ export class LeaseGateway {
 
   /** Runs a request. @throws {ShardError} */
   async call(question: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
-    const { calls, groupOf, enable, checkMembers, confirmPrimary, confirmApplied } = this.#config;
-    const confirming = confirmPrimary?.(deadlineMs);
+    const { calls, groupOf, enable, checkMembers, serving } = this.#config;
+    const confirming = serving.confirm("unapplied", { deadlineMs });
     if (confirming !== undefined) await confirming;
     if (question.op !== "grant") checkMembers();
     else {
@@ -57,7 +55,7 @@ export class LeaseGateway {
       options,
     );
     // The request may have waited for a leader throughout a failover.
-    await (options.effect === "read" ? confirmPrimary : confirmApplied)?.(deadlineMs);
+    await serving.confirm(options.effect === "read" ? "unapplied" : "applied", options);
     return result;
   }
 

@@ -18,8 +18,7 @@ import type {
   WriteOptions,
 } from "../api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
-import { roleRefusal } from "../api/role_table.ts";
-import { type LocalRoleSource, primaryRole, type ServingRole } from "../api/serving_role.ts";
+import type { ServingGate } from "../api/serving_gate.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import {
   encodeCommand,
@@ -80,12 +79,8 @@ export interface CommandWriterConfig {
   readonly features?: ClusterFeatures;
   readonly repair?: Repair;
   hasSeveralShards?(): boolean;
-  /** Absent in the database of a single shard. */
-  readonly roles?: LocalRoleSource;
-  /** Returns the version at which this standby ceased to be the primary, if it was one. */
-  demotedAt?(): number | undefined;
-  /** See `Database.retryScope`. */
-  retryScope?(): Database["retryScope"];
+  /** Decides whether this node may serve. It has the role, the retry scope and the version of a demotion. */
+  readonly serving: ServingGate;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
   identify?(touched: Footprint): RequestIdentity | undefined;
 }
@@ -145,7 +140,7 @@ export class CommandWriter {
   lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
     const { leases } = this.#config;
     invariant(leases !== undefined, "A database that serves clients has leases");
-    const refusal = roleRefusal(this.#role, "lease");
+    const refusal = this.#config.serving.refusal("lease");
     if (refusal !== undefined) return Promise.reject(refusal);
     const { deadlineMs } = options;
     const call = (): Promise<LeaseResult> =>
@@ -155,13 +150,9 @@ export class CommandWriter {
     return this.#checkRecorded(leaseKeyOf(request.lease), { id, deadlineMs }).then(call);
   }
 
-  get #role(): ServingRole {
-    return this.#config.roles?.recordedRole ?? primaryRole;
-  }
-
   /** A standby's log takes no commands, so its refusals have their own path: see `#refuseOnStandby`. */
   get #isStandby(): boolean {
-    return this.#role.name === "standby";
+    return this.#config.serving.recordedRole.name === "standby";
   }
 
   #batch(
@@ -210,7 +201,7 @@ export class CommandWriter {
   }
 
   #refusalOf(command: Command, options: WriteOptions): Error | undefined {
-    const refusal = this.#isStandby ? undefined : roleRefusal(this.#role, "write");
+    const refusal = this.#isStandby ? undefined : this.#config.serving.refusal("write");
     return refusal ?? options.refusalOf?.(command);
   }
 
@@ -236,8 +227,8 @@ export class CommandWriter {
     { request, deadlineMs }: WriteOptions,
     refusal: ShardError,
   ): Promise<CommandResult> {
-    const { replica, demotedAt } = this.#config;
-    const ageMicros = replica.versionNow - (demotedAt?.() ?? -Infinity);
+    const { replica, serving } = this.#config;
+    const ageMicros = replica.versionNow - (serving.demotionVersion ?? -Infinity);
     if (request === undefined || ageMicros > requestMemoryMicros) throw refusal;
     const key = firstKey(footprint(withAttachments(command)));
     const stored = await this.#reader.recordOf(key, { id: request.id, deadlineMs });
@@ -325,7 +316,7 @@ export class CommandWriter {
     const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
       (this.#features.isAvailable("exactJson") || featureOf(given) === "wholeValues");
     const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
-    const standby = this.#isStandby ? roleRefusal(this.#role, "write") : undefined;
+    const standby = this.#isStandby ? this.#config.serving.refusal("write") : undefined;
     if (standby !== undefined) return this.#refuseOnStandby(command, options, standby);
     if (options.request !== undefined && this.#isForeign(options.request)) {
       const { id, fingerprint } = options.request;
@@ -374,13 +365,13 @@ export class CommandWriter {
   }
 
   #isForeign({ scope }: Pick<RequestIdentity, "scope">): boolean {
-    return scope !== undefined && scope !== this.#config.retryScope?.()?.id;
+    return scope !== undefined && scope !== this.#config.serving.retryScope?.id;
   }
 
   /** A request from another retry scope may get its recorded result, but must not be executed. */
   async #checkRecorded(key: string, options: Parameters<Reader["remembers"]>[1]): Promise<void> {
     if (await this.#reader.remembers(key, options)) return;
-    throw roleRefusal(this.#role, "write") ?? new ShardError(
+    throw this.#config.serving.refusal("write") ?? new ShardError(
       "retry_scope_changed",
       "Cannot write: the request names another retry scope, and this cluster has no record of it; " +
         "another cluster may have applied an earlier attempt",

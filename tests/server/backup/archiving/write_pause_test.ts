@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { PeerChannel } from "../../../../consensus/mod.ts";
 import { WritePause } from "../../../../server/backup/archiving/write_pause.ts";
+import { NodeServingGate, type ServingGateConfig } from "../../../../server/node/serving_gate.ts";
 import type { CommandResult } from "../../../../sharding/shard/model/command_result.ts";
 import type { Leader } from "../../../../sharding/shard/replica/leader.ts";
 import { Scheduler } from "../../../sim/time/scheduler.ts";
@@ -11,6 +12,11 @@ class HeldNode {
   readonly scheduler = new Scheduler();
   readonly clock = new SimClock(this.scheduler);
   readonly hold: WritePause;
+  readonly fencing = {
+    isChecking: false,
+    role: { role: "primary" },
+    checked: (): Promise<void> => Promise.resolve(),
+  };
   /** The version or the error code of each write that has ended. */
   readonly results: (number | string)[] = [];
   readonly #connected = new Set([2, 3]);
@@ -25,16 +31,22 @@ class HeldNode {
         isConnected: (nodeId) => this.#connected.has(nodeId),
         onPeer: (observer) => void (this.#observer = observer),
       },
-      hasArchives: () => true,
     });
     let count = 0;
-    this.#leader = this.hold.guard({
+    const leader = {
       run: async (): Promise<CommandResult> => {
         const version = ++count;
         await this.clock.sleep(10);
         return { outcome: "committed", version, deletedCount: 0, reads: [] };
       },
-    });
+    };
+    this.#leader = new NodeServingGate({
+      clock: this.clock,
+      pause: this.hold,
+      fencing: this.fencing,
+      router: { leader },
+      hasOwnArchive: true,
+    } as unknown as ServingGateConfig);
     this.hold.set(2, { nodeIds: [2, 3], durationMs: 9_000 });
   }
 
@@ -101,4 +113,28 @@ Deno.test("WritePause does not wait for a stopping node that has already restart
   deepEqual(await node.after(500), []);
   node.setConnected(2, false);
   deepEqual(await node.after(20), [1]);
+});
+
+Deno.test("a new write does not overtake one that has waited for a fencing check", async () => {
+  const node = new HeldNode();
+  node.fencing.isChecking = true;
+  node.write();
+  node.hold.set(2, undefined);
+  deepEqual(await node.after(105), []);
+  node.fencing.isChecking = false;
+  node.write();
+  equal(node.hold.isWriting, false);
+  deepEqual(await node.after(100), [1, 2]);
+});
+
+Deno.test("fencing refuses paused and new writes, and leaves a running one in doubt", async () => {
+  const node = new HeldNode();
+  node.hold.set(2, undefined);
+  node.write();
+  node.hold.set(2, { nodeIds: [2], durationMs: 50 });
+  node.write();
+  node.fencing.role = { role: "fenced" };
+  deepEqual(await node.after(100), ["outcome_unknown", "read_only"]);
+  node.write();
+  deepEqual(await node.after(100), ["outcome_unknown", "read_only", "read_only"]);
 });
