@@ -5,7 +5,7 @@
  */
 import { AnkyloError, type ShownProblem } from "./errors.ts";
 import type { Entry, Key, KeyOf, Moment, Range, StandardSchemaV1, Value } from "../types.ts";
-import { parse } from "../schemas/schemas.ts";
+import { parse, schemaOf } from "../schemas/schemas.ts";
 
 /** An entry, the result of an operation, an event or a problem, as the server writes it. */
 export interface Shown extends ShownProblem {
@@ -22,18 +22,22 @@ export interface Shown extends ShownProblem {
   readonly warning?: string;
 }
 
+/** Decodes an entry, and applies the schema of its key or range. */
 export async function entryOf<K extends Key | Range>(
   named: K,
   found: Shown,
 ): Promise<Entry<Value<K>>> {
-  const { key, versionstamp, expiresAt, lease } = found;
-  return {
-    key,
-    value: await parse(named, valueOf(found), key) as Value<K>,
-    version: versionstamp,
-    expiresAt: expiresAt === null ? null : new Date(expiresAt),
-    ...lease && { lease },
-  };
+  const entry = uncheckedEntryOf<Value<K>>(found);
+  if (!schemaOf(named)) return entry;
+  return { ...entry, value: await parse(named, entry.value, entry.key) as Value<K> };
+}
+
+/** Decodes an entry without a schema. */
+export function uncheckedEntryOf<Stored>(found: Shown): Entry<Stored> {
+  const { key, versionstamp: version, lease } = found;
+  const expiresAt = found.expiresAt === null ? null : new Date(found.expiresAt);
+  const entry = { key, value: valueOf(found) as Stored, version, expiresAt };
+  return lease ? { ...entry, lease } : entry;
 }
 
 /** Returns a path with a query: what is undefined is left out. */

@@ -6,7 +6,7 @@
 import type { Connection } from "../connection/connection.ts";
 import { AnkyloError } from "../core/errors.ts";
 import { jsonSizeOf, readAhead } from "./read_ahead.ts";
-import { skipInvalid } from "../schemas/schemas.ts";
+import { parse, schemaOf, skipInvalid } from "../schemas/schemas.ts";
 import { now } from "../core/time.ts";
 import type {
   Call,
@@ -22,7 +22,14 @@ import type {
   Scalar,
 } from "../types.ts";
 import { checkRange } from "../core/warnings.ts";
-import { entryOf, inOrder, momentOf, pathOf, refuseWhere, type Shown } from "../core/wire.ts";
+import {
+  inOrder,
+  momentOf,
+  pathOf,
+  refuseWhere,
+  type Shown,
+  uncheckedEntryOf,
+} from "../core/wire.ts";
 
 /** Options of a list, perhaps of some fields. */
 export type Selecting = Listing & {
@@ -231,7 +238,9 @@ export async function pageOf(
   const cursor = options.cursor || undefined;
   const query = { ...listQueryOf(range, options), limit: options.limit ?? 100, cursor };
   const page = await readPage(connection, query, options);
-  const entries = await entriesOf([page], range, options).toArray();
+  const entries = needsSchema(range, options)
+    ? await entriesOf([page], range, options).toArray()
+    : uncheckedEntriesOf(page.entries, options);
   return { entries, cursor: page.cursor, version: page.versionstamp };
 }
 
@@ -272,24 +281,35 @@ async function* readChildren(
 export function entriesOf(
   pages: AsyncIterable<Pick<RangeAnswer, "entries">> | readonly RangeAnswer[],
   range: Range,
-  { select, keysOnly, onInvalid }: Selecting,
+  options: Selecting,
 ): Entries<never> {
   return collectable(async function* () {
-    const named = select || keysOnly ? {} : range;
-    for await (const { entries } of pages) {
-      for (const found of entries) {
-        if (!found.key) continue;
-        let entry;
-        try {
-          entry = await entryOf(named, keysOnly ? withoutValue(found) : found);
-        } catch (error) {
-          skipInvalid(error, onInvalid);
-          continue;
+    const isChecked = needsSchema(range, options);
+    for await (const page of pages) {
+      for (let entry of uncheckedEntriesOf(page.entries, options)) {
+        if (isChecked) {
+          try {
+            entry = { ...entry, value: await parse(range, entry.value, entry.key) as never };
+          } catch (error) {
+            skipInvalid(error, options.onInvalid);
+            continue;
+          }
         }
-        yield entry as Entry<never>;
+        yield entry;
       }
     }
   }());
+}
+
+/** A schema describes whole values only. */
+function needsSchema(range: Range, { select, keysOnly }: Selecting): boolean {
+  return !select && !keysOnly && !!schemaOf(range);
+}
+
+/** Decodes a page synchronously: a promise for each entry would cost more than its decoding. */
+function uncheckedEntriesOf(entries: readonly Shown[], { keysOnly }: Selecting): Entry<never>[] {
+  return entries.filter(({ key }) => key)
+    .map((found) => uncheckedEntryOf<never>(keysOnly ? withoutValue(found) : found));
 }
 
 /** Adds `toArray`, which Node.js 20 lacks. */
