@@ -158,7 +158,7 @@ export class LogRetention {
     while (removal() !== undefined) await removal();
     const { number, groupIds } = segments.oldest;
     const records: LogRecord[] = [{ kind: "beginning", segment: number + 1 }];
-    const known = groups.values().filter((group) => group.baseSegment < Infinity).toArray();
+    const groupsWithBase = new Set(groups.values().filter((group) => group.baseSegment < Infinity));
     for (const group of groups.values()) {
       const { groupId, hardState, base } = group;
       if (hardState !== undefined && group.hardStateSegment <= number) {
@@ -171,11 +171,21 @@ export class LogRetention {
       }
     }
     await append(records);
-    const isLeft = (group: GroupLog) => groupIds.has(group.groupId) && group.baseSegment <= number;
-    const left = known.find(isLeft) ??
-      groups.values().find((group) => group.hardState && group.hardStateSegment <= number);
-    invariant(!left, () => `The state of group ${left?.groupId} is newer than segment ${number}`);
-    // A truncation, or the position of its machine, gives a group its first base without any record.
-    return !groups.values().some(isLeft);
+    let isComplete = true;
+    for (const group of groups.values()) {
+      const { groupId, hardState, hardStateSegment, baseSegment } = group;
+      invariant(
+        hardState === undefined || hardStateSegment > number,
+        () => `The hard state of group ${groupId} is in a newer segment than ${number}`,
+      );
+      if (baseSegment > number || !groupIds.has(groupId)) continue;
+      // During the append, a truncation or the position of its machine can give a group its first base, without a record.
+      invariant(
+        !groupsWithBase.has(group),
+        () => `The base of group ${groupId} is in a newer segment than ${number}`,
+      );
+      isComplete = false;
+    }
+    return isComplete;
   }
 }

@@ -28,7 +28,6 @@
  *
  * @module
  */
-import { joinRanges, type KeyBounds } from "../env/mod.ts";
 import { EntryKind, versionMax } from "../model/cursor.ts";
 import type { Horizons } from "../model/key_space.ts";
 import {
@@ -55,7 +54,7 @@ export interface KeyRange {
 /** Decides about the entries of one merge, in cursor order. */
 export class Collector {
   readonly #horizons: Horizons;
-  readonly #deeperRanges: readonly KeyBounds[];
+  readonly #deeperRanges: readonly KeyRange[];
   #deeperSlot = 0;
   /** The current user key, its horizon, and the number of its versions to keep. */
   #key: string | undefined;
@@ -71,10 +70,7 @@ export class Collector {
   /** @param options `deeperRanges` are those of the tables below the level of the result. */
   constructor(options: { horizons: Horizons; deeperRanges: readonly KeyRange[] }) {
     this.#horizons = options.horizons;
-    // Unlike elsewhere, these ranges include their ends.
-    this.#deeperRanges = joinRanges(
-      options.deeperRanges.map((range) => ({ start: range.smallestKey, end: range.largestKey })),
-    );
+    this.#deeperRanges = joined(options.deeperRanges);
   }
 
   /**
@@ -132,9 +128,24 @@ export class Collector {
   /** Tells whether a deeper table may hold a key. Keys rise, and so do the ranges. */
   #isDeeper(key: string): boolean {
     const ranges = this.#deeperRanges;
-    while (this.#deeperSlot < ranges.length && ranges[this.#deeperSlot].end < key) {
+    while (this.#deeperSlot < ranges.length && ranges[this.#deeperSlot].largestKey < key) {
       this.#deeperSlot++;
     }
-    return this.#deeperSlot < ranges.length && ranges[this.#deeperSlot].start <= key;
+    return this.#deeperSlot < ranges.length && ranges[this.#deeperSlot].smallestKey <= key;
   }
+}
+
+/** Sorts ranges and joins those that overlap. */
+function joined(ranges: readonly KeyRange[]): KeyRange[] {
+  const sorted = [...ranges].sort((left, right) => left.smallestKey < right.smallestKey ? -1 : 1);
+  const result: KeyRange[] = [];
+  for (const range of sorted) {
+    const last = result.at(-1);
+    if (last === undefined || last.largestKey < range.smallestKey) {
+      result.push(range);
+    } else if (last.largestKey < range.largestKey) {
+      result[result.length - 1] = { smallestKey: last.smallestKey, largestKey: range.largestKey };
+    }
+  }
+  return result;
 }

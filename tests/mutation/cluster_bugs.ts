@@ -88,7 +88,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a segment goes before a group's first base is recorded",
     file: "consensus/log/retention.ts",
-    find: "return !groups.values().some(isLeft);",
+    find: "return isComplete;",
     replace: "return true;",
     tests: ["tests/consensus/log/retention_test.ts"],
   },

@@ -11,7 +11,6 @@
  *
  * @module
  */
-import { ignore } from "../../../storage/env/mod.ts";
 import {
   type Freshness,
   type GetResult,
@@ -116,9 +115,13 @@ async function nextChange(watch: Watch, { value }: GetResult): Promise<WatchBatc
 async function hadValue(exchange: Exchange, key: string, at: number): Promise<boolean> {
   if (at === 0) return false;
   const { context: { database }, deadlineMs } = exchange;
-  const reading = Promise.try(() => database.get(key, { deadlineMs, at }));
-  const found = await reading.catch(ignore(ShardError, "version_vacuumed"));
-  return found === undefined || found.value !== undefined;
+  try {
+    const found = await database.get(key, { deadlineMs, at });
+    return found.value !== undefined;
+  } catch (error) {
+    if (error instanceof ShardError && error.code === "version_vacuumed") return true;
+    throw error;
+  }
 }
 
 /**

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { ignore, runSteps } from "../../../storage/env/mod.ts";
+import { runSteps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   canTestNumber,
@@ -32,19 +32,17 @@ const explainedCountMax = 4 * warningCountMax;
 const briefMsMax = 500;
 
 /** Returns a transaction whose conditions fail for values that they cannot read. @throws {ShardError} */
-export function withStrictChecks(
+export async function withStrictChecks(
   exchange: Exchange,
   given: EnqueuingTransaction,
-): EnqueuingTransaction | Promise<EnqueuingTransaction> {
+): Promise<EnqueuingTransaction> {
   if (!given.checks.some(needsStrictness)) return given;
   // This node evaluates a transaction that never enters the log.
   const isRead = given.mutations.length === 0 && exchange.header("idempotency-key") === null;
-  const isEnabled = isRead || tryEnabling(exchange);
-  if (isEnabled === true) return { ...given, checks: given.checks.map(madeStrict) };
-  return Promise.resolve(isEnabled).then(async (isStrict) => ({
-    ...given,
-    checks: isStrict ? given.checks.map(madeStrict) : await checkedByReads(exchange, given.checks),
-  }));
+  const checks = isRead || await tryEnabling(exchange)
+    ? given.checks.map(madeStrict)
+    : await checkedByReads(exchange, given.checks);
+  return { ...given, checks };
 }
 
 /** Returns a rejection handler that warns of the values that failed conditions cannot read, and then calls another. */
@@ -79,11 +77,16 @@ function madeStrict(check: Check): Check {
 }
 
 /** An HTTP worker learns only from `enable` that a member lacks the feature. */
-function tryEnabling({ context, deadlineMs }: Exchange): boolean | Promise<boolean> {
+async function tryEnabling({ context, deadlineMs }: Exchange): Promise<boolean> {
   const { cluster: { features }, clock } = context;
   if (!features.isAvailable("upserts")) return false;
-  const enabling = features.enable("upserts", briefDeadlineMs(clock.monotonicMs(), deadlineMs));
-  return enabling === undefined || enabling.then(() => true, ignore(ShardError)).then(Boolean);
+  try {
+    await features.enable("upserts", briefDeadlineMs(clock.monotonicMs(), deadlineMs));
+    return true;
+  } catch (error) {
+    if (error instanceof ShardError) return false;
+    throw error;
+  }
 }
 
 /** Returns the deadline of a step that the request can do without. */

@@ -160,8 +160,7 @@ export const transactionRoutes = [workerRoute({
     const { clock } = exchange.context;
     const fields = readFields(transactionFields, value);
     const given = await runSteps(readTransaction(fields, exchange), clock);
-    const strict = withStrictChecks(exchange, given);
-    const command = strict instanceof Promise ? await strict : strict;
+    const command = await withStrictChecks(exchange, given);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
     await warnOfJsonAsText(exchange, command.mutations);
     const linked = warnOfLinkedIncrements(exchange, command.mutations);

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { ignore } from "../../../storage/env/mod.ts";
 import { ShardError } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
 import type { RequestView } from "../../access/request_view.ts";
@@ -74,10 +73,15 @@ export async function enableJobIds(
   return (prefix) => isEnabled && prefix.length <= trackedPrefixLengthMax;
 }
 
-function tryJobIds({ cluster: { features }, clock }: WorkerContext): boolean | Promise<boolean> {
+async function tryJobIds({ cluster: { features }, clock }: WorkerContext): Promise<boolean> {
   if (!features.isAvailable("jobs")) return false;
-  const enabling = features.enable("jobs", clock.monotonicMs() + enablingMsMax);
-  return enabling === undefined || enabling.then(() => true, ignore(ShardError)).then(Boolean);
+  try {
+    await features.enable("jobs", clock.monotonicMs() + enablingMsMax);
+    return true;
+  } catch (error) {
+    if (error instanceof ShardError) return false;
+    throw error;
+  }
 }
 
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */
