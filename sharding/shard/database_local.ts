@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
-import { type Catalog, hasExactIndexes, ReadTask, tryGet, tryGets } from "../../storage/mod.ts";
+import { type Clock, invariant } from "../../storage/env/mod.ts";
+import { type Catalog, tryGets } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { isHolderCheck } from "./commands/holder_check.ts";
 import { footprint } from "./commands/command.ts";
@@ -45,20 +45,17 @@ import type {
   WriteOptions,
 } from "./api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "./api/features.ts";
-import { checkDeadline, isLogBlocked, toShardError } from "./model/failures.ts";
+import { toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import type { StoreValue } from "./model/replica_store.ts";
 import { type Attempt, retryingAfter } from "./model/repair_retry.ts";
 import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
-import { queriedValueOf } from "./documents/whole_value.ts";
-import { type Rank, rankInSteps } from "./query/ranking.ts";
-import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { hasRanges } from "./commands/check.ts";
 import { catalogRead } from "./reads/catalog.ts";
-import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
+import { prefetchKeys } from "./reads/cold_reads.ts";
 import {
   type DatabaseContext,
   dispatch,
@@ -67,30 +64,21 @@ import {
   type ReadLimits,
   type ShardReader,
 } from "./reads/dispatcher.ts";
-import {
-  getPlaced,
-  historyRead,
-  localGet,
-  recordRead,
-  remembersRead,
-  versionNowOf,
-} from "./reads/key.ts";
-import { queryRead } from "./reads/query.ts";
-import { type RangeAt, readHolder } from "./reads/range_read.ts";
+import { historyRead, recordRead, remembersRead, versionNowOf } from "./reads/key.ts";
+import { PointReader } from "./reads/point_reader.ts";
+import { QueryReader } from "./reads/query_reader.ts";
+import { VersionSelector } from "./reads/version_selector.ts";
+import type { RangeAt } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { readsSizeBytesMax, rememberedReadsSizeBytesMax } from "./commands/transaction.ts";
 import { runWithLargeReads } from "./writes/large_reads.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
-import { type Query, roundedCondition } from "./documents/language.ts";
-import { withoutPositions } from "./documents/positions.ts";
-import { mapQueryFields, queryHasPositions, queryHasWholeValue } from "./query/query_fields.ts";
 import {
   checksArrayElement,
   usesArrayPaths,
   withArrayPaths,
 } from "./writes/array_path_commands.ts";
-import { sortedDocument } from "./query/examiner.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
 import type { ServingRole } from "./api/serving_role.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
@@ -98,10 +86,6 @@ import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 import { measureValues } from "./reads/sizes.ts";
 
 const scanSizeBytesDefault = 16_777_216;
-/** The leader has an entry pass the end of a value well within this time. */
-const overdueMicros = 1_000_000;
-/** The wait of a get for the disk while other gets pin all that they may. */
-const pinRetryMs = 5;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig extends CommandWriterConfig {
@@ -125,16 +109,10 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #features: ClusterFeatures;
   readonly #attempt: Attempt;
   readonly #writer: CommandWriter;
-  readonly #steps: StepQueue;
+  readonly #versions: VersionSelector;
+  readonly #points: PointReader;
+  readonly #queries: QueryReader;
   readonly #ranges: RangeTransactions;
-  /**
-   * Any number of gets may continue at once, as when a follower has caught up. So the blocks that they pin, and the
-   * values that they read between two pauses, are each limited to the size of one result.
-   */
-  readonly #gets = { pinnedBytes: 0, readBytes: 0, sizeBytesMax: Infinity };
-  #getPause: Promise<void> | undefined;
-  /** Consecutive gets that had to wait for the disk. */
-  #missCount = 0;
   /** Set during `releaseHolder`, which ends a hold synchronously. */
   #isOperatorReleasing = false;
 
@@ -145,7 +123,13 @@ export class LocalDatabase implements Database, ShardReader {
     this.#features = config.features ?? uncheckedFeatures;
     this.#attempt = retryingAfter(config.repair);
     this.#writer = new CommandWriter(config, this);
-    this.#steps = new StepQueue(config.clock);
+    this.#versions = new VersionSelector(config);
+    this.#points = new PointReader(config, this.#versions);
+    this.#queries = new QueryReader({
+      reader: this,
+      features: this.#features,
+      clock: config.clock,
+    });
     this.#ranges = new RangeTransactions({
       clock: config.clock,
       reader: this,
@@ -189,56 +173,11 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
-    this.#gets.sizeBytesMax = this.#config.resultSizeBytesMax ?? Infinity;
-    const limitWait = (wait: Promise<unknown>): Promise<unknown> =>
-      waitForDisk(wait, { clock: this.#clock, deadlineMs: options.deadlineMs });
-    const task = new ReadTask({
-      limitWait,
-      check: () => this.#config.checkServing?.(),
-      getBudget: this.#gets,
-    });
-    let isFirst = true;
-    const read = (version: number): GetResult | Promise<GetResult> => {
-      const remote = this.#getPlaced(key, options);
-      if (remote !== undefined) return remote;
-      // VACUUM, a Raft snapshot or a split may occur during a wait, so it starts over with routing and the gate.
-      if (this.#getPause !== undefined) return this.#getPause.then(start);
-      const get = localGet(this.#replica, key, version);
-      // A get that has begun must not wait for the blocks that it pins itself.
-      const mayPin = !isFirst || this.#gets.pinnedBytes < this.#gets.sizeBytesMax;
-      const found = mayPin ? task.get(get, start) : tryGet(get);
-      if (found === undefined) return limitWait(this.#clock.sleep(pinRetryMs)).then(start);
-      if (isFirst) this.#missCount = found instanceof Promise ? this.#missCount + 1 : 0;
-      isFirst = false;
-      if (found instanceof Promise) return found;
-      if ((this.#gets.readBytes += found.value?.bytes.length ?? 0) >= this.#gets.sizeBytesMax) {
-        this.#gets.readBytes = 0;
-        this.#getPause = this.#clock.yield().then(() => this.#getPause = undefined);
-      }
-      const end = this.#overdue(found.value, options);
-      return end === undefined ? found : this.#getAfter(end, { key, found }, options);
-    };
-    const start = (): GetResult | Promise<GetResult> =>
-      this.#getPlaced(key, options) ?? this.#look(options, read, key);
-    return this.#attempt(options, start);
+    return this.#points.get(key, options);
   }
 
   getNow(key: string): GetResult | undefined {
-    try {
-      const { placed } = this.#config;
-      if (isPlaced(placed)) return placed.getNow(key);
-      // The lookup would most likely miss, and `get` would repeat it.
-      if (this.#missCount > 1) return undefined;
-      const version = this.#config.gate.versionNow(key);
-      if (version === undefined) return undefined;
-      const found = tryGet(localGet(this.#replica, key, version));
-      if (found === undefined) return undefined;
-      this.#missCount = 0;
-      return this.#overdue(found.value) === undefined ? found : undefined;
-    } catch {
-      // `get` meets the same failure and has its cause repaired.
-      return undefined;
-    }
+    return this.#points.getNow(key);
   }
 
   getMany(
@@ -276,47 +215,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
-    const unsupported = options.query.totals && this.#features.refusal("totals");
-    if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
-    const older = queryHasWholeValue(options.query) && this.#features.olderMember("wholeValues");
-    if (older) {
-      const message =
-        `Cannot use the path . in a query: ${older} runs an older version; upgrade it first`;
-      return Promise.reject(new ShardError("upgrading", message));
-    }
-    if (
-      queryHasPositions(options.query) && this.#features.olderMember("arrayPaths") !== undefined
-    ) return this.#queryByNames(range, options);
-    return this.atVersion({ ...options, range }, async (at, context) => {
-      const held = options.snapshot
-        ? undefined
-        : this.#replica.hold(readHolder, { version: at, range });
-      const run = async (query: Query) => {
-        const after = options.afterKey === undefined
-          ? undefined
-          : await this.#rankAfter({ ...options, query }, at);
-        const asked = { ...options, query, at, after };
-        return await dispatch(queryRead, { range, options: asked, steps: this.#steps }, context);
-      };
-      try {
-        const { query } = options;
-        const isLegacy = this.#features.olderMember("exactJson") !== undefined &&
-          !hasExactIndexes(this.#replica.horizons.catalog);
-        if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
-        const found = await run({ ...query, rules: "exact" });
-        if (!found.needsLegacyIndex) return found;
-        if (found.needsNamesOnly) return await this.#queryByNames(range, options);
-        return { ...await run({ ...query, rules: "transitional" }), isTransitional: true };
-      } finally {
-        held?.release();
-      }
-    });
-  }
-
-  /** Runs a query that reads the numbers in its paths only as names. */
-  #queryByNames(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
-    return this.query(range, { ...options, query: mapQueryFields(options.query, withoutPositions) })
-      .then((found) => ({ ...found, ignoresPositions: true }));
+    return this.#queries.query(range, options);
   }
 
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog> {
@@ -348,7 +247,7 @@ export class LocalDatabase implements Database, ShardReader {
   ): Promise<Result> {
     return this.#attempt(
       options,
-      () => this.#look(options, (at) => read(at, this.#context(options))),
+      () => this.#versions.withVersion(options, (at) => read(at, this.#context(options))),
     );
   }
 
@@ -478,7 +377,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   reach(version: number, options: GateOptions): Promise<void> {
-    return this.#attempt(options, () => this.#reach(version, options));
+    return this.#attempt(options, () => this.#versions.waitUntilClosed(version, options));
   }
 
   history(key: string, options: HistoryOptions): Promise<KeyHistory> {
@@ -520,27 +419,6 @@ export class LocalDatabase implements Database, ShardReader {
     }
   }
 
-  /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */
-  #look<Answer>(
-    options: ReadOptions & ReadScope,
-    read: (version: number) => Answer | Promise<Answer>,
-    key?: string,
-  ): Answer | Promise<Answer> {
-    const { at, snapshot } = options;
-    checkDeadline(this.#clock.monotonicMs(), options.deadlineMs);
-    if (snapshot !== undefined) return read(this.#heldVersion(snapshot));
-    if (at !== undefined) {
-      if (at > this.#replica.closedVersion) {
-        const scoped = key === undefined ? options : { ...options, keys: [key] };
-        return this.#reach(at, scoped).then(() => read(at));
-      }
-      checkKept(this.abandoned, at);
-      return read(at);
-    }
-    const version = this.#config.gate.version(options, key);
-    return typeof version === "number" ? read(version) : version.then(read);
-  }
-
   /** Reads several keys at one version. At the first miss, it loads the blocks of all and starts again. */
   #readKeys<Result>(
     options: ReadOptions & { readonly keys: readonly string[] },
@@ -557,20 +435,9 @@ export class LocalDatabase implements Database, ShardReader {
             sizeBytesMax: this.#config.resultSizeBytesMax,
           });
           this.#config.checkServing?.();
-          return await this.#look(options, (at) => read(at, context));
+          return await this.#versions.withVersion(options, (at) => read(at, context));
         }),
     );
-  }
-
-  /** Waits until no commit can come at or below a version any more. */
-  async #reach(version: number, options: GateOptions): Promise<void> {
-    if (version > this.#replica.closedVersion) {
-      checkDeadline(this.#clock.monotonicMs(), options.deadlineMs);
-      // Clocks differ: the leader's decides whether the version is still to come.
-      await this.#config.gate.reach(version, options);
-    }
-    // Not before: a new member learns it with its data.
-    checkKept(this.abandoned, version);
   }
 
   #readTransaction(
@@ -604,80 +471,6 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#readKeys(
       { ...options, keys },
       (at, context) => dispatch(transactionRead, { command, keys, at, sizeBytesMax }, context),
-    );
-  }
-
-  /** Reads a key on a replica of its shard; undefined while this node has all shards. */
-  #getPlaced(key: string, options: ReadOptions): Promise<GetResult> | undefined {
-    const { placed } = this.#config;
-    if (!isPlaced(placed)) return undefined;
-    const { snapshot, at, deadlineMs } = options;
-    checkDeadline(this.#clock.monotonicMs(), deadlineMs);
-    if (snapshot === undefined && at === undefined && this.#replica.isFollowing) {
-      // One shard does not know how far all have replayed.
-      return Promise.resolve(this.#config.gate.version(options, key))
-        .then((at) => getPlaced(placed, key, { ...options, at }));
-    }
-    return getPlaced(placed, key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
-  }
-
-  /** Returns the end of a value that should be gone by now: the time of its shard stands still without the oracle. */
-  #overdue(value: StoredValue | undefined, options?: ReadOptions): number | undefined {
-    const end = value?.expiresAt;
-    if (end === undefined) return undefined;
-    const { at, snapshot, freshness } = options ?? {};
-    if (at !== undefined || snapshot !== undefined || freshness?.kind === "eventual") {
-      return undefined;
-    }
-    const lateMicros = overdueMicros + (freshness?.maxStalenessMicros ?? 0);
-    return end + lateMicros < this.versionNow ? end : undefined;
-  }
-
-  /** Reads a key again once the end of its value is closed. */
-  async #getAfter(
-    end: number,
-    { key, found }: { readonly key: string; readonly found: GetResult },
-    { deadlineMs }: ReadOptions,
-  ): Promise<GetResult> {
-    const options = {
-      deadlineMs,
-      freshness: { kind: "linearizable", sessionVersion: end },
-    } as const;
-    try {
-      const version = await this.#config.gate.version(options, key);
-      const remote = await this.#getPlaced(key, options);
-      if (remote !== undefined) return remote;
-      const get = localGet(this.#replica, key, version);
-      return get.finish(get.source.get(get.key, version));
-    } catch (error) {
-      const failure = toShardError(error);
-      const code = failure instanceof ShardError ? failure.code : undefined;
-      // The clock of this node is ahead; or reads have to go on, though no entry fits on the disk.
-      if (code === "version_to_come" || isLogBlocked(error)) return found;
-      throw error;
-    }
-  }
-
-  /** Returns the place of the entry behind which a query goes on. Its values may be too long for a cursor. */
-  async #rankAfter(
-    { query, afterKey, deadlineMs }: QueryOptions,
-    at: number,
-  ): Promise<Rank | undefined> {
-    if (afterKey === undefined) return undefined;
-    const { value } = await this.get(afterKey, { at, deadlineMs });
-    const document = value && queriedValueOf(value.bytes, value.contentType);
-    return await runSteps(
-      rankInSteps(query.order, afterKey, sortedDocument(query, document)),
-      this.#clock,
-    );
-  }
-
-  #heldVersion(snapshot: SnapshotHold): number {
-    if (!snapshot.isEnded) return snapshot.version;
-    throw new ShardError(
-      "version_vacuumed",
-      "Cannot read: the snapshot was released by an operator or by a retention rule change",
-      { oldestVersion: this.#replica.watermark },
     );
   }
 

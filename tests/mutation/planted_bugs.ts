@@ -486,7 +486,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   },
   {
     name: "reads go on under a hold that was ended",
-    file: "sharding/shard/database_local.ts",
+    file: "sharding/shard/reads/version_selector.ts",
     find: "if (!snapshot.isEnded) return snapshot.version;",
     replace: "return snapshot.version;",
     tests: simulation,

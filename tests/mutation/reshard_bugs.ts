@@ -134,10 +134,10 @@ export const reshardBugs: readonly PlantedBug[] = [
   },
   {
     name: "a shard without an oracle shows values that have expired",
-    file: "sharding/shard/database_local.ts",
+    file: "sharding/shard/reads/point_reader.ts",
     tests: ["tests/sharding/router/placed_reads_test.ts"],
-    find: "end + lateMicros < this.versionNow",
-    replace: "end + lateMicros < 0",
+    find: "expiry + lateMicros < versionNowOf(this.#config.replica)",
+    replace: "expiry + lateMicros < 0",
   },
   {
     ...twinOf("sharding/resharding/copy_throttle"),

@@ -123,9 +123,9 @@ export const speedBugs: readonly PlantedBug[] = [
   },
   {
     name: "a cold get keeps its version while it waits for the disk",
-    file: "sharding/shard/database_local.ts",
-    find: "task.get(get, start)",
-    replace: "task.get(get, () => read(version))",
+    file: "sharding/shard/reads/point_reader.ts",
+    find: "task.get(lookup, restart)",
+    replace: "task.get(lookup, () => this.#lookUp(get, version))",
     tests: ["tests/sharding/shard/reads/cold_reads_test.ts"],
   },
   {
