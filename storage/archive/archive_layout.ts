@@ -7,6 +7,7 @@
  * @module
  */
 import { type ObjectStore, type StoredObject, wrapStore } from "./object_store.ts";
+import { isUnreadable } from "./timeline.ts";
 
 // Regular expressions for the variable parts of names.
 const timeline = String.raw`\d{8}T\d{6}-[0-9a-f]{8}`;
@@ -67,6 +68,12 @@ export function withoutForeignObjects(store: ObjectStore): ObjectStore {
 }
 
 async function isPoint(store: ObjectStore, { name, sizeBytes }: StoredObject): Promise<boolean> {
-  return sizeBytes <= pointSizeBytesMax &&
-    pointContentPattern.test(new TextDecoder().decode(await store.get(name)));
+  try {
+    return sizeBytes <= pointSizeBytesMax &&
+      pointContentPattern.test(new TextDecoder().decode(await store.get(name)));
+  } catch (error) {
+    // One offline object must not fail every listing.
+    if (isUnreadable(error)) return false;
+    throw error;
+  }
 }

@@ -3,6 +3,7 @@
  *
  * If a segment turns out to be missing or corrupt, the rest of the route is planned again without it. That needs a new
  * listing: during a long download, small log segments may have been consolidated into a larger one.
+ * A backup that the store refuses to read is avoided too, but only if another route reaches as far.
  *
  * @module
  */
@@ -98,9 +99,10 @@ export async function planRoute(
   let totalBytes = logBytesOf(route, listing);
   let cluster: ArchivedCluster | undefined;
   for (const name of route.steps.filter(({ job }) => job !== undefined).map(segmentName)) {
-    const manifest = await fetchManifest(name, request.store).catch(asCorruption);
+    const manifest = await fetchManifest(name, request.store).catch(asAvoidable);
     if (manifest instanceof ArchiveError) {
       const detour = await planRoute({ ...request, listing }, unusable.add(name));
+      if (manifest.code === "store_refused" && detour.reached < route.reached) throw manifest;
       return { ...detour, leftOut: [manifest.message, ...detour.leftOut] };
     }
     cluster = manifest.cluster;
@@ -136,11 +138,14 @@ export async function fetchRoute(
   let reached = request.from;
   try {
     for (let segment = ahead.shift(); segment !== undefined; segment = ahead.shift()) {
-      const fetched = await downloads.take(segment, ahead).catch(asCorruption);
+      const fetched = await downloads.take(segment, ahead).catch(
+        segment.job === undefined ? asCorruption : asAvoidable,
+      );
       if (fetched instanceof ArchiveError) {
         const name = segmentName(segment);
         const rest = { ...request, from: reached, listing: undefined };
         const next = await planRoute(rest, unusable.add(name));
+        if (fetched.code === "store_refused" && next.reached < plan.reached) throw fetched;
         ahead = [...next.steps];
         leftOut.push(...next.leftOut);
         // A segment that is no longer listed was consolidated, which is not worth reporting.
@@ -198,6 +203,13 @@ export async function hasWrites(
     from = to;
   }
   return from < request.to;
+}
+
+/** A `catch` handler that returns the error about a backup which another route may avoid, and rethrows any other. */
+function asAvoidable(error: unknown): ArchiveError {
+  return error instanceof ArchiveError && error.code === "store_refused"
+    ? error
+    : asCorruption(error);
 }
 
 async function listingFor({ store, folder, from, listing }: RouteRequest): Promise<SegmentListing> {

@@ -105,7 +105,7 @@ export class EncryptedStore implements ObjectStore {
   async list(prefix: string, options?: ListOptions): Promise<readonly StoredObject[]> {
     const found = await this.#inner.list(prefix, options);
     if (this.#keys.size === 0) return found;
-    return found.map(({ name, sizeBytes }) => ({ name, sizeBytes: plainSizeBytes(sizeBytes) }));
+    return found.map((object) => ({ ...object, sizeBytes: plainSizeBytes(object.sizeBytes) }));
   }
 
   delete(name: string): Promise<void> {

@@ -15,7 +15,7 @@ import {
 } from "./history.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { Backup } from "./manifest.ts";
-import type { ObjectStore } from "./object_store.ts";
+import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { restorableSpansOf, type Span } from "./restorable_spans.ts";
 import {
   isBaseBackup,
@@ -26,7 +26,6 @@ import {
 } from "./segment.ts";
 import {
   abortMarkerName,
-  isUnreadable,
   listTimelineRecords,
   longTermNameOf,
   timelineOf,
@@ -42,10 +41,18 @@ export interface ListedBackup {
   readonly sizeBytes: number;
   /** Undefined without a readable manifest. */
   readonly tookMs: number | undefined;
+  /** True if it was finished, even if it has been damaged since. */
+  readonly isComplete: boolean;
   /** True once every byte has been read back. */
   readonly isVerified: boolean;
   /** The reason why the backup cannot be used, if any. */
   readonly flaw: string | undefined;
+}
+
+/** A segment that exists, but that the store or the keys do not let this reader open. */
+export interface InaccessibleSegment {
+  readonly segment: Segment;
+  readonly reason: string;
 }
 
 /** A timeline or a long-term backup. */
@@ -57,6 +64,8 @@ export interface TimelineInventory {
   readonly aborted: readonly TimelineParent[];
   /** The versions that the whole history can restore, oldest first. */
   readonly restorableSpans: readonly Span[];
+  /** The inaccessible segments of the history. The spans include them, so that no restore settles for an older state. */
+  readonly inaccessible: readonly InaccessibleSegment[];
   /** The backups in this folder, oldest first. */
   readonly backups: readonly ListedBackup[];
   /** The end of the log in this folder, or 0. After a gap, it lies beyond the restorable spans. */
@@ -75,11 +84,17 @@ export interface InventoryOptions {
   readonly manifests?: ManifestCache;
   /** The names of backups that are known to be corrupt. */
   readonly damaged?: ReadonlySet<string>;
+  /** A listing of `prefix` that the caller has already. */
+  readonly listing?: ArchiveListing;
+  /** The backups whose manifests are read; all by default. The others are assumed to be intact. */
+  readonly examined?: readonly Segment[];
 }
 
 /** Some timelines, with all objects that their histories need. */
 export interface ArchiveListing extends SegmentListing {
   readonly names: ReadonlySet<string>;
+  /** The storage class of each segment that has an object in cold storage, by `segmentName`. */
+  readonly coldClasses: ReadonlyMap<string, string>;
   /** The history of each folder. Long-term backups come first, so that the last entry is the newest timeline. */
   readonly histories: ReadonlyMap<string, History>;
 }
@@ -90,11 +105,22 @@ const readCountMax = 16;
 /** Returns the long-term backups and then the timelines, each oldest first. @throws {ArchiveError} */
 export async function readInventory(
   store: ObjectStore,
-  { prefix = "", manifests = new Map(), damaged }: InventoryOptions = {},
+  options: InventoryOptions = {},
 ): Promise<readonly TimelineInventory[]> {
-  const listing = await listArchive(store, prefix);
-  await updateManifests(store, listing, { prefix, manifests });
-  const backups = describeBackups(listing, manifests);
+  const { prefix = "", manifests = new Map(), damaged, examined } = options;
+  const listing = options.listing ?? await listArchive(store, prefix);
+  const { corrupt, refused } = await updateManifests(store, listing, {
+    prefix,
+    manifests,
+    examined,
+  });
+  for (const [name, coldClass] of listing.coldClasses) {
+    refused.set(name, `${name} is in the storage class ${coldClass}`);
+  }
+  const inaccessible = refused.size === 0
+    ? []
+    : listing.segments.filter((segment) => refused.has(segmentName(segment)));
+  const backups = describeBackups(listing, { manifests, corrupt });
   const log = listing.segments.filter(({ job }) => job === undefined);
   const usable = backups.filter(({ flaw, name }) => flaw === undefined && !damaged?.has(name))
     .map(({ segment }) => segment).concat(log);
@@ -107,6 +133,8 @@ export async function readInventory(
       aborted: history.flatMap(({ parent }) => parent ?? [])
         .filter((one) => listing.names.has(abortMarkerName(one.timeline, one.switchoverId))),
       restorableSpans: restorableSpansOf(segmentsOfHistory(history, usable)),
+      inaccessible: segmentsOfHistory(history, inaccessible)
+        .map((segment) => ({ segment, reason: refused.get(segmentName(segment)) ?? "" })),
       backups: backups.filter(({ segment }) => segment.folder === folder),
       logEnd: newestEndOf(ownLog),
       logSizeBytes: sizes.reduce((total, size) => total + size, 0),
@@ -137,31 +165,56 @@ export async function listArchive(store: ObjectStore, prefix = ""): Promise<Arch
     objects = objects.concat(await store.list(folder));
     listed.push(folder);
   }
-  return { ...listingOf(objects), names: new Set(objects.map(({ name }) => name)), histories };
+  const coldClasses = new Map<string, string>();
+  for (const { name, coldClass } of objects) {
+    const parsed = coldClass && parseSegmentName(name);
+    if (parsed) coldClasses.set(segmentName(parsed.segment), coldClass);
+  }
+  const names = new Set(objects.map(({ name }) => name));
+  return { ...listingOf(objects), names, histories, coldClasses };
 }
 
-/** Reads the manifests that are not cached yet, and evicts those of deleted backups. */
+/** Reads the manifests that are not cached yet, and evicts those of deleted backups. Returns the failures. */
 async function updateManifests(
   store: ObjectStore,
   { segments }: ArchiveListing,
-  { prefix, manifests }: { readonly prefix: string; readonly manifests: ManifestCache },
-): Promise<void> {
+  { prefix, manifests, examined = segments }: InventoryOptions & {
+    readonly prefix: string;
+    readonly manifests: ManifestCache;
+  },
+): Promise<{ readonly corrupt: ReadonlySet<string>; readonly refused: Map<string, string> }> {
   const folders = new Set(segments.filter(({ job }) => job !== undefined).map(segmentName));
   for (const folder of manifests.keys()) if (!folders.has(folder)) manifests.delete(folder);
-  await inParallel(folders.difference(manifests), readCountMax, async (folder) => {
+  const wanted = new Set(examined.filter(({ job }) => job !== undefined).map(segmentName));
+  const corrupt = new Set<string>();
+  const refused = new Map<string, string>();
+  const keyErrors: ArchiveError[] = [];
+  await inParallel(wanted.difference(manifests), readCountMax, async (folder) => {
     try {
       manifests.set(folder, await fetchManifest(folder, store));
     } catch (error) {
-      if (!isUnreadable(error)) throw error;
-      // The key of an ancestor may have been retired, which must not make its descendants unusable.
-      if (error.code === "key_missing" && folder.startsWith(prefix)) throw error;
+      if (!(error instanceof ArchiveError) || error.code === "store_unavailable") throw error;
+      const lacksKey = error.code === "key_missing";
+      // The key of an ancestor may have been retired. Its descendant then needs a backup of its own.
+      if (error.code === "object_damaged" || (lacksKey && !folder.startsWith(prefix))) {
+        corrupt.add(folder);
+        return;
+      }
+      refused.set(folder, error.message);
+      if (lacksKey) keyErrors.push(error);
     }
   });
+  // If the keys open nothing at all, they are the wrong ones.
+  if (manifests.size === 0 && keyErrors.length > 0) throw keyErrors[0];
+  return { corrupt, refused };
 }
 
 function describeBackups(
   { names, sizes }: ArchiveListing,
-  manifests: ManifestCache,
+  { manifests, corrupt }: {
+    readonly manifests: ManifestCache;
+    readonly corrupt: ReadonlySet<string>;
+  },
 ): ListedBackup[] {
   // Unlike `segments`, `sizes` also has the backups without a manifest.
   return [...sizes].flatMap(([folder, sizeBytes]) => {
@@ -174,15 +227,18 @@ function describeBackups(
       kind: manifest?.kind ?? (isBaseBackup(segment) ? "full" : "incremental"),
       sizeBytes,
       tookMs: manifest?.tookMs,
+      isComplete: names.has(`${folder}manifest.json`) || names.has(`${folder}verified`),
       isVerified: names.has(`${folder}verified`),
-      flaw: flawOf(manifest, (file) => names.has(folder + file)),
+      flaw: corrupt.has(folder)
+        ? "its manifest is corrupt"
+        : flawOf(manifest, (file) => names.has(folder + file)),
     };
   });
 }
 
 function flawOf(manifest: Backup | undefined, has: (file: string) => boolean): string | undefined {
   if (!has("manifest.json")) return "incomplete: it is still running, or was interrupted";
-  if (manifest === undefined) return "its manifest is corrupt";
+  if (manifest === undefined) return undefined;
   const missing = manifest.tables.filter(({ name }) => !has(name));
   if (missing.length === 0) return undefined;
   return `${missing.length} of its ${manifest.tables.length} tables are missing`;

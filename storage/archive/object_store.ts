@@ -35,14 +35,20 @@ export class ArchiveError extends CodedError<ArchiveErrorCode> {
   override readonly name = "ArchiveError";
   /** True if the store responded that the bucket does not exist. */
   readonly isBucketMissing: boolean;
+  /** True if the object exists, but nobody can read it now: it is in cold storage, or its KMS key is disabled. */
+  readonly isObjectOffline: boolean;
 
   constructor(
     code: ArchiveErrorCode,
     message: string,
-    options?: ErrorOptions & { readonly isBucketMissing?: boolean },
+    options?: ErrorOptions & {
+      readonly isBucketMissing?: boolean;
+      readonly isObjectOffline?: boolean;
+    },
   ) {
     super(code, message, options);
     this.isBucketMissing = options?.isBucketMissing ?? false;
+    this.isObjectOffline = options?.isObjectOffline ?? false;
   }
 }
 
@@ -50,6 +56,8 @@ export class ArchiveError extends CodedError<ArchiveErrorCode> {
 export interface StoredObject {
   readonly name: string;
   readonly sizeBytes: number;
+  /** Set if its storage class requires a retrieval before it can be read. */
+  readonly coldClass?: string;
 }
 
 /** Options of {@linkcode ObjectStore.list}. */

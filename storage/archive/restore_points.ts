@@ -9,6 +9,7 @@
 import { readHistory } from "./history.ts";
 import { getMetadata, putMetadata } from "./metadata_object.ts";
 import { ArchiveError, ifIntact, type ObjectStore } from "./object_store.ts";
+import { ifReadable } from "./timeline.ts";
 
 /** A name for a version. On disk. */
 export interface RestorePoint {
@@ -44,14 +45,14 @@ export function getRestorePoint(
   return getMetadata<RestorePoint>(store, `${folder}point/${name}`);
 }
 
-/** Reads the intact restore points in one folder, sorted by name. @throws {ArchiveError} */
+/** Reads the readable restore points in one folder, sorted by name. @throws {ArchiveError} */
 export async function listRestorePoints(
   store: ObjectStore,
   folder: string,
 ): Promise<readonly RestorePoint[]> {
   const points: RestorePoint[] = [];
   for (const { name } of await store.list(`${folder}point/`)) {
-    const point = await ifIntact(getMetadata<RestorePoint>(store, name));
+    const point = await ifReadable(getMetadata<RestorePoint>(store, name));
     if (point !== undefined) points.push(point);
   }
   return points;

@@ -93,6 +93,17 @@ const transientCodes = new Set([
 /** Codes that reject the credentials with a status other than 401 or 403. */
 const staleTokenCodes = new Set(["ExpiredToken", "InvalidToken", "TokenRefreshRequired"]);
 
+/** Codes of a read that concern the state of one object, whatever the credentials. */
+const offlineCodes = new Set([
+  "InvalidObjectState",
+  "KMS.DisabledException",
+  "KMS.KMSInvalidStateException",
+  "KMS.NotFoundException",
+]);
+
+/** The storage classes that cannot be read directly. `GLACIER_IR` can. */
+const coldClasses = ["GLACIER", "DEEP_ARCHIVE"];
+
 /** Advice for the operator, by error code. */
 const adviceOf: Readonly<Record<string, string | undefined>> = {
   AccessDenied: "the credentials must allow getting, putting, deleting and listing objects, " +
@@ -100,6 +111,7 @@ const adviceOf: Readonly<Record<string, string | undefined>> = {
   ExpiredToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) has expired",
   InvalidAccessKeyId:
     "the store does not know the access key (AWS_ACCESS_KEY_ID, or that of the profile or role)",
+  InvalidObjectState: "the object is in cold storage: retrieve it first",
   InvalidToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) is wrong",
   NoSuchBucket: "create the bucket, or correct its name",
   RequestTimeTooSkewed: "the clock of this machine is wrong",
@@ -160,7 +172,9 @@ export class S3Store implements ObjectStore {
         const name = fieldOf(entry, "Key").slice(start.length);
         // rclone ignores `start-after` if no object has that name.
         if (isSafeName(name) && name > (after ?? "")) {
-          found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
+          const coldClass = coldClasses.find((one) => one === fieldOf(entry, "StorageClass"));
+          const sizeBytes = Number(fieldOf(entry, "Size"));
+          found.push({ name, sizeBytes, ...coldClass && { coldClass } });
         }
       }
       if (fieldOf(xml, "IsTruncated").trim() !== "true") {
@@ -218,7 +232,8 @@ export class S3Store implements ObjectStore {
       ) return response;
       // Temporary credentials may have expired. Retry at once if their source has new ones.
       const isRejected = status === 401 || status === 403 || staleTokenCodes.has(code);
-      if (isRejected && attempt < attemptCountMax) {
+      const isObjectOffline = request.method === "GET" && offlineCodes.has(code);
+      if (isRejected && !isObjectOffline && attempt < attemptCountMax) {
         if (await this.#credentials(credentials) !== credentials) continue;
       }
       const isNotS3 = isSuccess || (status === 404 && code === "");
@@ -240,7 +255,7 @@ export class S3Store implements ObjectStore {
         isTransient ? "store_unavailable" : "store_refused",
         `Cannot ${what} in the bucket ${bucket} at ${endpoint}${routeNote}: ${found}` +
           (advice === undefined ? "" : `; ${advice}`),
-        { isBucketMissing: code === "NoSuchBucket" },
+        { isBucketMissing: code === "NoSuchBucket", isObjectOffline },
       );
     }
   }

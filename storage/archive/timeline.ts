@@ -74,7 +74,7 @@ export async function getTimelineRecord(
     return bytes && decodeMetadata<TimelineRecord>(recordName(name), bytes);
   } catch (error) {
     const isDecrypted = bytes !== undefined;
-    if (!isUnreadable(error) || !(isDecrypted || isLenient)) throw error;
+    if (!isUnreadable(error) || !(isDecrypted || isLenient || error.isObjectOffline)) throw error;
     // The latest possible beginning: the end of the second in its name.
     return { name, beganAt: creationSecondOf(name) + 999_999 || 0 };
   }
@@ -135,13 +135,13 @@ export function longTermNameOf(path: string): string | undefined {
   return /^[^/]+\/kept\/([^/]+)/.exec(path)?.[1];
 }
 
-/** Tells whether an error means that an object is corrupt or cannot be decrypted. */
+/** Tells whether an error means that an object is corrupt, is offline or cannot be decrypted. */
 export function isUnreadable(error: unknown): error is ArchiveError {
   return error instanceof ArchiveError &&
-    (error.code === "key_missing" || error.code === "object_damaged");
+    (error.code === "key_missing" || error.code === "object_damaged" || error.isObjectOffline);
 }
 
-/** Resolves with undefined if the object is corrupt or cannot be decrypted. */
+/** Resolves with undefined if the object is corrupt, is offline or cannot be decrypted. */
 export function ifReadable<Content>(read: Promise<Content>): Promise<Content | undefined> {
   return read.catch((error) => isUnreadable(error) ? undefined : Promise.reject(error));
 }

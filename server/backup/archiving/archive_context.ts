@@ -126,6 +126,8 @@ export interface TimelineContext
   /** Aborted when the node stops, another node becomes the archiver, or another timeline begins. */
   readonly signal: AbortSignal;
   readonly segmentSizeBytesMax?: number;
+  /** Opens the archive anew from its URL and key files, as a restore would. @throws {ArchiveError} */
+  reopen?(): Promise<ObjectStore>;
   retryScope(): RetryScope;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;

@@ -6,7 +6,9 @@
  */
 import { crc32 } from "node:zlib";
 import { peerSupports } from "../../../consensus/mod.ts";
+import { errorText } from "../../../storage/env/mod.ts";
 import {
+  ArchiveError,
   folderLayouts,
   listIfReadable,
   type ObjectStore,
@@ -240,6 +242,7 @@ export class Archiver {
       cluster: { clusterId, partition },
       signal,
       segmentSizeBytesMax: node.segmentSizeBytesMax,
+      reopen: async () => abortableStore(this.#mountedStore(await this.#reopen()), signal),
       retryScope: () => retryScopeOf(node),
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {
@@ -250,8 +253,20 @@ export class Archiver {
     };
   }
 
-  #mountedStore(): ObjectStore {
-    const { target, store } = this.#config.archive;
+  async #reopen(): Promise<ObjectStore> {
+    const { node: { openArchive }, archive: { url, store } } = this.#config;
+    try {
+      return url === undefined || openArchive === undefined
+        ? store
+        : (await openArchive(url)).store;
+    } catch (error) {
+      // A key file may have been removed since the node started.
+      throw new ArchiveError("invalid_archive", errorText(error), { cause: error });
+    }
+  }
+
+  #mountedStore(store: ObjectStore = this.#config.archive.store): ObjectStore {
+    const { target } = this.#config.archive;
     return withMountCheck(store, { target, knownPast: () => this.#state?.knownPast });
   }
 

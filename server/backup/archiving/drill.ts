@@ -3,7 +3,7 @@
  *
  *  1. Hash the cluster's state at the current version.
  *  2. Meanwhile, wait until that version is archived. That time is the RPO.
- *  3. Restore the version into a scratch directory. That time is the RTO.
+ *  3. Restore the version into a scratch directory, by the steps of `ankylo restore --from URL`. That time is the RTO.
  *  4. Hash the restored state, and compare.
  *
  * The report is stored in the timeline, as `drill/<version>.json`.
@@ -13,14 +13,23 @@
 import {
   ArchiveError,
   getMetadata,
-  ifIntact,
+  ifReadable,
+  type ObjectStore,
   putMetadata,
   removeFolder,
+  timelineOf,
   versionName,
 } from "../../../storage/mod.ts";
 import { hashCluster, hashFolder, type StateHash } from "../../../sharding/backup/mod.ts";
 import type { DrillReport, JobProgress } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
+import { readConfiguration } from "../restore/archived_configuration.ts";
+import {
+  type RecoveryTarget,
+  type RecoveryTargets,
+  TimelineChoiceError,
+} from "../restore/recovery_target.ts";
+import { type ResolvedSource, resolveSource } from "../restore/resolved_source.ts";
 import { restoreFolder, type RestoreRequest } from "../restore/restored_folder.ts";
 import { runScratchJob } from "../scratch_job.ts";
 
@@ -64,12 +73,12 @@ export async function drill(
   return report;
 }
 
-/** Returns the report of the last drill; undefined if there is none, or it is corrupt. @throws {ArchiveError} */
+/** Returns the report of the last drill; undefined if there is none, or it is unreadable. @throws {ArchiveError} */
 export async function lastDrill(
   { store, folder }: Pick<ArchiveContext, "store" | "folder">,
 ): Promise<DrillReport | undefined> {
   const last = (await store.list(`${folder}drill/`)).at(-1);
-  return last && await ifIntact(getMetadata<DrillReport>(store, last.name));
+  return last && await ifReadable(getMetadata<DrillReport>(store, last.name));
 }
 
 /** Restores a version into a scratch directory. The result has a `reason` if that fails or the hash differs. */
@@ -78,14 +87,27 @@ async function restoreAndCompare(
   { version: to, expected }: { readonly version: number; readonly expected: StateHash },
   onProgress: (progress: JobProgress) => void,
 ): Promise<Pick<DrillReport, "rtoMs" | "reason" | "warnings">> {
-  const { store, folder, scratch: { disk, directory }, clock, random, logger, signal } = context;
+  const { scratch: { disk, directory }, clock, random, logger, signal } = context;
   const dataDirectory = `${directory}/drill`;
   const startedMs = clock.monotonicMs();
   const tookMs = () => Math.round(clock.monotonicMs() - startedMs);
   try {
+    const archive = await context.reopen?.() ?? context.store;
+    const { store, target: { timeline: { folder } }, pendingLog, ambiguity } = await runScratchJob(
+      () => findDrillSource(archive, { own: timelineOf(context.folder), to }),
+      signal,
+    );
+    const configuration = await readConfiguration({
+      store: archive,
+      folder,
+      pendingLog: pendingLog?.name,
+      to,
+      nowMicros: clock.wallMicros(),
+    });
     const request: RestoreRequest = {
       store,
       folder,
+      configuration,
       to,
       disk,
       clock,
@@ -98,7 +120,13 @@ async function restoreAndCompare(
       signal,
       onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
     };
-    const { layout, warnings } = await runScratchJob(() => restoreFolder(request), signal);
+    const { layout, ...report } = await runScratchJob(() => restoreFolder(request), signal);
+    const warnings = [
+      ...ambiguity === undefined ? [] : [ambiguity],
+      ...report.leftOut.map((what) => `skipped: ${what}`),
+      ...configuration.version === 0 ? [`not restored: ${configuration.notRestored[0]}`] : [],
+      ...report.warnings,
+    ];
     const rtoMs = tookMs();
     const restored = await runScratchJob(
       () => hashFolder(context, { dataDirectory, layout, version: to }),
@@ -113,10 +141,32 @@ async function restoreAndCompare(
     return { rtoMs, reason };
   } catch (error) {
     // An archive that cannot be restored is a result of the drill. An outage of the store is not.
-    const isFinding = error instanceof ArchiveError && !error.code.startsWith("store_");
+    const isFinding = error instanceof ArchiveError && error.code !== "store_unavailable";
     if (!isFinding) throw error;
     return { rtoMs: tookMs(), reason: error.message };
   } finally {
     await removeFolder({ disk, clock, directory: dataDirectory });
+  }
+}
+
+/**
+ * Resolves a version as an operator would who has only the archive's URL. If that operator had to name the timeline, as
+ * while a restored copy shares the archive, the drill names it too, and reports why.
+ */
+async function findDrillSource(
+  store: ObjectStore,
+  { own, to }: { readonly own: string; readonly to: number },
+): Promise<ResolvedSource & { readonly ambiguity?: string }> {
+  const pick = async (targets: RecoveryTargets): Promise<RecoveryTarget> => {
+    // The comparison needs a fixed version, but most restores ask for `latest`, which has checks of its own.
+    await targets.latest();
+    return await targets.resolve(to);
+  };
+  try {
+    return await resolveSource({ store }, { pick });
+  } catch (error) {
+    if (!(error instanceof TimelineChoiceError)) throw error;
+    const ambiguity = `a restore must append ${own} to the archive's URL. ${error.reason}`;
+    return { ...await resolveSource({ store, past: own }, { pick }), ambiguity };
   }
 }

@@ -10,14 +10,20 @@ import {
   ArchiveError,
   covers,
   creationSecondOf,
+  findRoute,
   type HistoryPart,
   idleMicrosMax,
+  isBaseBackup,
+  listArchive,
   listTimelineRecords,
   type ManifestCache,
   type ObjectStore,
   oldestVersionOf,
   outlivesPromotion,
   readInventory,
+  type Segment,
+  segmentName,
+  segmentsOfHistory,
   type Span,
   successorsOf,
   type TimelineInventory,
@@ -92,6 +98,38 @@ export class RecoveryTargets {
     );
   }
 
+  /**
+   * Resolves a target by the archive's listing, and reads only the manifests on its route. Only if that fails, or leaves
+   * a doubt, `pick` is called again with what all manifests tell.
+   */
+  static async find<Target extends Pick<RecoveryTarget, "timeline" | "version">>(
+    scope: TargetScope,
+    pick: (targets: RecoveryTargets) => Promise<Target>,
+  ): Promise<Target> {
+    const { store, past } = scope;
+    const prefix = past && `${past}/`;
+    const listing = await listArchive(store, prefix);
+    const manifests: ManifestCache = new Map();
+    const examine = (examined: readonly Segment[]): Promise<readonly TimelineInventory[]> =>
+      readInventory(store, { prefix, listing, manifests, examined });
+    try {
+      const timelines = await examine(past === undefined ? firstBackups(listing.segments) : []);
+      const targets = new RecoveryTargets(scope, timelines, manifests);
+      const target = await pick(targets);
+      const segments = segmentsOfHistory(target.timeline.history, listing.segments);
+      const { steps } = findRoute(segments, { from: 0, to: target.version });
+      await examine(steps);
+      const isIntact = steps.filter(({ job }) => job !== undefined).map(segmentName).every((
+        folder,
+      ) => manifests.get(folder)?.tables.every(({ name }) => listing.names.has(folder + name)));
+      if (isIntact && targets.unrelatedTo(target.timeline).length === 0) return target;
+    } catch (error) {
+      if (error instanceof ArchiveError && error.code === "store_unavailable") throw error;
+    }
+    return await pick(await RecoveryTargets.read(scope));
+  }
+
+  /** Reads all manifests. */
   static async read(scope: TargetScope): Promise<RecoveryTargets> {
     const { store, past } = scope;
     const manifests: ManifestCache = new Map();
@@ -152,12 +190,18 @@ export class RecoveryTargets {
     }
     const name = timelineOf(timeline.folder);
     const end = Math.max(version, timeline.logEnd);
-    const missing: string[] = [];
+    const missing = timeline.backups
+      .filter(({ segment, flaw, isComplete }) => isComplete && flaw && segment.to > version)
+      .map(({ segment, flaw }) =>
+        `the writes up to the backup of ${versionName(segment.to)}: ${flaw}`
+      );
     const concurrent = timeline.aborted.map((parent) =>
       `any writes since ${versionName(parent.version)} in timeline ${parent.timeline}, ` +
       "whose switchover was aborted by force"
     );
     for (const next of timeline === own ? [] : await successorsOf(store, { timeline: name, end })) {
+      // An ancestor whose record is unreadable may appear to be later.
+      if (next.timeline !== undefined && hasInHistory(timeline, next.timeline)) continue;
       const { parent, beganAt, isConcurrent } = next;
       const isChild = parent?.timeline === name;
       const writes = `the writes since ${versionName(parent?.promotedAt ?? beganAt)} ` +
@@ -185,6 +229,8 @@ export class RecoveryTargets {
     const manifestsOf = (one: TimelineInventory) =>
       [...this.#manifests].flatMap(([name, manifest]) => hasInHistory(one, name) ? manifest : []);
     const clusterIds = new Set(manifestsOf(timeline).map(({ cluster }) => cluster.clusterId));
+    // Without a readable manifest, the restore fails with a better error.
+    if (clusterIds.size === 0) return [];
     const oldestWrite = oldestVersionOf(manifestsOf(timeline));
     const createdAt = creationSecondOf(timeline.folder);
     return this.timelines.filter(isRestorable).filter((other) => {
@@ -193,7 +239,7 @@ export class RecoveryTargets {
       }
       // Records before release 0.4.0 name no predecessor, but inherited data is older than the timeline itself.
       const hasItsData = oldestWrite < createdAt && oldestWrite <= restorableEnd(other);
-      return !hasItsData &&
+      return !hasItsData && !hasInHistory(timeline, other.folder) &&
         !manifestsOf(other).some((one) => clusterIds.has(one.cluster.clusterId));
     });
   }
@@ -260,6 +306,13 @@ function isRestorable(timeline: TimelineInventory): boolean {
   const branch = timeline.history.at(-1)?.parent?.version;
   const end = restorableEnd(timeline);
   return end > (branch ?? 0) || (end === branch && timeline.logEnd <= branch);
+}
+
+/** Returns the first base backup of each timeline, if there are several. Those show which timelines are related. */
+function firstBackups(segments: readonly Segment[]): Segment[] {
+  const bases = segments.filter((one) => isBaseBackup(one) && !one.folder.includes("/kept/"));
+  const byTimeline = Map.groupBy(bases, ({ folder }) => folder);
+  return byTimeline.size < 2 ? [] : [...byTimeline.values()].map(([first]) => first);
 }
 
 function hasInHistory({ history }: TimelineInventory, path: string): boolean {

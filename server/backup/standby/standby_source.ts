@@ -10,7 +10,6 @@ import {
   listTimelineRecords,
   type ObjectStore,
   planRoute,
-  selectPendingLogs,
   timelineOf,
   versionMax,
   withPendingLog,
@@ -18,6 +17,7 @@ import {
 import type { FollowRequest } from "../../../sharding/backup/mod.ts";
 import { versionOfWallTime } from "../restore/archived_offsets.ts";
 import { RecoveryTargets } from "../restore/recovery_target.ts";
+import { resolveSource } from "../restore/resolved_source.ts";
 import type { OpenedArchive } from "../abortable_store.ts";
 
 /** A standby to create, or with `until` a restore. */
@@ -64,11 +64,16 @@ export async function findSource(
 
 /** Returns the timeline of the current primary. */
 async function currentTimeline(store: ObjectStore): Promise<string> {
-  const records = await listTimelineRecords(store);
+  const records = await listTimelineRecords(store, { isLenient: true });
+  // The key of an ended timeline may have been retired, but keys that open no record are the wrong ones.
+  if (records.every(({ clusterId }) => clusterId === undefined)) await listTimelineRecords(store);
   if (records.length === 0) throw notCovered("The archive contains no cluster yet");
   // A standby may be started before the first backup has finished.
   if (records.length === 1) return records[0].name;
-  const { timeline, missing } = await (await RecoveryTargets.read({ store })).latest();
+  const { timeline, missing } = await RecoveryTargets.find(
+    { store },
+    (targets) => targets.latest(),
+  );
   if (missing.length === 0) return timelineOf(timeline.folder);
   throw notCovered(
     `Several timelines match, and a standby of ${timeline.folder} would lack ${missing[0]}: wait ` +
@@ -80,28 +85,35 @@ async function findTarget(
   archive: ObjectStore,
   request: SourceRequest & { readonly until: number },
 ): Promise<Source & { readonly until: number }> {
-  const { pendingLog: choice, isWallTime, mayBeCommitTime } = request;
-  const logs = await selectPendingLogs(archive, { timeline: request.past, choice });
-  const store = logs.selected.reduce(withPendingLog, archive);
-  // Naming a pending log also names its timeline.
-  const named = request.past ?? (choice && logs.selected.at(0)?.timeline);
-  const until = isWallTime === true
-    ? await versionOfWallTime(store, {
-      wallMicros: request.until,
-      mayBeCommitTime,
-      timeline: named,
-    })
-    : request.until;
-  const targets = await RecoveryTargets.read({ store, past: named });
-  const { timeline, version } = await targets.resolve(until === versionMax ? undefined : until);
-  if (until === versionMax && logs.ambiguous.some(({ end }) => end > version)) {
+  const { until, isWallTime, mayBeCommitTime } = request;
+  const { target, pendingLog: log, hasLaterRival } = await resolveSource({
+    store: archive,
+    past: request.past,
+  }, {
+    pendingLog: request.pendingLog,
+    async pick(targets, { store, past: timeline }) {
+      const version = isWallTime === true
+        ? await versionOfWallTime(store, { wallMicros: until, mayBeCommitTime, timeline })
+        : until;
+      return await targets.resolve(version === versionMax ? undefined : version);
+    },
+  });
+  const { timeline, version, missing } = target;
+  if (until === versionMax && hasLaterRival) {
     throw notCovered(
       'Pending logs of several clusters match: set "pendingLog" to "none", or to a ' +
         "name that ankylo restore --dry-run lists",
     );
   }
   const past = timeline.folder.slice(0, -1);
-  const log = logs.selected.find((one) => one.timeline === past && one.base < version);
+  // The response has no place for a warning.
+  if (missing.length > 0 && request.past === undefined) {
+    throw notCovered(
+      `The latest restorable state lacks ${
+        missing[0]
+      }. To accept that, append ${past} to the path of the archive's URL`,
+    );
+  }
   return { past, until: version, ...log && { pendingLog: log.name } };
 }
 

@@ -9,6 +9,7 @@ import {
   getRestorePoint,
   listRestorePoints,
   type Period,
+  type RecoveryTarget,
   RecoveryTargets,
   restorableEnd,
   type TargetScope,
@@ -53,8 +54,29 @@ type Candidate = Period & PlacedTime;
 
 /** Resolves a recovery target. @throws {CliError} `invalid_usage`, `not_covered`. @throws {ArchiveError} */
 export async function findMoment(archive: OpenArchive, text: string): Promise<FoundMoment> {
+  return (await RecoveryTargets.find(archive, momentPicker(archive, text))).moment;
+}
+
+/** Returns the function that finds a target among those of an archive, or of a narrower scope in it. */
+export function momentPicker(
+  archive: OpenArchive,
+  text: string,
+): (
+  targets: RecoveryTargets,
+  scope?: TargetScope,
+) => Promise<RecoveryTarget & { readonly moment: FoundMoment }> {
   const asked = readMoment(text, Date.now());
-  const targets = await RecoveryTargets.read(archive);
+  return async (targets, scope) => {
+    const moment = await chooseMoment({ ...archive, ...scope }, targets, { text, asked });
+    return { timeline: moment.past, version: moment.version, missing: moment.missing, moment };
+  };
+}
+
+async function chooseMoment(
+  archive: OpenArchive,
+  targets: RecoveryTargets,
+  { text, asked }: { readonly text: string; readonly asked: ReturnType<typeof readMoment> },
+): Promise<FoundMoment> {
   const periods = targets.periods.filter(({ restorableSpans }) => restorableSpans.length > 0);
   if (periods.length === 0) {
     const reason = `there is no complete full backup in ${archive.past ?? "it"}`;

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../node/mod.ts";
-import { choicesText, findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
+import { type ObjectStore, resolveSource } from "../../node/mod.ts";
+import { choicesText, type FoundMoment, momentPicker, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -68,34 +68,24 @@ export async function findRestoreSource(
   archive: OpenArchive,
   options: { readonly to: string; readonly pendingLog?: string },
 ): Promise<RestoreSource> {
-  // A running cluster means its own history, and a pending log may be that of its clone.
-  const choice = options.pendingLog ?? (archive.own === undefined ? undefined : "none");
-  const { past } = archive;
-  const { selected, ambiguous } = await selectPendingLogs(archive.store, {
-    timeline: past,
-    choice,
-  });
-  for (const { name, start, end } of ambiguous) {
-    io.writeError(
-      `a cluster that may be a clone archived from ${localTimeText(start)} to ` +
-        `${localTimeText(end)}: --pending-log ${name}\n`,
-    );
-  }
-  const store = selected.reduce(withPendingLog, archive.store);
-  const only = options.pendingLog === undefined ? past : selected.at(0)?.timeline ?? past;
-  const moment = await findMoment({ ...archive, store, past: only }, options.to);
+  const { store, target: { moment }, pendingLog: log, hasLaterRival } = await resolveSource(
+    archive,
+    {
+      pendingLog: options.pendingLog,
+      pick: momentPicker(archive, options.to),
+      onAmbiguous: ({ name, start, end }) =>
+        io.writeError(
+          `a cluster that may be a clone archived from ${localTimeText(start)} to ` +
+            `${localTimeText(end)}: --pending-log ${name}\n`,
+        ),
+    },
+  );
   if (moment.clockNote !== undefined) io.writeError(`${moment.clockNote}\n`);
-  if (
-    readMoment(options.to, Date.now()).kind === "latest" &&
-    ambiguous.some(({ end }) => end > moment.version)
-  ) {
+  if (readMoment(options.to, Date.now()).kind === "latest" && hasLaterRival) {
     const message = "Ambiguous recovery target: choose a --pending-log from above, or " +
       `--pending-log none to stop at ${localTimeText(moment.version)}`;
     throw new CliError("not_covered", message);
   }
-  const log = selected.find(({ timeline, base }) =>
-    `${timeline}/` === moment.past.folder && base < moment.version
-  );
   if (log !== undefined) {
     io.writeError(`includes the pending log of the restart at ${localTimeText(log.start)}\n`);
   }

@@ -9,6 +9,7 @@ import { numbersTo, withShare } from "../../../support/share.ts";
 import { putText, transaction } from "../../../support/sharding/entry_building.ts";
 import { ArchivedCluster, target } from "../archive_fixture.ts";
 import { DrivenArchive } from "../driven_archive.ts";
+import { withOffline } from "../offline_store.ts";
 import type { DrillReport } from "../../../../server/backup/archiving/archive_admin.ts";
 
 /** An archive with a full backup and a log behind it. */
@@ -58,7 +59,7 @@ Deno.test("drill() finds an archive that gives back nothing", async () => {
   }
   const { isPassed, reason } = await drill(driven.work);
   equal(isPassed, false);
-  match(reason ?? "", /nothing before it is restorable/);
+  match(reason ?? "", /no full backup/);
 });
 
 Deno.test("drill() says nothing about the archive if the store is away", async () => {
@@ -67,6 +68,20 @@ Deno.test("drill() says nothing about the archive if the store is away", async (
   store.get = () => Promise.reject(new ArchiveError("store_unavailable", "Cannot reach it"));
   await rejects(drill(driven.work), { code: "store_unavailable" });
   deepEqual(scratchOf(driven), []);
+});
+
+Deno.test("drill() opens the archive anew, and fails if a restore is refused", async () => {
+  await using driven = await archived();
+  const { store, work } = driven;
+  const snapshot = `${work.folder}config/20261202T000000.000000.json`;
+  await store.put(snapshot, new Uint8Array());
+  match(String((await drill(work)).warnings), /not restored: quotas.* is corrupt/);
+  for (const pattern of [/manifest/, /config/]) {
+    const reopen = () => Promise.resolve(withOffline(store, pattern));
+    const { isPassed, reason } = await drill({ ...work, reopen });
+    equal(isPassed, false);
+    match(reason ?? "", pattern);
+  }
 });
 
 Deno.test("drill() holds nothing any more once its version will never be archived", async () => {
