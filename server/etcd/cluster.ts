@@ -6,7 +6,7 @@
 import { vacuumMachine } from "../http/machine.ts";
 import type { MainExchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
-import type { RequestServer } from "../pipeline/serve.ts";
+import type { RequestServer } from "../pipeline/request_server.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { outcomeOf, pause, roleRefusal } from "../node/mod.ts";

@@ -9,7 +9,7 @@ import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { ShardError } from "../node/mod.ts";
-import type { RequestServer } from "../pipeline/serve.ts";
+import type { RequestServer } from "../pipeline/request_server.ts";
 import { electionWaitMs } from "../node/defaults.ts";
 import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";

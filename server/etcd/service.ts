@@ -10,7 +10,7 @@ import type { Exchange, MainExchange } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
-import type { RequestServer } from "../pipeline/serve.ts";
+import type { RequestServer } from "../pipeline/request_server.ts";
 import { RequestHeaders } from "../wire/fast_request.ts";
 import { splitUrl } from "../wire/url.ts";
 import {

@@ -9,7 +9,7 @@
 import { type MemoryPool, Slots } from "../../storage/env/mod.ts";
 import { Rates } from "../access/rates.ts";
 import { pause } from "../node/mod.ts";
-import type { RequestServer } from "../pipeline/serve.ts";
+import type { RequestServer } from "../pipeline/request_server.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Call } from "./call.ts";
 import { DeletedKeys } from "./deleted_keys.ts";

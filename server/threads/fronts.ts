@@ -14,7 +14,7 @@
 import { hasRoomForThread, type JobState, mayConnect } from "../../storage/env/mod.ts";
 import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
 import { setNoDelay } from "../http/no_delay.ts";
-import type { RequestServer } from "../pipeline/serve.ts";
+import type { RequestServer } from "../pipeline/request_server.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontStart } from "./front_worker.ts";
 import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../channels/port.ts";

@@ -98,7 +98,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a path with .. means another one after a proxy",
-    file: "server/pipeline/serve.ts",
+    file: "server/pipeline/entry_checks.ts",
     find: "if (hasDotSegment(exchange.path)) {",
     replace: "if (hasDotSegment(exchange.query)) {",
     tests: ["tests/server/forwarding/passed_requests_test.ts"],

@@ -33,7 +33,7 @@ export const frontBugs: readonly PlantedBug[] = [
   {
     name: "a front tells its counts again and again",
     file: "server/pipeline/serve.ts",
-    find: "    this.meters.clear();\n",
+    find: "    this.recorder.meters.clear();\n",
     replace: "",
     tests,
   },

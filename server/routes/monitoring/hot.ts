@@ -7,7 +7,7 @@
 import { NodeQuestion } from "../../http/node_question.ts";
 import { route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { RequestServer } from "../../pipeline/serve.ts";
+import type { RequestServer } from "../../pipeline/request_server.ts";
 import { mergedRates, type Rates, withoutRare } from "../../node/mod.ts";
 import type { HotNames } from "../../telemetry/hot_keys.ts";
 import { integerText } from "../../wire/fields.ts";

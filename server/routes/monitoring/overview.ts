@@ -14,7 +14,7 @@ import { NodeQuestion } from "../../http/node_question.ts";
 import type { MainExchange } from "../../middleware/exchange.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { RequestServer } from "../../pipeline/serve.ts";
+import type { RequestServer } from "../../pipeline/request_server.ts";
 import { type Load, loadColumns, LoadSeries } from "../../telemetry/load_series.ts";
 import { word } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";

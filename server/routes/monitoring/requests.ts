@@ -8,7 +8,7 @@
 import { NodeQuestion } from "../../http/node_question.ts";
 import { route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { RequestServer } from "../../pipeline/serve.ts";
+import type { RequestServer } from "../../pipeline/request_server.ts";
 import {
   type Failure,
   type LoggedRequests,

@@ -17,7 +17,7 @@ import { archiverOf } from "../../forwarding/archivers.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { QueueGauges } from "../queues/queue_gauges.ts";
-import type { RequestServer } from "../../pipeline/serve.ts";
+import type { RequestServer } from "../../pipeline/request_server.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";
 import { ProcessSampler } from "../../telemetry/process_sampler.ts";

@@ -6,7 +6,7 @@
 import { etcdHandler } from "../../../server/etcd/service.ts";
 import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { openScratch } from "../../../server/node/mod.ts";
-import { RequestServer } from "../../../server/pipeline/serve.ts";
+import { RequestServer } from "../../../server/pipeline/request_server.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { foundersOf, SimMember, type SimWorld } from "../../sharding/cluster/sim_members.ts";

@@ -6,7 +6,7 @@
 import { ok } from "node:assert/strict";
 import type { RouteDescription } from "../../../server/middleware/route.ts";
 import { Node } from "../../../server/node/node.ts";
-import { RequestServer } from "../../../server/pipeline/serve.ts";
+import { RequestServer } from "../../../server/pipeline/request_server.ts";
 import {
   type Caller,
   errorOf,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Handler } from "../../../server/middleware/page_access.ts";
-import type { RequestServer } from "../../../server/pipeline/serve.ts";
+import type { RequestServer } from "../../../server/pipeline/request_server.ts";
 import type { Commons } from "../../../server/http/commons.ts";
 import { Front } from "../../../server/threads/front.ts";
 import { FrontHost } from "../../../server/threads/front_host.ts";

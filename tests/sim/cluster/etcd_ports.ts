@@ -8,7 +8,7 @@ import { etcdHandler } from "../../../server/etcd/service.ts";
 import { type AppConfig, appConfig, type NodeView } from "../../../server/http/context.ts";
 import type { Handler } from "../../../server/middleware/page_access.ts";
 import type { Node } from "../../../server/node/mod.ts";
-import { RequestServer } from "../../../server/pipeline/serve.ts";
+import { RequestServer } from "../../../server/pipeline/request_server.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import type { Json } from "../../conformance/caller.ts";
 import type { SimMember } from "./sim_member.ts";

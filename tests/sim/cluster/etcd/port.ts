@@ -13,7 +13,7 @@ import {
   type MessageName,
 } from "../../../../server/etcd/messages.ts";
 import { etcdHandler } from "../../../../server/etcd/service.ts";
-import type { RequestServer } from "../../../../server/pipeline/serve.ts";
+import type { RequestServer } from "../../../../server/pipeline/request_server.ts";
 
 /** Serves the requests of one node. */
 export type Port = (request: Request) => Response | Promise<Response>;
