@@ -84,7 +84,7 @@ export class GroupProposals<Result> {
   entryCount = 0;
   entryBytes = 0;
   refusedCount = 0;
-  rejectedBatchCount = 0;
+  rejectionCount = 0;
   droppedCount = 0;
   throttledMs = 0;
 
@@ -291,6 +291,7 @@ export class GroupProposals<Result> {
     why: string,
   ): Promise<Result> {
     this.refusedCount++;
+    this.rejectionCount++;
     return Promise.reject(new ConsensusError(code, `Cannot propose: ${why}`));
   }
 
@@ -588,7 +589,7 @@ export class GroupProposals<Result> {
   }
 
   #reject(batch: ProposalBatch<Result>, error: unknown): void {
-    this.rejectedBatchCount++;
+    this.rejectionCount++;
     this.#passReaders(batch);
     batch.reject(error);
     this.#release(batch);

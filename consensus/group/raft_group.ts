@@ -243,9 +243,9 @@ export class RaftGroup<Result> implements Ticked {
     return this.#group.node.isQuiet;
   }
 
-  /** Rises when pending proposals are rejected, before their promises show it. */
-  get rejectedBatchCount(): number {
-    return this.#proposals.rejectedBatchCount;
+  /** Rises when new or pending proposals are rejected, before their promises show it. */
+  get rejectionCount(): number {
+    return this.#proposals.rejectionCount;
   }
 
   /** True if `whenCaughtUp` would not wait. */

@@ -14,9 +14,12 @@
  * @module
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
-import type { AppliedResult } from "../shard/model/command_result.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import type { ThrottledWrite, WriteThrottle } from "../shard/replica/write_throttle.ts";
+import type {
+  ThrottledWrite,
+  WritePermit,
+  WriteThrottle,
+} from "../shard/replica/write_throttle.ts";
 
 /** The state of a copy on the local replicas. */
 export interface CopyProgress {
@@ -55,8 +58,7 @@ const sampleKeyCount = 1_024;
 interface Waiter {
   readonly write: ThrottledWrite;
   readonly dueMs: number;
-  readonly propose: () => Promise<AppliedResult>;
-  readonly result: PromiseWithResolvers<AppliedResult>;
+  readonly result: PromiseWithResolvers<WritePermit>;
 }
 
 /** The throttle of one attempt, shared by its sources on one node. */
@@ -79,30 +81,37 @@ export class CopyThrottle implements WriteThrottle {
     this.#last = this.#roundStart = config.progress();
   }
 
-  run(
-    write: ThrottledWrite,
-    deadlineMs: number,
-    propose: () => Promise<AppliedResult>,
-  ): Promise<AppliedResult> {
+  acquire(write: ThrottledWrite, deadlineMs: number): WritePermit | Promise<WritePermit> {
     const { clock } = this.#config;
     const nowMs = clock.monotonicMs();
     if (this.#waiters.length === 0) {
       this.#account(nowMs);
-      if (this.#isOpen(nowMs)) return this.#start(write, propose);
+      if (this.#isOpen(nowMs)) return this.acquireNow(write);
     }
     const stepMs = write.isStep === true ? stepWaitMsMax * 2 ** this.#stalledCount : Infinity;
     const dueMs = nowMs + Math.min(waitMsMax, stepMs, (deadlineMs - nowMs) / 3);
-    const result = Promise.withResolvers<AppliedResult>();
-    this.#waiters.push({ write, dueMs, propose, result });
+    const result = Promise.withResolvers<WritePermit>();
+    this.#waiters.push({ write, dueMs, result });
     this.#timer ??= clock.setTimer(pollMs, () => this.#poll());
     return result.promise;
+  }
+
+  acquireNow({ touched }: ThrottledWrite): WritePermit {
+    const keyCount = touched.writes.length;
+    this.#pendingKeyCount += keyCount;
+    return {
+      release: () => {
+        this.#pendingKeyCount -= keyCount;
+        this.#sample.keyCount += keyCount;
+      },
+    };
   }
 
   /** Releases all waiting writes, in order. */
   close(): void {
     this.#timer?.cancel();
-    for (const { write, propose, result } of this.#waiters.splice(0)) {
-      result.resolve(this.#start(write, propose));
+    for (const { write, result } of this.#waiters.splice(0)) {
+      result.resolve(this.acquireNow(write));
     }
   }
 
@@ -110,16 +119,13 @@ export class CopyThrottle implements WriteThrottle {
     const { clock } = this.#config;
     const nowMs = clock.monotonicMs();
     this.#account(nowMs);
-    const waiting = new Set<object | undefined>();
-    // Starting a write can enqueue another one.
     for (const waiter of this.#waiters.splice(0)) {
-      const { write, dueMs, propose, result } = waiter;
+      const { write, dueMs, result } = waiter;
       const isOpen = this.#isOpen(nowMs);
-      if (waiting.has(write.before) || (!isOpen && nowMs < dueMs)) {
-        if (write.own !== undefined) waiting.add(write.own);
+      if (!isOpen && nowMs < dueMs) {
         this.#waiters.push(waiter);
       } else if (isOpen || this.#stalledCount < stalledCountMax) {
-        result.resolve(this.#start(write, propose));
+        result.resolve(this.acquireNow(write));
       } else {
         const message = "Cannot write: clients write faster than the shard can be split or merged";
         result.reject(new ShardError("overloaded", message));
@@ -132,18 +138,6 @@ export class CopyThrottle implements WriteThrottle {
     const { keyCount, sizeBytes } = this.#sample;
     return nowMs >= this.#activeUntilMs || this.#last.hasCeded ||
       this.#creditBytes > this.#pendingKeyCount * sizeBytes / keyCount;
-  }
-
-  #start({ touched }: ThrottledWrite, propose: Waiter["propose"]): Promise<AppliedResult> {
-    const keyCount = touched.writes.length;
-    this.#pendingKeyCount += keyCount;
-    const ended = (): void => {
-      this.#pendingKeyCount -= keyCount;
-      this.#sample.keyCount += keyCount;
-    };
-    const result = Promise.try(propose);
-    result.then(ended, ended);
-    return result;
   }
 
   /** Updates the credit with what has been applied since the last call. */

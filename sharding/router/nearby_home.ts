@@ -95,9 +95,9 @@ interface NearbyPlan {
 /** Plans a cross-shard command on the node that has received it; undefined if it is better forwarded. */
 function nearbyPlanOf(offer: Offer, layout: ShardLayout): NearbyPlan | undefined {
   const { map, shards } = layout;
-  const { touched, isRemembered, own, reach } = offer;
+  const { touched, isRemembered, turn, reach } = offer;
   const { reads, writes, range } = touched;
-  const isPlain = isRemembered && own === undefined && reach === undefined && range === undefined;
+  const isPlain = isRemembered && turn === undefined && reach === undefined && range === undefined;
   if (!isPlain) return undefined;
   const isLed = (key: string) => shards[map.shardOf(key)].local?.group.isLeader === true;
   const anchor = isLed(firstKey(touched)) ? undefined : writes.find(isLed) ?? reads.find(isLed);

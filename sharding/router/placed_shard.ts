@@ -20,7 +20,8 @@ import type { AppliedResult, CommandResult } from "../shard/model/command_result
 import { hasCode, resharding } from "../shard/model/failures.ts";
 import { type FenceStage, fenceStageOf, precedes } from "../shard/model/fence_stage.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
-import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
+import { callOptionsOf, forward } from "../shard/replica/forwarding.ts";
+import type { Leader, Offer } from "../shard/replica/leader.ts";
 import { type GateOptions, type ReadGate, staleReadSessionOf } from "../shard/replica/read_gate.ts";
 import { reachHere } from "../shard/reads/calls.ts";
 import type { HolderCallOptions, HolderCalls, HolderKind } from "./holder_calls.ts";
@@ -260,20 +261,25 @@ export class PlacedShard implements KnownGroup {
 
   /** Runs a command, or a step of a transaction over several shards; see `run`. */
   runStep(offer: Offer, { deadlineMs }: { readonly deadlineMs: number }): Promise<AppliedResult> {
+    const options = callOptionsOf(offer, deadlineMs);
+    return this.#config.calls.retry(() => this.#attempt(offer, deadlineMs), options);
+  }
+
+  /** Tries once to run a command at the current leader, as `Leader` does on a node with a replica. */
+  async #attempt(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
     const { calls, all } = this.#config;
-    const options = { deadlineMs, effect: offer.isRemembered ? "idempotent" : "once" } as const;
-    return calls.retry(() => {
-      if (offer.isAbandoned?.() === true) return Promise.resolve({ outcome: "blocked" });
-      if (this.#isGone) {
-        return offer.isStep === true
-          ? Promise.resolve({ outcome: "blocked" })
-          : all.leader.run(offer, options);
-      }
-      const local = this.#local;
-      return local?.group.isLeader === true
-        ? local.leader.runStep(offer, options)
-        : runElsewhere(offer, { calls, group: this }, options);
-    }, options);
+    if (offer.turn?.mayStart() === false) {
+      const pipelined = await offer.turn.wait(offer);
+      if (pipelined !== undefined) return pipelined;
+    }
+    if (offer.isAbandoned?.() === true) return { outcome: "blocked" };
+    if (this.#isGone) {
+      return offer.isStep ? { outcome: "blocked" } : await all.leader.run(offer, { deadlineMs });
+    }
+    const local = this.#local;
+    if (local?.group.isLeader) return await local.leader.runStep(offer, { deadlineMs });
+    if (offer.reach !== undefined) await offer.reach();
+    return await forward(offer, { calls, group: this }, deadlineMs);
   }
 
   /** Returns the version of a read; see `ReadGate.version`. */

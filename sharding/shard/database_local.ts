@@ -53,7 +53,6 @@ import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
-import { hasRanges } from "./commands/check.ts";
 import { catalogRead } from "./reads/catalog.ts";
 import { prefetchKeys } from "./reads/cold_reads.ts";
 import {
@@ -71,17 +70,11 @@ import { VersionSelector } from "./reads/version_selector.ts";
 import type { RangeAt } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
-import { readsSizeBytesMax, rememberedReadsSizeBytesMax } from "./commands/transaction.ts";
-import { runWithLargeReads } from "./writes/large_reads.ts";
+import { readsSizeBytesMax } from "./commands/transaction.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
-import {
-  checksArrayElement,
-  usesArrayPaths,
-  withArrayPaths,
-} from "./writes/array_path_commands.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
 import type { ServingRole } from "./api/serving_role.ts";
-import { RangeTransactions } from "./writes/range_transactions.ts";
+import { TransactionRunner } from "./writes/transaction_runner.ts";
 import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 import { measureValues } from "./reads/sizes.ts";
 
@@ -112,7 +105,7 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #versions: VersionSelector;
   readonly #points: PointReader;
   readonly #queries: QueryReader;
-  readonly #ranges: RangeTransactions;
+  readonly #transactions: TransactionRunner;
   /** Set during `releaseHolder`, which ends a hold synchronously. */
   #isOperatorReleasing = false;
 
@@ -130,13 +123,11 @@ export class LocalDatabase implements Database, ShardReader {
       features: this.#features,
       clock: config.clock,
     });
-    this.#ranges = new RangeTransactions({
-      clock: config.clock,
+    this.#transactions = new TransactionRunner(config, {
+      writer: this.#writer,
       reader: this,
-      recoveredVersion: config.recoveredVersion,
-      identify: config.identify,
-      read: (command, options) => this.#readTransaction(command, options),
-      write: (command, options) => this.#writer.run(command, options),
+      evaluate: (command, options, limitBytes) =>
+        this.#readTransaction(command, options, limitBytes),
     });
   }
 
@@ -252,76 +243,8 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
-    return usesArrayPaths(command)
-      ? this.#runWithArrayPaths(command, options)
-      : this.#run(command, options);
-  }
-
-  async #runWithArrayPaths(command: Command, options: WriteOptions): Promise<CommandResult> {
-    const refusal = this.#features.refusal("arrayPaths");
-    if (refusal === undefined) return await this.#run(withArrayPaths(command), options);
-    if (!await checksArrayElement(command, { database: this, deadlineMs: options.deadlineMs })) {
-      return await this.#run(command, options);
-    }
-    const error = new ShardError("upgrading", refusal);
-    if (options.request === undefined) throw error;
-    // The first attempt of this request may have written the array. Its retry gets the recorded result.
-    return await this.#run(command, { ...options, refusalOf: () => error });
-  }
-
-  #run(command: Command, options: WriteOptions): Promise<CommandResult> {
-    if (command.kind !== "transaction") return this.#writer.run(command, options);
-    const { resultSizeBytesMax = Infinity, valueSizeBytesMax } = this.#config;
-    const { kind, reads, mutations } = command;
-    const isKeyed = options.request !== undefined;
-    const mostBytes = Math.min(
-      reads.length * valueSizeBytesMax,
-      isKeyed ? rememberedReadsSizeBytesMax : readsSizeBytesMax,
-    );
-    if (mostBytes <= resultSizeBytesMax || (!isKeyed && mutations.length === 0)) {
-      return this.#runTransaction(command, options);
-    }
-    // Replicas cannot apply a limit of this node, so it measures the reads before it proposes them.
-    return this.#readTransaction({ kind, checks: [], mutations: [], reads }, options)
-      .then((read) => {
-        if (read.outcome !== "invalid") return this.#runTransaction(command, options);
-        if (!isKeyed) return read;
-        // The retry of an applied request still gets its recorded result.
-        const refusal = new ShardError("request_too_large", read.reason);
-        return this.#runTransaction(command, { ...options, refusalOf: () => refusal })
-          .catch((error) => error === refusal ? read : Promise.reject(error));
-      });
-  }
-
-  #runTransaction(
-    command: Extract<Command, { kind: "transaction" }>,
-    options: WriteOptions,
-  ): Promise<CommandResult> {
-    const { valueSizeBytesMax, hasSeveralShards } = this.#config;
-    const { request, deadlineMs } = options;
-    const isKeyed = request !== undefined;
-    const mayExceedDecision =
-      command.reads.length * valueSizeBytesMax >= rememberedReadsSizeBytesMax &&
-      (isKeyed ? hasSeveralShards?.() : command.mutations.length > 0);
-    if (!mayExceedDecision) return this.#runOnce(command, options);
-    const nothing = { kind: "transaction", checks: [], mutations: [], reads: [] } as const;
-    return runWithLargeReads(command, {
-      isKeyed,
-      write: (one) => this.#runOnce(one, options),
-      check: ({ checks }) => this.#runOnce({ ...nothing, checks }, { deadlineMs }),
-      read: ({ reads }, limitBytes) =>
-        this.#readTransaction({ ...nothing, reads }, { deadlineMs }, limitBytes),
-      hasTimeLeft: () => this.#clock.monotonicMs() < deadlineMs,
-    });
-  }
-
-  #runOnce(
-    command: Extract<Command, { kind: "transaction" }>,
-    options: WriteOptions,
-  ): Promise<CommandResult> {
-    if (hasRanges(command.checks)) return this.#ranges.run(command, options);
-    return options.request === undefined && command.mutations.length === 0
-      ? this.#readTransaction(command, options)
+    return command.kind === "transaction"
+      ? this.#transactions.run(command, options)
       : this.#writer.run(command, options);
   }
 

@@ -274,8 +274,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: a quota refuses the repeat of an applied write",
     file: "sharding/shard/writes/writer.ts",
-    find: "isRepeat ? propose(command, options) : Promise.reject(refusal)",
-    replace: "isRepeat ? Promise.reject(refusal) : Promise.reject(refusal)",
+    find: "if (!await this.#records.has(command, options)) throw refusal;",
+    replace: "throw refusal;",
     tests: ["tests/server/access/quotas_test.ts"],
   },
   {

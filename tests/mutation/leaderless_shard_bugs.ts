@@ -39,7 +39,7 @@ export const leaderlessShardBugs: readonly PlantedBug[] = [
   },
   {
     name: "leaderless: locks wait for a transaction in doubt",
-    file: "sharding/shard/replica/leader.ts",
+    file: "sharding/shard/replica/proposer.ts",
     find: "locks.isBlockedInDoubt(touched, replica.versionNow)",
     replace: "false",
     tests: [outage],

@@ -20,7 +20,7 @@ interface Planting extends Change, Pick<PlantedBug, "more"> {
 
 const versions = "sharding/shard/replica/given_versions.ts";
 const gate = "sharding/shard/replica/read_gate.ts";
-const leader = "sharding/shard/replica/leader.ts";
+const leader = "sharding/shard/replica/proposer.ts";
 const transactions = "sharding/router/transactions.ts";
 const outcomes = "sharding/router/outcomes.ts";
 const memory = "sharding/shard/model/request_memory.ts";
@@ -136,10 +136,11 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   decision_lines_up: {
     file: leader,
-    find: "if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);",
-    replace: `const again = () => this.decide(offer, { term, deadlineMs });
-      if (!this.#queue.isFree(offer.touched)) return whenUnlocked(this.#config, deadlineMs).then(again);
-      if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);`,
+    find:
+      "if (group.isLeader && group.term === term) return await this.#append(proposal, deadlineMs);",
+    replace: `const again = () => this.decide(proposal, { term, deadlineMs });
+      if (!this.#lockQueue.isFree(proposal.touched)) return whenUnlocked(this.#config, deadlineMs).then(again);
+      if (group.isLeader && group.term === term) return await this.#append(proposal, deadlineMs);`,
     shownBy: "slow messages",
   },
   decided_early: {
@@ -257,7 +258,7 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   waits_for_move: {
     file: leader,
-    find: "return isStep === true ? result : this.#unlessBlocked(result);",
+    find: "return isStep ? result : this.#unlessBlocked(result);",
     replace: "if (isStep !== true) return this.#unlessBlocked(result);",
     shownBy: "splits and merges",
   },

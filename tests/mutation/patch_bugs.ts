@@ -40,8 +40,8 @@ export const patchBugs: readonly PlantedBug[] = [
   },
   {
     name: "patch: an older member that is down does not hold edits back",
-    file: "sharding/shard/writes/writer.ts",
-    find: "enableFeatures(command, this.#features, options.deadlineMs)",
+    file: "sharding/shard/writes/compatibility.ts",
+    find: "enableFeatures(command, features, deadlineMs)",
     replace: "undefined as ReturnType<typeof enableFeatures>",
     tests: ["tests/sharding/router/edits_test.ts"],
   },

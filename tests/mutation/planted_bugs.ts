@@ -161,9 +161,9 @@ export const nodeBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full disk takes no deletes",
-    file: "sharding/shard/replica/leader.ts",
-    find: "if (freesRoom !== true && rewriteKind === undefined) return result;",
-    replace: "if (rewriteKind === undefined) return result;",
+    file: "sharding/shard/replica/log_appender.ts",
+    find: "return freesRoom === true || rewriteKind !== undefined;",
+    replace: "return rewriteKind !== undefined;",
     tests: ["tests/sharding/shard/replica/leader_test.ts"],
   },
   {

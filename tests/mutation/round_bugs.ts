@@ -52,7 +52,7 @@ export const roundBugs: readonly PlantedBug[] = [
     replace: "isPatient || members.length",
     // A second guard ends the wait once the lock is known to be in doubt.
     more: [{
-      file: "sharding/shard/replica/leader.ts",
+      file: "sharding/shard/replica/proposer.ts",
       find: "locks.isBlockedInDoubt(touched, replica.versionNow)",
       replace: "false",
     }],

@@ -25,7 +25,7 @@ const steps = {
   tests: ["tests/sharding/shard/commands/across_test.ts"],
 };
 const leader = {
-  file: "sharding/shard/replica/leader.ts",
+  file: "sharding/shard/replica/proposer.ts",
   tests: ["tests/sharding/shard/replica/leader_test.ts"],
 };
 const leaderReads = { ...leader, file: "sharding/shard/replica/leader_reads.ts" };
@@ -153,8 +153,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...leader,
     name: "a newcomer gets a key for which others wait",
-    find: "queue.isFree(touched, place) && !isLocked(replica, touched);",
-    replace: "!isLocked(replica, touched);",
+    find: "this.#lockQueue.isFree(touched, place) && !isLocked(",
+    replace: "!isLocked(",
   },
   {
     ...transactions,
@@ -171,8 +171,9 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...leader,
     name: "a coordinator that is elected again goes on with its attempt",
-    find: "if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);",
-    replace: "if (group.isLeader) return this.#offer(offer, deadlineMs);",
+    find:
+      "if (group.isLeader && group.term === term) return await this.#append(proposal, deadlineMs);",
+    replace: "if (group.isLeader) return await this.#append(proposal, deadlineMs);",
   },
   {
     ...outcomes,
@@ -369,10 +370,38 @@ export const shardBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/shard/commands/locks_test.ts"],
   },
   {
+    name: "key order: a pipeline skips a delayed write",
+    file: "sharding/shard/replica/key_queue.ts",
+    find: "if (slot.waiter?.write === undefined) return;",
+    replace: "if (slot.waiter?.write === undefined) continue;",
+    tests: ["tests/sharding/shard/writes/key_order_test.ts"],
+  },
+  {
+    name: "key order: a node without a replica forwards out of turn",
+    file: "sharding/router/placed_shard.ts",
+    find: "offer.turn?.mayStart() === false",
+    replace: "offer.turn?.mayStart() === false && this.#local !== undefined",
+    tests: ["tests/sharding/shard/writes/key_order_test.ts"],
+  },
+  {
+    name: "key order: a write is pipelined behind a refused one",
+    file: "sharding/shard/replica/log_appender.ts",
+    find: "rejectionCount === this.#rejectionCount",
+    replace: "true",
+    tests: ["tests/sharding/shard/replica/leader_test.ts"],
+  },
+  {
+    name: "key order: a write is pipelined behind a blocked one",
+    file: "sharding/shard/replica/log_appender.ts",
+    find: "||= !isFinal(result)",
+    replace: "||= !result",
+    tests: ["tests/sharding/shard/replica/leader_test.ts"],
+  },
+  {
     name: "a write overtakes one that waits for the disk",
-    file: leader.file,
-    find: "if (own !== undefined) own.isElsewhere = true;\n    await Promise.allSettled",
-    replace: "await Promise.allSettled",
+    file: "sharding/shard/replica/leader.ts",
+    find: "offer.turn?.mayStart() === false",
+    replace: "offer.turn?.mayStart() === false && !this.#config.group.isLeader",
     tests: ["tests/sharding/shard/commands/prefetcher_test.ts"],
   },
 ];

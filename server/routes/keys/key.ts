@@ -249,20 +249,27 @@ function write(
     ttlMicros,
     ...lease && { lease },
   };
-  const run = (condition: Condition | undefined): Promise<Response> => {
-    const command: Command = put.keepsTtl
-      ? commandOfOperation({ op: "overwrite", key, value, condition })
-      : { kind: "put", key, value, condition };
-    return submit(exchange, command, { request }).then((result) =>
-      answerWritten(exchange, committedOf(exchange, command, result, key).version)
-    );
-  };
   const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
-  const written = dated?.then(run) ?? run(put.condition);
+  let command = commandOfPut(put, value, put.condition);
+  const submitted = dated === undefined
+    ? submit(exchange, command, { request })
+    : dated.then((condition) => {
+      command = commandOfPut(put, value, condition);
+      return submit(exchange, command, { request });
+    });
+  const written = submitted.then((result) =>
+    answerWritten(exchange, committedOf(exchange, command, result, key).version)
+  );
   const validated = warnOfInvalidJson(exchange, value, key);
   if (validated === undefined && !mayBeJsonAsText(value)) return written;
   return Promise.all([written, validated, warnOfJsonAsText(exchange, [{ op: "set", key, value }])])
     .then(([response]) => response);
+}
+
+function commandOfPut({ key, keepsTtl }: Put, value: NewValue, condition?: Condition): Command {
+  return keepsTtl
+    ? commandOfOperation({ op: "overwrite", key, value, condition })
+    : { kind: "put", key, value, condition };
 }
 
 /** Reads the value that a request brings. @throws {RequestError} as `readBody`; `invalid_request`. */

@@ -1,132 +1,181 @@
 /**
- * Sends commands to a shard's leader on another node.
+ * Both sides of forwarding: a follower sends an encoded command to its shard's leader, which proposes the same bytes.
  *
- * ```
- * run            command as the log has it      answer: result (command_result.ts)
- * run_sequence   (varint length, command)*      answer: (u8 0 result | 1 failure as JSON, varint length, body)*
- * ```
- *
- * A sequence has consecutive writes of a batch to one key. The leader runs them in order, and starts none after one has
- * failed. It answers those with `not_leader`, so that the sender repeats them in their turn.
+ * Consecutive writes of a batch to one key travel in one call, a _sequence_. The leader runs them in order, and starts
+ * none after one has failed. It answers those with `not_leader`, so that the sender retries them.
  *
  * @module
  */
 import { PeerCallError } from "../../../consensus/mod.ts";
-import { ByteReader, type ByteWriter, writePooled } from "../../../storage/env/mod.ts";
-import type { Footprint } from "../commands/footprint.ts";
-import { type AppliedResult, decodeResult, encodeResult } from "../model/command_result.ts";
+import { type Clock, type Deadline, writePooled } from "../../../storage/env/mod.ts";
+import {
+  commandPolicyOf,
+  decodeCommand,
+  footprint,
+  freesRoom,
+  rewriteKindOf,
+} from "../commands/command.ts";
+import { probeInSlices } from "../commands/footprint.ts";
+import { checkKept } from "../model/abandoned_span.ts";
+import type { AppliedResult } from "../model/command_result.ts";
 import { toCallError } from "../model/failures.ts";
 import {
-  type CallKind,
   encodeQuestion,
   type GroupCalls,
   type GroupView,
   type LeaderCallOptions,
-  packBody,
-  unpackBody,
 } from "../rpc/group_calls.ts";
-import {
-  appendCommand,
-  isSingleKeyWrite,
-  type KeyOrder,
-  markQueued,
-  type OrderedCommand,
-} from "./command_order.ts";
+import { withinBudget } from "./forwarded_admission.ts";
+import { type Outcome, runKind, sequenceKind } from "./forwarding_format.ts";
+import { KeyQueue, type Turn } from "./key_queue.ts";
+import { checkTerm, type DataGroup } from "./leadership.ts";
+import { isSingleKeyWrite, type Offer } from "./offer.ts";
+import type { Proposer } from "./proposer.ts";
+import type { Replica } from "./replica.ts";
+
+/** Cumulative numbers of commands. */
+export interface ForwardingCounts {
+  /** Sent to other nodes. */
+  forwardedCount: number;
+  /** Received from other nodes. */
+  servedCount: number;
+  /** Retried while another node was the leader. */
+  retriedCount: number;
+}
 
 /** The route to the leader of a shard. */
 export interface LeaderRoute {
   readonly calls: Pick<GroupCalls, "atLeaderOnce" | "leaderSupports" | "clock">;
   readonly group: GroupView;
+  readonly counts?: ForwardingCounts;
 }
 
-/** A command to forward. */
-interface Forwarded extends KeyOrder {
-  encode(out: ByteWriter): void;
-  readonly touched: Footprint;
-  readonly isStep?: boolean;
+/** Dependencies of {@linkcode ForwardedCommands}. */
+export interface ForwardedCommandsConfig {
+  readonly group: DataGroup;
+  readonly replica: Replica;
+  readonly calls: GroupCalls;
+  readonly clock: Clock;
+  readonly proposer: Pick<Proposer, "propose">;
+  readonly counts: ForwardingCounts;
 }
 
-type Outcome = AppliedResult | PeerCallError;
-
-/** Answer to a request whose identity came with another command. Results begin with another byte. */
-const mismatch = 0;
 /** A sequence takes no more commands once it has reached one of these. */
 const sequenceCountMax = 256;
 const sequenceSizeBytesMax = 262_144;
 
-export const runKind: CallKind<Uint8Array, AppliedResult> = {
-  name: "run",
-  isGathered: true,
-  question: { encode: (command) => command, decode: (bytes) => bytes },
-  answer: {
-    encode: (result) =>
-      writePooled((out) => {
-        if (result.outcome === "request_mismatch") out.u8(mismatch);
-        else encodeResult(out, result);
-      }),
-    decode: (bytes) =>
-      bytes.length === 1 && bytes[0] === mismatch
-        ? { outcome: "request_mismatch" }
-        : decodeResult(new ByteReader(bytes)),
-  },
-};
-
-export const sequenceKind: CallKind<readonly Uint8Array[], readonly Outcome[]> = {
-  name: "run_sequence",
-  question: {
-    encode: (commands) => writePooled((out) => commands.forEach((one) => out.bytesPrefixed(one))),
-    decode: (bytes) => readAll(bytes, (reader) => reader.bytesPrefixed()),
-  },
-  answer: { encode: encodeOutcomes, decode: (bytes) => readAll(bytes, readOutcome) },
-};
-
-/** Sends a command once. The previous command on its key must be decided. */
+/** Sends a command to the leader, once. If it has a turn, that must have come. */
 export function forward(
-  command: Forwarded,
+  offer: Offer,
   route: LeaderRoute,
-  options: LeaderCallOptions,
+  deadlineMs: number,
 ): Promise<AppliedResult> {
-  const { calls, group } = route;
-  // Most keys occur once in a batch, so the first write to a key does not wait for others.
-  if (command.before !== undefined && calls.leaderSupports(group, "writeSequences")) {
-    const result = new Sequence(route, options).add(command);
-    if (result !== undefined) return result;
+  const { calls, group, counts } = route;
+  const { turn, isStep } = offer;
+  const options = callOptionsOf(offer, deadlineMs);
+  if (turn?.hasSuccessors() && calls.leaderSupports(group, "writeSequences")) {
+    const sequence = new Sequence(route, options);
+    const result = sequence.add(offer);
+    if (result !== undefined) {
+      turn.openPipeline((next) => sequence.add(next));
+      return result;
+    }
   }
-  const { question, body } = encodeQuestion(group.groupId, command);
-  // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
-  const effect = command.isStep === true ? "idempotent" : options.effect;
-  const call = { kind: runKind, group, question, body, isUrgent: command.isStep };
-  return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
+  if (counts !== undefined && group.leaderId !== undefined) counts.forwardedCount++;
+  const { question, body } = encodeQuestion(group.groupId, offer);
+  const call = { kind: runKind, group, question, body, isUrgent: isStep };
+  // An idempotent call stops waiting when the leader changes. So must a step, which holds locks in other shards.
+  return calls.atLeaderOnce(call, isStep ? { deadlineMs, effect: "idempotent" } : options);
 }
 
-/** Adds a command to the call of the previous one. Returns undefined if `lane` is no call that can take it. */
-export function forwardWith(lane: object, command: Forwarded): Promise<AppliedResult> | undefined {
-  return lane instanceof Sequence ? lane.add(command) : undefined;
+/** Returns the options under which a command is sent and retried. */
+export function callOptionsOf({ isRemembered }: Offer, deadlineMs: number): LeaderCallOptions {
+  return { deadlineMs, effect: isRemembered ? "idempotent" : "once" };
 }
 
-/** Runs a sequence on the leader. */
-export function serveSequence(
-  commands: readonly Uint8Array[],
-  run: (command: Uint8Array, order: KeyOrder) => Promise<AppliedResult>,
-): Promise<Outcome[]> {
-  let last: OrderedCommand | undefined;
-  return Promise.all(commands.map((command) => {
-    const { own, result } = appendCommand(last, (order) => run(command, order), notStarted);
-    last = own;
-    return result.catch((error) => {
-      const failure = toCallError(error);
-      if (failure instanceof PeerCallError) return failure;
-      throw failure;
-    });
-  }));
+/** The leader's side: runs the commands that other nodes send to one shard. */
+export class ForwardedCommands {
+  readonly #config: ForwardedCommandsConfig;
+
+  constructor(config: ForwardedCommandsConfig) {
+    this.#config = config;
+  }
+
+  /** Registers the handlers, which are called only while this node leads. */
+  listen(): void {
+    const { calls, group } = this.#config;
+    const runOne = async (bytes: Uint8Array, { deadlineMs }: Deadline): Promise<AppliedResult> =>
+      await this.#run(this.#receive(bytes), deadlineMs);
+    const runSequence = (commands: readonly Uint8Array[], options: Deadline): Promise<Outcome[]> =>
+      this.#runSequence(commands, options.deadlineMs);
+    calls.handle(runKind, group, withinBudget(calls.budget, group, runOne));
+    calls.handle(sequenceKind, group, withinBudget(calls.budget, group, runSequence));
+  }
+
+  /** Counts a command, and rebuilds the sender's offer from its bytes. */
+  #receive(bytes: Uint8Array, turn?: Turn<Offer>): Offer {
+    this.#config.counts.servedCount++;
+    const { command, request } = decodeCommand(bytes, 0, bytes.length);
+    const touched = footprint(command);
+    const { commitPhase, isForwardedAsStep } = commandPolicyOf(command);
+    return {
+      encode: (out) => out.bytes(bytes),
+      touched,
+      probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
+      isRemembered: request !== undefined,
+      isForwarded: true,
+      freesRoom: freesRoom(command, touched),
+      rewriteKind: rewriteKindOf(command),
+      isStep: isForwardedAsStep,
+      isImpatient: "isPatient" in command && !command.isPatient,
+      isUrgent: commitPhase === "settle",
+      turn,
+    };
+  }
+
+  #run(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
+    const { proposer } = this.#config;
+    const { past } = offer.touched;
+    return past === undefined
+      ? proposer.propose(offer, deadlineMs)
+      : this.#checkVersion(past.version, deadlineMs).then(() =>
+        proposer.propose(offer, deadlineMs)
+      );
+  }
+
+  /** Checks the version at which a command reads an old value. */
+  async #checkVersion(version: number, deadlineMs: number): Promise<void> {
+    const { replica, group } = this.#config;
+    // The probe rejects a future version, which a deposed leader cannot judge.
+    const isAhead = version > replica.newestVersion;
+    if (isAhead && !group.holdsLease()) await group.confirmRead({ deadlineMs });
+    // A sender without shards may not know yet that a restore has abandoned it.
+    checkKept(replica.abandoned, version);
+  }
+
+  #runSequence(commands: readonly Uint8Array[], deadlineMs: number): Promise<Outcome[]> {
+    const { clock, group } = this.#config;
+    const { term } = group;
+    // All results leave together, and must reach the sender in time even if the commands run one by one.
+    const lastStartMs = (clock.monotonicMs() + deadlineMs) / 2;
+    const queue = new KeyQueue<Offer>(notStarted);
+    const runInTurn = async (bytes: Uint8Array, turn: Turn<Offer>): Promise<AppliedResult> => {
+      const offer = this.#receive(bytes, turn);
+      if (!turn.mayStart()) {
+        const pipelined = await turn.wait(offer);
+        if (pipelined !== undefined) return pipelined;
+        checkTerm(group, term);
+        if (clock.monotonicMs() > lastStartMs) throw notStarted();
+      }
+      return await this.#run(offer, deadlineMs);
+    };
+    return Promise.all(
+      commands.map((bytes) => queue.run((turn) => runInTurn(bytes, turn)).catch(toOutcome)),
+    );
+  }
 }
 
-/** Returns the failure of a command of a sequence that its sender has to repeat. */
-export function notStarted(): PeerCallError {
-  return new PeerCallError("not_leader", "Cannot run: an earlier write to the key was delayed");
-}
-
-/** A call that gathers commands until the end of the event-loop iteration. */
+/** The sender's side of a sequence: gathers commands until the end of the event-loop iteration. */
 class Sequence {
   readonly #route: LeaderRoute;
   readonly #options: LeaderCallOptions;
@@ -140,19 +189,20 @@ class Sequence {
     this.#options = options;
   }
 
-  add(command: Forwarded): Promise<AppliedResult> | undefined {
-    if (!this.#isOpen || !isSingleKeyWrite(command.touched)) return undefined;
-    const bytes = writePooled((out) => command.encode(out));
+  /** Returns the result of a command, or undefined if this call cannot take it. */
+  add(offer: Offer): Promise<AppliedResult> | undefined {
+    if (!this.#isOpen || !isSingleKeyWrite(offer.touched)) return undefined;
+    const bytes = writePooled(offer.encode);
     const count = this.#commands.push(bytes);
     this.#sizeBytes += bytes.length;
     this.#isOpen = count < sequenceCountMax && this.#sizeBytes < sequenceSizeBytesMax;
-    const result = (this.#outcomes ??= this.#send()).then((outcomes) => {
+    if (this.#route.counts !== undefined) this.#route.counts.forwardedCount++;
+    this.#outcomes ??= this.#send();
+    return this.#outcomes.then((outcomes) => {
       const outcome = outcomes[count - 1];
       if (outcome instanceof PeerCallError) throw outcome;
       return outcome;
     });
-    if (command.own !== undefined) markQueued(command.own, this, result);
-    return result;
   }
 
   async #send(): Promise<readonly Outcome[]> {
@@ -166,31 +216,14 @@ class Sequence {
   }
 }
 
-function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
-  const bodies = outcomes.map((one) =>
-    one instanceof PeerCallError
-      ? packBody([one.code, one.message, one.details])
-      : runKind.answer.encode(one)
-  );
-  return writePooled((out) =>
-    bodies.forEach((body, at) => {
-      out.u8(outcomes[at] instanceof PeerCallError ? 1 : 0);
-      out.bytesPrefixed(body);
-    })
-  );
+/** Returns the failure of a command of a sequence that its sender has to retry. */
+function notStarted(): PeerCallError {
+  return new PeerCallError("not_leader", "Cannot run: an earlier write to the key was delayed");
 }
 
-function readOutcome(reader: ByteReader): Outcome {
-  const isFailure = reader.u8() === 1;
-  const body = reader.bytesPrefixed();
-  return isFailure
-    ? new PeerCallError(...unpackBody<ConstructorParameters<typeof PeerCallError>>(body))
-    : runKind.answer.decode(body);
-}
-
-function readAll<Item>(bytes: Uint8Array, read: (reader: ByteReader) => Item): Item[] {
-  const reader = new ByteReader(bytes);
-  const items: Item[] = [];
-  while (reader.remaining > 0) items.push(read(reader));
-  return items;
+/** Returns a failure as it travels to the sender. Rethrows a bug. */
+function toOutcome(error: unknown): Outcome {
+  const failure = toCallError(error);
+  if (failure instanceof PeerCallError) return failure;
+  throw failure;
 }

@@ -30,8 +30,8 @@ export interface DataGroup extends GroupView {
   readonly term: number;
   /** Resolves once all that is on its way to the log by now is decided; undefined if nothing is. */
   whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
-  /** Rises when pending proposals are rejected, before their promises show it. */
-  readonly rejectedBatchCount?: number;
+  /** Rises when new or pending proposals are rejected, before their promises show it. */
+  readonly rejectionCount?: number;
   /** True if `whenCaughtUp` would not wait. */
   readonly isCaughtUp?: boolean;
   /** Resolves once an entry is applied here. */

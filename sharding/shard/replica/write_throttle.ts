@@ -4,25 +4,24 @@
  * @module
  */
 import type { Footprint } from "../commands/footprint.ts";
-import type { AppliedResult } from "../model/command_result.ts";
 
 /** A command that writes keys. */
 export interface ThrottledWrite {
   readonly touched: Pick<Footprint, "writes">;
   /** Set for a part of a cross-shard transaction. */
   readonly isStep?: boolean;
-  /** Identifies the write for its successor. */
-  readonly own?: object;
-  /** The write that it must not overtake. */
-  readonly before?: object;
+}
+
+/** The permission to propose a write. */
+export interface WritePermit {
+  /** Call it once the write is applied or has failed. */
+  release(): void;
 }
 
 /** Decides when writes are proposed. */
 export interface WriteThrottle {
-  /** Calls `propose` now or later. @throws {ShardError} `overloaded` (rejected), if it was not called. */
-  run(
-    write: ThrottledWrite,
-    deadlineMs: number,
-    propose: () => Promise<AppliedResult>,
-  ): Promise<AppliedResult>;
+  /** Returns a promise if the write must wait. @throws {ShardError} `overloaded` (rejected). */
+  acquire(write: ThrottledWrite, deadlineMs: number): WritePermit | Promise<WritePermit>;
+  /** Admits a write without a wait. Later writes wait longer for it. */
+  acquireNow(write: ThrottledWrite): WritePermit;
 }

@@ -29,7 +29,7 @@ import {
 import { ByteReader, type ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import type { PeerBudget } from "./peer_budget.ts";
-import { type CallEffect, retry } from "./retry.ts";
+import { type CallEffect, retry, retryAfter } from "./retry.ts";
 
 /** The leader of a group, as this node knows it. */
 export interface LeaderView {
@@ -233,6 +233,16 @@ export class GroupCalls {
     const { effect, deadlineMs } = options;
     const { clock, isClosing } = this.#config;
     return retry(attempt, { effect, deadlineMs, clock, isClosing });
+  }
+
+  /** As `retry`, for a caller whose own first attempt has failed. */
+  retryAfter<Answer>(
+    failure: unknown,
+    attempt: () => Promise<Answer>,
+    { effect, deadlineMs }: LeaderCallOptions,
+  ): Promise<Answer> {
+    const { clock, isClosing } = this.#config;
+    return retryAfter(failure, attempt, { effect, deadlineMs, clock, isClosing });
   }
 
   /** Not async: that would keep the body in memory until the response. */

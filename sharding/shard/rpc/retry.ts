@@ -54,13 +54,13 @@ export function retry<Answer>(
   try {
     answer = attempt();
   } catch (error) {
-    return repeat(error, attempt, options);
+    return retryAfter(error, attempt, options);
   }
-  return answer.catch((error) => repeat(error, attempt, options));
+  return answer.catch((error) => retryAfter(error, attempt, options));
 }
 
-/** Goes on after the first attempt has failed. */
-async function repeat<Answer>(
+/** As `retry`, for a caller whose own first attempt has failed. */
+export async function retryAfter<Answer>(
   failure: unknown,
   attempt: () => Promise<Answer>,
   options: RetryOptions,

@@ -1,10 +1,12 @@
 /**
- * The write half of a database: checks a command, selects the semantics that all members support, and passes it to
- * the leader (`replica/leader.ts`).
+ * The stages of a write on the node that receives it. {@linkcode CommandWriter.run} lists them.
+ *
+ * From here the router selects the shard, `replica/leader.ts` finds its leader, and `replica/proposer.ts` continues
+ * there. A stage awaits only if it has to, so a plain write on the leader reaches Raft synchronously.
  *
  * @module
  */
-import { type ByteWriter, type Clock, ignore, invariant } from "../../../storage/env/mod.ts";
+import { type Clock, type Deadline, ignore, invariant } from "../../../storage/env/mod.ts";
 import { leaseKeyOf } from "../../../storage/mod.ts";
 import type {
   BatchOperation,
@@ -13,13 +15,12 @@ import type {
   Command,
   CommandResult,
   Database,
-  KeyRange,
   RequestIdentity,
   WriteOptions,
 } from "../api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
-import type { ServingGate } from "../api/serving_gate.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
+import type { ServingGate } from "../api/serving_gate.ts";
 import {
   encodeCommand,
   footprint,
@@ -27,37 +28,24 @@ import {
   refusalOf,
   rewriteKindOf,
 } from "../commands/command.ts";
-import {
-  firstKey,
-  type Footprint,
-  type ProbedReplica,
-  probeInSlices,
-} from "../commands/footprint.ts";
-import { involvesLease, withAttachments } from "../leases/attachment.ts";
+import { firstKey, type Footprint, probeInSlices } from "../commands/footprint.ts";
+import { involvesLease } from "../leases/attachment.ts";
 import type { LeaseGateway } from "../leases/gateway.ts";
 import { checkKept } from "../model/abandoned_span.ts";
-import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
-import type { StoreValue } from "../model/replica_store.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
-import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
 import { writerWithRole } from "../model/item_role.ts";
+import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
 import { WriterTexts } from "../model/value.ts";
-import type { KeyOrder } from "../replica/command_order.ts";
-import type { Leader } from "../replica/leader.ts";
+import { failAfterTransient, KeyQueue, type Turn } from "../replica/key_queue.ts";
+import type { Leader, Offer } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import { commandOfOperation, runBatch } from "./batch.ts";
-import { enableFeatures, featureOf, isUpdate } from "./command_features.ts";
-import { sharedRolesOf, withOneSharedRole } from "./command_roles.ts";
-import { hasDerivable, withDerivedWrites } from "./derived_commands.ts";
-import {
-  batchHasArithmetic,
-  hasArithmetic,
-  refusingToRound,
-  withExactNumbers,
-} from "./exact_commands.ts";
-import { inOrderOfKeys } from "./key_order.ts";
+import { sharedRolesOf } from "./command_roles.ts";
+import { Compatibility, type Write } from "./compatibility.ts";
+import { batchHasArithmetic } from "./exact_commands.ts";
+import { RecordedResults, type RecordReader } from "./recorded_results.ts";
 
 /** Longest wait for all shards to apply a retention rule that has committed. */
 const ruleSettledMsMax = 1_000;
@@ -86,311 +74,190 @@ export interface CommandWriterConfig {
 }
 
 /** The reads that writes depend on. */
-interface Reader extends Pick<Database, "get" | "catalog" | "hold"> {
-  /** Returns whether a request has an idempotency record. @param key The first key of its command. */
-  remembers(
-    key: string,
-    options: { readonly id: Uint8Array; readonly deadlineMs: number },
-  ): Promise<boolean>;
-  /** Returns that record. */
-  recordOf(...request: Parameters<Reader["remembers"]>): Promise<StoreValue | undefined>;
-}
+type Reader = Pick<Database, "get" | "catalog" | "hold"> & RecordReader;
 
 /** Runs the commands, batches and lease requests that one node receives. */
 export class CommandWriter {
-  readonly #readSteps: { last?: Promise<unknown> } = {};
+  readonly compatibility: Compatibility;
   readonly #config: CommandWriterConfig;
   readonly #reader: Reader;
   readonly #features: ClusterFeatures;
-  readonly #attempt: Attempt;
+  readonly #records: RecordedResults;
+  readonly #withRepair: Attempt;
   readonly #writers: WriterTexts;
+  readonly #readSteps: { last?: Promise<unknown> } = {};
 
   constructor(config: CommandWriterConfig, reader: Reader) {
+    const { features = uncheckedFeatures, clock, hasSeveralShards } = config;
+    this.compatibility = new Compatibility({ features, database: reader, clock, hasSeveralShards });
     this.#config = config;
     this.#reader = reader;
-    this.#features = config.features ?? uncheckedFeatures;
-    this.#attempt = retryingAfter(config.repair);
+    this.#features = features;
+    this.#records = new RecordedResults(config, reader);
+    this.#withRepair = retryingAfter(config.repair);
     this.#writers = new WriterTexts(config.nodeName);
   }
 
-  /** Runs a command through the log. Its range checks must be validated (`range_transactions.ts`). */
-  run(command: Command, options: WriteOptions): Promise<CommandResult> {
-    const inexact = hasArithmetic(command) ? this.#features.refusal("exactJson") : undefined;
-    if (inexact !== undefined) return this.#runInexact(command, options, inexact);
-    const refusal = this.#refusalOf(command, options);
-    return refusal === undefined
-      ? this.#propose(command, options)
-      : this.#refuse(command, options, { refusal });
+  /**
+   * Runs a command through the log. Its range checks must be validated (`range_transactions.ts`).
+   *
+   * @param turn For an operation of a batch, its position among those on the same key.
+   */
+  async run(command: Command, options: WriteOptions, turn?: Turn<Offer>): Promise<CommandResult> {
+    const { serving, leases } = this.#config;
+
+    // 1. Find out whether older members would compute a wrong result. A batch does that for all its operations.
+    if (turn === undefined && this.compatibility.needsGuard(command)) {
+      options = await this.compatibility.guard(command, options);
+    }
+
+    // 2. Refuse it for that reason, the cluster's role or a quota, unless it is the retry of an applied request.
+    const refusal = serving.refusal("write") ?? options.refusalOf?.(command);
+    if (refusal !== undefined) {
+      if (serving.recordedRole.name === "standby") {
+        // The log of a standby takes no commands, not even to return a recorded result.
+        return await this.#records.fromBeforeDemotion(command, options) ?? Promise.reject(refusal);
+      }
+      if (!await this.#records.has(command, options)) throw refusal;
+    }
+
+    // 3. Rewrite it for older members, and record the first use of its protocol features.
+    const write = this.compatibility.rewrite(command, options);
+    const enabling = this.compatibility.enable(write);
+    if (enabling !== undefined) {
+      await enabling.catch((error) => Promise.reject(toShardError(error)));
+    }
+
+    // 4. Validate it, and submit it to the leader of its shard.
+    if (command.kind === "retention") return await this.#submitRetention(write);
+    if (leases !== undefined && (involvesLease(command) || isLinking(command))) {
+      return await this.#submitWithLeases(write, leases, turn);
+    }
+    return await this.#submit(write, turn);
   }
 
   /** See `Database.batch`. */
-  batch(
+  async batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
-    const inexact = batchHasArithmetic(operations)
-      ? this.#features.refusal("exactJson")
-      : undefined;
-    if (inexact === undefined) return this.#batch(operations, options);
-    return this.#refusingToRound(operations.map(commandOfOperation), options, inexact)
-      .then((guarded) => this.#batch(operations, guarded));
-  }
-
-  /** See `Database.lease`. */
-  lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
-    const { leases } = this.#config;
-    invariant(leases !== undefined, "A database that serves clients has leases");
-    const refusal = this.#config.serving.refusal("lease");
-    if (refusal !== undefined) return Promise.reject(refusal);
-    const { deadlineMs } = options;
-    const call = (): Promise<LeaseResult> =>
-      this.#attempt(options, () => leases.call(request, deadlineMs));
-    if (request.op !== "grant" || !this.#isForeign(request.request)) return call();
-    const id = Uint8Array.fromHex(request.request.id);
-    return this.#checkRecorded(leaseKeyOf(request.lease), { id, deadlineMs }).then(call);
-  }
-
-  /** A standby's log takes no commands, so its refusals have their own path: see `#refuseOnStandby`. */
-  get #isStandby(): boolean {
-    return this.#config.serving.recordedRole.name === "standby";
-  }
-
-  #batch(
-    operations: readonly BatchOperation[],
-    options: BatchOptions,
-  ): Promise<readonly BatchOperationResult[]> {
-    const propose = inOrderOfKeys((command, writeOptions, order) =>
-      this.#propose(command, writeOptions, order)
-    );
-    return runBatch(operations, options, {
+    if (batchHasArithmetic(operations) && !this.#features.isAvailable("exactJson")) {
+      const commands = operations.map(commandOfOperation);
+      options = await this.compatibility.guardArithmetic(commands, options);
+    }
+    const queues = new Map<string, KeyQueue<Offer>>();
+    const newQueue = (): KeyQueue<Offer> => new KeyQueue(options.request && failAfterTransient);
+    return await runBatch(operations, options, {
       steps: this.#readSteps,
       clock: this.#config.clock,
       resultSizeBytesMax: this.#config.resultSizeBytesMax,
       get: (key, readOptions) => this.#reader.get(key, readOptions),
       hold: async (holder, keys) => {
         const fresh = () => this.#config.gate.version({ ...options, keys });
-        return this.#reader.hold(holder, { version: await this.#attempt(options, fresh), keys });
+        return this.#reader.hold(holder, { version: await this.#withRepair(options, fresh), keys });
       },
-      propose: (command, writeOptions) => {
-        const refusal = this.#refusalOf(command, writeOptions);
-        return refusal === undefined
-          ? propose(command, writeOptions)
-          : this.#refuse(command, writeOptions, { refusal, propose });
-      },
+      propose: (command, writeOptions) =>
+        queues.getOrInsertComputed(firstKey(footprint(command)), newQueue)
+          .run((turn) => this.run(command, writeOptions, turn)),
     });
   }
 
-  /** Runs arithmetic with doubles, unless it could round. */
-  #runInexact(command: Command, options: WriteOptions, message: string): Promise<CommandResult> {
-    return this.#refusingToRound([command], options, message).then((guarded) => {
-      const refusal = this.#refusalOf(command, guarded);
-      return refusal === undefined
-        ? this.#propose(command, options)
-        : this.#refuse(command, options, { refusal });
-    });
-  }
-
-  #refusingToRound<Options extends WriteOptions>(
-    commands: readonly Command[],
-    options: Options,
-    message: string,
-  ): Promise<Options> {
-    // One unavailable shard must leave time for the operations on the others.
-    const deadlineMs = (this.#config.clock.monotonicMs() + options.deadlineMs) / 2;
-    return refusingToRound(commands, options, { database: this.#reader, message, deadlineMs });
-  }
-
-  #refusalOf(command: Command, options: WriteOptions): Error | undefined {
-    const refusal = this.#isStandby ? undefined : this.#config.serving.refusal("write");
-    return refusal ?? options.refusalOf?.(command);
-  }
-
-  /** Rejects a command, except the retry of an applied request, which gets its result from the log. */
-  #refuse(
-    command: Command,
-    options: WriteOptions,
-    { refusal, propose = this.#propose.bind(this) }: {
-      readonly refusal: Error;
-      readonly propose?: (command: Command, options: WriteOptions) => Promise<CommandResult>;
-    },
-  ): Promise<CommandResult> {
-    const { request, deadlineMs } = options;
-    if (request === undefined) return Promise.reject(refusal);
-    const key = firstKey(footprint(withAttachments(command)));
-    return this.#reader.remembers(key, { id: request.id, deadlineMs })
-      .then((isRepeat) => isRepeat ? propose(command, options) : Promise.reject(refusal));
-  }
-
-  /** Rejects a command, except that a former primary still gives a retry its recorded result. */
-  async #refuseOnStandby(
-    command: Command,
-    { request, deadlineMs }: WriteOptions,
-    refusal: ShardError,
-  ): Promise<CommandResult> {
-    const { replica, serving } = this.#config;
-    const ageMicros = replica.versionNow - (serving.demotionVersion ?? -Infinity);
-    if (request === undefined || ageMicros > requestMemoryMicros) throw refusal;
-    const key = firstKey(footprint(withAttachments(command)));
-    const stored = await this.#reader.recordOf(key, { id: request.id, deadlineMs });
-    const record = { treeKey: requestTreeKey(key, request), request };
-    return recall({ get: () => stored }, record, replica.closedVersion) ?? Promise.reject(refusal);
-  }
-
-  /** Routes an accepted command. One that needs no newer feature and no lease is submitted directly. */
-  #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
-    if (given.kind === "retention") return this.#setRetention(given, options);
-    const command = hasDerivable(given) && (this.#features.isInUse("patches") || isUpdate(given))
-      ? withDerivedWrites(given)
-      : given;
-    const { roles } = options;
-    if (roles !== undefined && !this.#isStandby && sharedRolesOf(command, roles).length > 1) {
-      return this.#submitWithRoles(command, { ...options, roles });
-    }
-    const isPlain = featureOf(command) === undefined && !involvesLease(command);
-    return isPlain || this.#isStandby
-      ? this.#submit(command, options, order)
-      : this.#submitWhenReady(command, options, order);
-  }
-
-  /** Submits a transaction that computes values with different roles. No operation of a batch does. */
-  async #submitWithRoles(
-    command: Command,
-    options: WriteOptions & Required<Pick<WriteOptions, "roles">>,
-  ): Promise<CommandResult> {
-    if (!this.#features.isAvailable("itemRoles")) {
-      const roles = withOneSharedRole(command, options.roles);
-      return await this.#submitWhenReady(command, { ...options, roles });
-    }
-    await this.#features.enable("itemRoles", options.deadlineMs)
-      ?.catch((error) => Promise.reject(toShardError(error)));
-    return await this.#submitWhenReady(command, options);
-  }
-
-  /** Submits a command once its features are enabled, through the lease gateway if it concerns leases. */
-  #submitWhenReady(
-    command: Command,
-    options: WriteOptions,
-    order?: KeyOrder,
-  ): Promise<CommandResult> {
-    const enabling = enableFeatures(command, this.#features, options.deadlineMs);
-    const leases = isLinking(command) || involvesLease(command) ? this.#config.leases : undefined;
-    if (enabling === undefined && leases === undefined) {
-      return this.#submit(command, options, order);
-    }
-    // It may wait, or run twice. The next command on its key must not overtake it.
-    if (order?.own !== undefined) order.own.isElsewhere = order.own.mayRepeat = true;
-    const submit = (ready: Command, final: WriteOptions) => this.#submit(ready, final, order);
-    const proceed = () =>
-      leases === undefined ? submit(command, options) : this.#attempt(
-        options,
-        () => leases[isLinking(command) ? "link" : "write"](command, options, submit),
-      );
-    return enabling?.then(proceed, (error) => Promise.reject(toShardError(error))) ?? proceed();
-  }
-
-  /** Changes a retention rule in all shards. */
-  async #setRetention(
-    command: Extract<Command, { kind: "retention" }>,
-    options: WriteOptions,
-  ): Promise<CommandResult> {
-    if (!this.#config.hasSeveralShards?.() || this.#isStandby) {
-      return await this.#submit(command, options);
-    }
+  /** See `Database.lease`. */
+  async lease(request: LeaseRequest, options: Deadline): Promise<LeaseResult> {
+    const { leases, serving } = this.#config;
     const { deadlineMs } = options;
-    if (!this.#features.isAvailable("reconciliation")) {
-      // The shards change one by one, so an unavailable one must fail the request before any has changed.
-      await this.#reader.catalog({ deadlineMs });
-      return await this.#submit(command, options);
+    invariant(leases !== undefined, "A database that serves clients has leases");
+    const refusal = serving.refusal("lease");
+    if (refusal !== undefined) throw refusal;
+    if (request.op === "grant" && this.#records.isForeign(request.request)) {
+      const id = Uint8Array.fromHex(request.request.id);
+      await this.#records.checkForeign(leaseKeyOf(request.lease), { id, deadlineMs });
     }
-    const { prefix, rule } = command;
-    const declaration = { action: "set_retention", prefix, rule } as const;
-    const result = await this.#submit({ kind: "declare", declaration }, options);
-    // The other shards apply it after the decision. It is committed even if this wait for them fails.
-    const settledMs = Math.min(deadlineMs, this.#config.clock.monotonicMs() + ruleSettledMsMax);
+    return await this.#withRepair(options, () => leases.call(request, deadlineMs));
+  }
+
+  /** Validates a write and passes it to the leader. If that finds corruption, it is repeated after the repair. */
+  async #submit(write: Write, turn?: Turn<Offer>): Promise<CommandResult> {
+    const { leader, replica, repair, valueSizeBytesMax } = this.#config;
+    const { command, options } = write;
+    const { request, deadlineMs } = options;
+    if (request !== undefined && this.#records.isForeign(request)) {
+      const key = firstKey(footprint(command));
+      await this.#records.checkForeign(key, { id: request.id, deadlineMs });
+    }
+    const invalid = refusalOf(command, valueSizeBytesMax);
+    if (invalid !== undefined) return invalid;
+    this.compatibility.checkSupported(command);
+    const offer = this.#offerOf(write, turn);
+    const { past } = offer.touched;
+    for (;;) {
+      try {
+        if (past !== undefined) checkKept(replica.abandoned, past.version);
+        return await leader.run(offer, { deadlineMs });
+      } catch (error) {
+        if (await repair?.(error, options) !== true) throw toShardError(error);
+      }
+    }
+  }
+
+  /** Submits a write through the lease gateway, which attaches its keys to their leases. */
+  async #submitWithLeases(
+    { command, options }: Write,
+    leases: LeaseGateway,
+    turn: Turn<Offer> | undefined,
+  ): Promise<CommandResult> {
+    // The gateway may submit it again after a result, so it cannot be part of a pipeline.
+    if (turn !== undefined) await turn.wait();
+    const submit = (command: Command, options: WriteOptions): Promise<CommandResult> =>
+      this.#submit({ command, options });
+    const method = isLinking(command) ? "link" : "write";
+    return await this.#withRepair(options, () => leases[method](command, options, submit));
+  }
+
+  /** Changes a retention rule. Reading the catalog serves as a wait for all shards. */
+  async #submitRetention(write: Write): Promise<CommandResult> {
+    const { clock, hasSeveralShards } = this.#config;
+    const { deadlineMs } = write.options;
+    if (write.command.kind === "retention") {
+      // The shards change one by one, so an unavailable one must fail the request before any has changed.
+      if (hasSeveralShards?.()) await this.#reader.catalog({ deadlineMs });
+      return await this.#submit(write);
+    }
+    // It has become a cross-shard declaration, which is committed even if the wait for the other shards fails.
+    const result = await this.#submit(write);
+    const settledMs = Math.min(deadlineMs, clock.monotonicMs() + ruleSettledMsMax);
     await this.#reader.catalog({ deadlineMs: settledMs }).catch(ignore(ShardError));
     return result;
   }
 
-  /** Validates a command and passes it to the leader. */
-  #submit(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
-    const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
-      (this.#features.isAvailable("exactJson") || featureOf(given) === "wholeValues");
-    const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
-    const standby = this.#isStandby ? this.#config.serving.refusal("write") : undefined;
-    if (standby !== undefined) return this.#refuseOnStandby(command, options, standby);
-    if (options.request !== undefined && this.#isForeign(options.request)) {
-      const { id, fingerprint } = options.request;
-      return this.#checkRecorded(firstKey(footprint(command)), {
-        id,
-        deadlineMs: options.deadlineMs,
-      })
-        .then(() => this.#submit(given, { ...options, request: { id, fingerprint } }, order));
-    }
-    const { valueSizeBytesMax, leader, gate } = this.#config;
-    const refusal = refusalOf(command, valueSizeBytesMax);
-    if (refusal !== undefined) return Promise.resolve(refusal);
-    const feature = featureOf(command);
-    const unsupported = feature && this.#features.commandRefusal(feature);
-    if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
+  #offerOf({ command, options }: Write, turn: Turn<Offer> | undefined): Offer {
+    const { valueSizeBytesMax, gate } = this.#config;
+    const { roles, deadlineMs } = options;
     const touched = footprint(command);
     const { past } = touched;
-    const { deadlineMs } = options;
     const request = options.request ?? this.#config.identify?.(touched);
-    const { roles } = options;
     const names = this.#writers.of(options.writer ?? "", options.label);
     const role = roles && sharedRolesOf(command, roles).at(0);
     const writer = role === undefined ? names : writerWithRole(names, role);
     const context = { request, writer, roles, valueSizeBytesMax };
-    const encode = (out: ByteWriter) => encodeCommand(out, command, context);
-    const offer = {
-      encode,
+    return {
+      encode: (out) => encodeCommand(out, command, context),
       touched,
-      probe: (replica: ProbedReplica, clock: Clock) =>
-        probeInSlices(touched, { request, replica, clock }),
+      probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
       reach: past === undefined ? undefined : () => {
         const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
         return gate.version({ deadlineMs, freshness }, past.key);
       },
       isRemembered: request !== undefined,
-      within: request === undefined ? undefined : this.#withinOf(command),
+      within: request !== undefined && command.kind === "delete_range" ? command.within : undefined,
       freesRoom: freesRoom(command, touched),
       rewriteKind: rewriteKindOf(command),
-      own: order?.own,
-      before: order?.before,
+      turn,
     };
-    return this.#attempt(options, () => {
-      if (past !== undefined) checkKept(this.#config.replica.abandoned, past.version);
-      return leader.run(offer, { deadlineMs });
-    });
-  }
-
-  #isForeign({ scope }: Pick<RequestIdentity, "scope">): boolean {
-    return scope !== undefined && scope !== this.#config.serving.retryScope?.id;
-  }
-
-  /** A request from another retry scope may get its recorded result, but must not be executed. */
-  async #checkRecorded(key: string, options: Parameters<Reader["remembers"]>[1]): Promise<void> {
-    if (await this.#reader.remembers(key, options)) return;
-    throw this.#config.serving.refusal("write") ?? new ShardError(
-      "retry_scope_changed",
-      "Cannot write: the request names another retry scope, and this cluster has no record of it; " +
-        "another cluster may have applied an earlier attempt",
-    );
-  }
-
-  /** Returns a move as an ordinary transaction while an older member is reachable. */
-  #withSupportedMove(command: Command): Command {
-    if (command.kind !== "transaction" || command.isMove !== true) return command;
-    return this.#features.isAvailable("markedMoves") ? command : { ...command, isMove: false };
-  }
-
-  /** Returns the range of the request that a deletion is a part of, if the members support it. */
-  #withinOf(command: Command): KeyRange | undefined {
-    if (command.kind !== "delete_range") return undefined;
-    return this.#features.isAvailable("rangeDeleteWithin") ? command.within : undefined;
   }
 }
 
+/** Returns whether a command declares links, which keys with leases can prevent. */
 function isLinking(command: Command): boolean {
   return command.kind === "declare" && command.declaration.action === "set_links";
 }

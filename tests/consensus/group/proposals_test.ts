@@ -175,7 +175,7 @@ Deno.test("a proposal does not overtake an entry that the log has refused", asyn
   const outcomes = Promise.all(proposed.map((promise) => promise.catch(({ code }) => code)));
   opened.proposals.refused(1, new ConsensusError("disk_full", "full"));
   opened.proposals.startNext();
-  deepEqual([lastTexts(opened), opened.proposals.rejectedBatchCount], [["a"], 2]);
+  deepEqual([lastTexts(opened), opened.proposals.rejectionCount], [["a"], 2]);
   deepEqual(await outcomes, ["disk_full", "disk_full"]);
   end(opened);
 });

@@ -12,14 +12,14 @@ async function exhausted() {
   const throttle = new CopyThrottle({ clock, burstBytes: 0, progress: () => ({ ...progress }) });
   const seen: string[] = [];
   const write = (key: string, given: Partial<ThrottledWrite> = {}, timeoutMs = 3_000) =>
-    void throttle.run(
-      { touched: { writes: [key] }, ...given },
-      clock.monotonicMs() + timeoutMs,
-      async () => {
+    void Promise.resolve(
+      throttle.acquire({ touched: { writes: [key] }, ...given }, clock.monotonicMs() + timeoutMs),
+    ).then(
+      async (permit) => {
         seen.push(key);
         await clock.sleep(1);
         progress.writtenBytes += 1_024;
-        return { outcome: "blocked" };
+        permit.release();
       },
     ).catch(({ code }) => seen.push(code));
   progress.copiedBytes = 2;
@@ -37,18 +37,17 @@ Deno.test("CopyThrottle admits half as many bytes as are copied, in order", asyn
   await scheduler.run(500);
   deepEqual(seen, keys.slice(0, 20));
   throttle.close();
+  await scheduler.run(10);
   deepEqual(seen, keys);
 });
 
-Deno.test("CopyThrottle admits overdue writes, but none before its predecessor", async () => {
+Deno.test("CopyThrottle admits overdue writes", async () => {
   const { scheduler, seen, write } = await exhausted();
-  const own = {};
-  write("one", { own });
-  write("two", { before: own }, 30);
+  write("one");
   write("prepare", { isStep: true });
   write("hurried", {}, 30);
   await scheduler.run(1_100);
-  deepEqual(seen, ["hurried", "prepare", "one", "two"]);
+  deepEqual(seen, ["hurried", "prepare", "one"]);
 });
 
 Deno.test("CopyThrottle holds a write with a long timeout until it has credit", async () => {
@@ -67,6 +66,7 @@ Deno.test("CopyThrottle ends when the copier stops or a source cedes", async () 
     progress.hasCeded = hasCeded;
     if (!hasCeded) await scheduler.run(5_000);
     write("a");
+    await Promise.resolve();
     deepEqual(seen, ["a"]);
   }
 });

@@ -23,12 +23,10 @@ import { ByteReader, ByteWriter, type Clock } from "../../../../storage/env/mod.
 import { StorageError } from "../../../../storage/mod.ts";
 import { DrivenReplica, oracleOver, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { identity, putText, transaction } from "../../../support/sharding/entry_building.ts";
-import {
-  appendCommand,
-  type OrderedCommand,
-} from "../../../../sharding/shard/replica/command_order.ts";
+import { KeyQueue } from "../../../../sharding/shard/replica/key_queue.ts";
 import { CallFixture, type CallingNode } from "../rpc/call_fixture.ts";
 
+const permit = { release: () => {} };
 const mendable = new StorageError("corruption", "a block is not what was written");
 
 /** A node with a log that remembers requests, over a replica of its own. */
@@ -36,7 +34,7 @@ class Member {
   readonly node: CallingNode;
   readonly driven: DrivenReplica;
   readonly leader: Leader;
-  readonly log: { rejectedBatchCount: number };
+  readonly log: { rejectionCount: number };
   term = 1;
   /** Readers wait for it, if something is on its way. */
   caughtUp: Promise<void> | undefined;
@@ -58,7 +56,7 @@ class Member {
       oracle: across && oracleOver(clock),
     });
     const group = this.log = Object.assign(node.group(2), {
-      rejectedBatchCount: 0,
+      rejectionCount: 0,
       propose: (encode: (out: ByteWriter) => void) => this.#propose(encode),
       holdsLease: () => this.hasLease,
       confirmRead: () => Promise.resolve(void this.confirmCount++),
@@ -170,14 +168,15 @@ for (const isThrottled of [false, true]) {
       const { members: [first], put, fixture: { clock } } = given;
       if (isThrottled) {
         first.leader.throttle = {
-          run: (_write, _deadlineMs, propose) => clock.sleep(1).then(propose),
+          acquire: () => clock.sleep(1).then(() => permit),
+          acquireNow: () => permit,
         };
       }
       let [proposedCount, version] = [0, 0];
       let entry: PromiseWithResolvers<AppliedResult>[] = [];
       const rejectSoon = async () => {
         for (let count = 0; count < tickCount; count++) await Promise.resolve();
-        first.log.rejectedBatchCount++;
+        first.log.rejectionCount++;
         for (const { reject } of entry) reject(new ConsensusError("unreachable", "Cut"));
         entry = [];
       };
@@ -193,12 +192,8 @@ for (const isThrottled of [false, true]) {
           return outcome.promise;
         },
       });
-      let last: OrderedCommand | undefined;
-      const results = [1, 2, 3].map(() => {
-        const { own, result } = appendCommand(last, (order) => put(2, "a", order), () => undefined);
-        last = own;
-        return result;
-      });
+      const queue = new KeyQueue<Offer>();
+      const results = [1, 2, 3].map(() => queue.run((turn) => put(2, "a", { turn })));
       deepEqual(await Promise.all(results), [1, 2, 3].map(committed), `${tickCount} ticks`);
     }
   });
@@ -287,46 +282,52 @@ Deno.test("R12: a frame that the network doubles is applied once", async () => {
   deepEqual(first.applied, ["a"]);
 });
 
-Deno.test("Leader.run() keeps the order of commands on a key without waiting in one log", async () => {
-  await using given = await open();
-  const before: OrderedCommand = { decided: new Promise(() => {}), isElsewhere: false };
-  deepEqual(await given.put(1, "b", { before }), committed(1));
-});
-
-Deno.test("Leader.run() waits for the command before on another node, and on a second attempt", async () => {
-  await using given = await open();
-  const { members: [first], put, fixture } = given;
-  const decided = Promise.withResolvers<void>();
-  const before = { decided: decided.promise, isElsewhere: false };
-  const own = { decided: Promise.resolve(), isElsewhere: false };
-  const there = put(2, "b", { before, own });
-  equal(own.isElsewhere, true, "at once: the next command waits too");
-  first.before = () => {
-    first.before = () => {};
-    fails("proposal_dropped")();
-  };
-  const again = put(1, "c", { before });
-  const behind = put(1, "d", { before: own });
-  await fixture.clock.sleep(20);
-  deepEqual(first.applied, ["d"]);
-  decided.reject(new Error("It failed by itself"));
-  await Promise.all([there, again, behind]);
-  deepEqual(first.applied.toSorted(), ["b", "c", "d"]);
-});
-
-Deno.test("Leader.run() has the next command on a key wait for one that met damage or was dropped", async () => {
+Deno.test("Leader.run() pipelines the writes of a key into its own log", async () => {
   await using given = await open();
   const { members: [first], put } = given;
-  const damaged = { decided: Promise.resolve(), isElsewhere: false };
-  const probe = () => {
-    throw mendable;
-  };
-  await rejects(put(1, "a", { own: damaged, probe }), mendable);
-  equal(damaged.isElsewhere, true);
-  const dropped = { decided: Promise.resolve(), isElsewhere: false };
-  first.before = fails("overloaded");
-  await rejects(put(1, "a", { own: dropped }));
-  equal(dropped.isElsewhere, true);
+  let proposedCount = 0;
+  first.before = () => void proposedCount++;
+  const queue = new KeyQueue<Offer>();
+  const results = [1, 2, 3].map(() => queue.run((turn) => put(1, "a", { turn })));
+  equal(proposedCount, 3);
+  deepEqual(await Promise.all(results), [1, 2, 3].map(committed));
+});
+
+Deno.test("Leader.run() pipelines no write behind one that will be retried", async () => {
+  for (const cause of ["refused", "dropped", "blocked"]) {
+    await using given = await open();
+    const { members: [first], put } = given;
+    first.before = () => {
+      first.before = () => void (first.isBlocked = false);
+      if (cause === "refused") first.log.rejectionCount++;
+      if (cause === "blocked") first.isBlocked = true;
+      else fails("proposal_dropped")();
+    };
+    const queue = new KeyQueue<Offer>();
+    const one = queue.run((turn) => put(1, "a", { turn }));
+    // Only a refusal shows before its promise settles.
+    if (cause !== "refused") { for (let count = 0; count < 20; count++) await Promise.resolve(); }
+    const two = queue.run((turn) => put(1, "a", { turn }));
+    deepEqual(await Promise.all([one, two]), [1, 2].map(committed), cause);
+  }
+});
+
+Deno.test("Leader.run() holds back a write while the one before it waits for a repair", async () => {
+  for (const nodeId of [1, 2]) {
+    await using given = await open();
+    const { put, fixture } = given;
+    const probe = () => {
+      throw mendable;
+    };
+    const queue = new KeyQueue<Offer>();
+    const one = queue.run(async (turn) => {
+      await rejects(put(1, "a", { turn, probe }), mendable);
+      await fixture.clock.sleep(20);
+      return await put(1, "a", { turn });
+    });
+    const two = queue.run((turn) => put(nodeId, "a", { turn }));
+    deepEqual(await Promise.all([one, two]), [1, 2].map(committed));
+  }
 });
 
 Deno.test("Leader proposes nothing that meets damage, and tells others to ask the next leader", async () => {
@@ -630,20 +631,12 @@ Deno.test("A command is retried if the term changes while its probe waits for th
 Deno.test("A key keeps its order if the term changes while its first write is throttled", async () => {
   await using opened = await open();
   const [member] = opened.members;
-  const held: (() => void)[] = [];
-  member.leader.throttle = {
-    run(_write, _deadlineMs, propose) {
-      const { promise, resolve } = Promise.withResolvers<AppliedResult>();
-      held.push(() => resolve(Promise.try(propose)));
-      return promise;
-    },
-  };
-  const own: OrderedCommand = { decided: Promise.resolve(), isElsewhere: false };
-  own.decided = opened.put(1, "a", { own });
+  const { promise, resolve } = Promise.withResolvers<typeof permit>();
+  member.leader.throttle = { acquire: () => promise, acquireNow: () => permit };
+  const queue = new KeyQueue<Offer>();
+  const first = queue.run((turn) => opened.put(1, "a", { turn }));
   member.term++;
-  const second = opened.put(1, "a", { before: own });
-  equal(held.length, 2);
-  member.leader.throttle = undefined;
-  for (const release of held) release();
-  deepEqual(await Promise.all([own.decided, second]), [committed(1), committed(2)]);
+  const second = queue.run((turn) => opened.put(1, "a", { turn }));
+  resolve(permit);
+  deepEqual(await Promise.all([first, second]), [committed(1), committed(2)]);
 });

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import type { AppliedResult } from "../../../../sharding/shard/model/command_result.ts";
 import { withinBudget } from "../../../../sharding/shard/replica/forwarded_admission.ts";
-import { runKind } from "../../../../sharding/shard/replica/forwarding.ts";
+import { runKind } from "../../../../sharding/shard/replica/forwarding_format.ts";
 import { PeerBudget } from "../../../../sharding/shard/rpc/peer_budget.ts";
 import { collectGarbage, writePooled } from "../../../../storage/env/mod.ts";
 import { CallFixture } from "./call_fixture.ts";

@@ -31,16 +31,16 @@ const upsets = [
 
 /** Holds each command that collapses a key until the next `pass`. */
 function gateOfCollapses() {
-  const { runStep } = Leader.prototype;
+  const { run: original } = Leader.prototype;
   const waiting: (() => void)[] = [];
   const pass = () => waiting.splice(0).map((resolve) => resolve()).length;
-  Leader.prototype.runStep = function (offer, options) {
+  Leader.prototype.run = function (offer, options) {
     const { entries, writes } = offer.touched;
-    const run = () => runStep.call(this, offer, options);
+    const run = () => original.call(this, offer, options);
     if (entries?.length !== 0 || writes.length > 1 || !keys.includes(writes[0])) return run();
     return new Promise<void>((resolve) => waiting.push(resolve)).then(run);
   };
-  return { pass, [Symbol.dispose]: () => void (Leader.prototype.runStep = runStep) };
+  return { pass, [Symbol.dispose]: () => void (Leader.prototype.run = original) };
 }
 
 /** Returns all pages of a query, and its version. */

@@ -1,0 +1,292 @@
+/**
+ * The stages of a write on the node that leads its shard. {@linkcode Proposer.propose} lists them.
+ *
+ * A stage awaits only if it has to, so commands that need not wait enter the log in the order of their arrival.
+ *
+ * @module
+ */
+import type { Deadline } from "../../../storage/env/mod.ts";
+import { ConsensusError } from "../../../consensus/mod.ts";
+import { type Footprint, hasKeys } from "../commands/footprint.ts";
+import { mayClaim } from "../indexes/claims.ts";
+import type { ClaimNote } from "../model/claim_plan.ts";
+import type { AppliedResult, CommandResult } from "../model/command_result.ts";
+import { ShardError } from "../model/errors.ts";
+import { resharding } from "../model/failures.ts";
+import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
+import type { KeyEvents } from "../statistics/key_events.ts";
+import type { LeaderReads } from "./leader_reads.ts";
+import { checkTerm, hasCeded, isLocked, whenUnlocked } from "./leadership.ts";
+import { LockQueue, type QueuePlace } from "./lock_queue.ts";
+import {
+  type AppendChain,
+  isDiskFull,
+  isFinal,
+  LogAppender,
+  mayUseHeadroom,
+} from "./log_appender.ts";
+import { blocked, bytesOf, isSingleKeyWrite, type Offer, type Proposal } from "./offer.ts";
+import { ReadAhead, type ReadAheadConfig, withClaims } from "./read_ahead.ts";
+import { RecoveryGuard, type RecoveryGuardConfig } from "./recovery_guard.ts";
+import type { WriteThrottle } from "./write_throttle.ts";
+
+/** The coordinator of cross-shard transactions. */
+export interface AcrossShards {
+  /** Returns whether a command has keys outside the shard of a group. */
+  spans(touched: Footprint, groupId: number): boolean;
+  /**
+   * Runs such a command, or one that claims unique values, on the node that leads the shard of its first key.
+   *
+   * @param command Its bytes. @param options.notes The claims that it is known to need.
+   */
+  run(
+    command: Uint8Array,
+    options: Deadline & { readonly notes?: readonly ClaimNote[] },
+  ): Promise<CommandResult>;
+  /** Records the keys that commands find locked. */
+  readonly lockWaits?: Pick<KeyEvents, "record">;
+}
+
+/** Dependencies of a {@linkcode Proposer}. */
+export interface ProposerConfig extends ReadAheadConfig, RecoveryGuardConfig {
+  /** Absent in an unsharded cluster, which has no locks. */
+  readonly across?: AcrossShards;
+}
+
+/** Options of {@linkcode Proposer.decide}. */
+export interface DecisionOptions extends Deadline {
+  /** The term in which this node began to coordinate. */
+  readonly term: number;
+  /** The footprint of the whole transaction. */
+  readonly whole?: Footprint;
+}
+
+/** The pause before a command is proposed again that was blocked although none of its keys is locked. */
+const blockedPauseMs = 10;
+
+/** Proposes commands to the log of one shard on this node. */
+export class Proposer {
+  /** Set while the shard is being split or merged. */
+  throttle: WriteThrottle | undefined;
+  readonly #config: ProposerConfig;
+  readonly #readAhead: ReadAhead;
+  readonly #recovery: RecoveryGuard;
+  readonly #lockQueue = new LockQueue();
+  readonly #log: LogAppender;
+
+  constructor(config: ProposerConfig, reads: LeaderReads) {
+    const { group, replica, across } = this.#config = config;
+    this.#readAhead = new ReadAhead(config);
+    this.#recovery = new RecoveryGuard(config);
+    this.#log = new LogAppender({ group, replica, reads, isSharded: across !== undefined });
+  }
+
+  get lockWaiterCount(): number {
+    return this.#lockQueue.size;
+  }
+
+  /** Runs a command, and returns its result once it is applied. @throws {ConsensusError} @throws {ShardError} */
+  async propose(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
+    const { group, across } = this.#config;
+    const { term } = group;
+
+    // 1. Read what the command will read, so that corruption fails this request instead of every replica.
+    const probing = this.#readAhead.probe(offer);
+    if (probing !== undefined) await probing;
+
+    // 2. Wait for the throttle of a split or merge.
+    const acquiring = this.#throttleOf(offer)?.acquire(offer, deadlineMs);
+    const permit = acquiring instanceof Promise ? await acquiring : acquiring;
+    try {
+      if (permit !== undefined) checkTerm(group, term);
+      this.#checkWritable(offer);
+
+      // 3. Predict the values that it claims in unique indexes.
+      let foreseen = this.#readAhead.foreseeClaims(offer);
+      if (foreseen instanceof Promise) {
+        foreseen = await foreseen;
+        this.#checkWritable(offer);
+      }
+      const proposal = withClaims(offer, foreseen);
+
+      // 4. After a forced recovery, wait until the shards are reconciled.
+      while (this.#recovery.isFenced(offer)) {
+        // A transaction must not wait: its locks in other shards would delay the reconciliation.
+        if (offer.isStep) return blocked;
+        await this.#recovery.pause(offer, deadlineMs);
+        this.#checkWritable(offer);
+      }
+      if (!offer.isStep) this.#recovery.checkRanges(offer.touched);
+
+      // 5. Append it once its keys are unlocked, or hand it to the coordinator if it involves other shards.
+      if (across === undefined) {
+        return this.#unlessBlocked(await this.#append(proposal, deadlineMs));
+      }
+      const notes = foreseen?.notes;
+      return !offer.isStep && (notes !== undefined || across.spans(proposal.touched, group.groupId))
+        ? await across.run(bytesOf(proposal), { deadlineMs, notes })
+        : await this.#appendWhenUnlocked(proposal, deadlineMs);
+    } finally {
+      permit?.release();
+    }
+  }
+
+  /**
+   * Proposes the decision of a transaction at once, if this node still leads in the same term.
+   *
+   * @throws {ConsensusError} `not_leader`. @throws {ShardError} `version_abandoned`.
+   */
+  async decide(
+    proposal: Proposal,
+    { term, deadlineMs, whole = proposal.touched }: DecisionOptions,
+  ): Promise<AppliedResult> {
+    const { group } = this.#config;
+    if (this.#recovery.isFenced(proposal)) return blocked;
+    this.#recovery.checkRanges(whole);
+    if (group.isLeader && group.term === term) return await this.#append(proposal, deadlineMs);
+    const message = "Cannot decide the transaction: the leader may have changed";
+    throw new ConsensusError("not_leader", message);
+  }
+
+  /** Proposes a step once its keys are unlocked; with `term`, as a decision. @throws {ShardError} `contended`. */
+  proposeStep(
+    proposal: Proposal,
+    { term, deadlineMs }: Deadline & { readonly term?: number },
+  ): Promise<AppliedResult> {
+    if (this.#recovery.isFenced(proposal)) return Promise.resolve(blocked);
+    return this.#appendWhenUnlocked({ ...proposal, isStep: true }, deadlineMs, term);
+  }
+
+  /** Commands that release locks or write nothing are never throttled. */
+  #throttleOf({ isUrgent, touched }: Proposal): WriteThrottle | undefined {
+    return isUrgent || touched.writes.length === 0 ? undefined : this.throttle;
+  }
+
+  /** Throws if the shard is on a standby, or does not own its keys at present. */
+  #checkWritable({ touched, isStep }: Proposal): void {
+    const { replica } = this.#config;
+    if (replica.isFollowing && hasKeys(touched)) {
+      throw new ShardError("standby", "Cannot write: the cluster is a read-only standby");
+    }
+    if (!isStep && (hasCeded(replica) || !replica.isServing)) throw resharding();
+  }
+
+  /** Returns a result that no lock can have blocked. Throws if a write fence, a split or a merge has. */
+  #unlessBlocked(result: AppliedResult): AppliedResult {
+    if (result.outcome !== "blocked") return result;
+    const { lifecycle } = this.#config.replica;
+    throw isWriteFenced(lifecycle) ? readOnlyError(lifecycle.writeFence) : resharding();
+  }
+
+  /** True while every write is blocked, regardless of locks. */
+  get #blocksAllWrites(): boolean {
+    const { replica } = this.#config;
+    return hasCeded(replica) || isWriteFenced(replica.lifecycle);
+  }
+
+  /** Queues for locked keys and appends a command. Repeats that if an entry ahead of it in the log has locked one. */
+  async #appendWhenUnlocked(
+    proposal: Proposal,
+    deadlineMs: number,
+    term?: number,
+  ): Promise<AppliedResult> {
+    const { touched, isImpatient, isStep } = proposal;
+    const { across, replica, clock } = this.#config;
+    const { locks } = replica;
+    if (isLocked(replica, touched)) {
+      across?.lockWaits?.record(locks.lockedAmong(touched), clock.monotonicMs());
+    }
+    let place: QueuePlace | undefined;
+    try {
+      for (;;) {
+        while (!this.#isUnlocked(touched, place)) {
+          if (isImpatient) return blocked;
+          // A transaction in doubt may last as long as an outage. Wait for it without locks or a place in the queue.
+          const isStalled = locks.isBlockedInDoubt(touched, replica.versionNow);
+          if (isStalled && isStep) return blocked;
+          place = isStalled ? this.#leaveLockQueue(place) : place ?? this.#lockQueue.enter(touched);
+          await whenUnlocked(this.#config, deadlineMs);
+        }
+        // Only a step takes locks. Behind any other command, the next in the queue can follow at once.
+        if (!isStep) place = this.#leaveLockQueue(place);
+        const result = term === undefined
+          ? await this.#append(proposal, deadlineMs)
+          : await this.decide(proposal, { term, deadlineMs });
+        if (result.outcome === "unclaimed" && !isStep && across !== undefined) {
+          // It needs claims that were not predicted.
+          return await across.run(bytesOf(proposal), { deadlineMs, notes: result.notes });
+        }
+        if (result.outcome !== "blocked" || isImpatient) return result;
+        // A transaction must not wait for a split or merge, which may need its locks in other shards.
+        if (this.#blocksAllWrites) return isStep ? result : this.#unlessBlocked(result);
+        // The lock table may be full.
+        if (!isLocked(replica, touched)) {
+          await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
+        }
+      }
+    } finally {
+      this.#leaveLockQueue(place);
+    }
+  }
+
+  /** Returns whether no transaction has locked the keys, and no command ahead of `place` waits for them. */
+  #isUnlocked(touched: Footprint, place?: QueuePlace): boolean {
+    return this.#lockQueue.isFree(touched, place) && !isLocked(this.#config.replica, touched);
+  }
+
+  /** Gives up a place, and wakes the other waiters. */
+  #leaveLockQueue(place: QueuePlace | undefined): undefined {
+    if (place === undefined) return;
+    this.#lockQueue.leave(place);
+    this.#config.replica.locks.tell();
+  }
+
+  /** Appends a command to the log, followed by the later writes of its batch to the same key (`key_queue.ts`). */
+  #append(proposal: Proposal, deadlineMs: number): Promise<AppliedResult> {
+    const { turn, touched } = proposal;
+    // Most keys occur once in a batch, and are spared the checks for locks.
+    const mayPipeline = turn !== undefined &&
+      (this.#config.across === undefined || turn.hasSuccessors() && this.#needsOneEntry(touched));
+    const chain = mayPipeline ? this.#log.startChain() : undefined;
+    const result = this.#log.append(proposal, deadlineMs, chain);
+    if (chain !== undefined) turn?.openPipeline((next) => this.#pipeline(next, deadlineMs, chain));
+    return this.#log.withHeadroom(result, proposal, deadlineMs);
+  }
+
+  /** The `Pipeline` into the log: appends a write if no stage of `propose` would delay or reject it. */
+  #pipeline(
+    offer: Offer,
+    deadlineMs: number,
+    chain: AppendChain,
+  ): Promise<AppliedResult | undefined> | undefined {
+    const { replica, across } = this.#config;
+    const { touched } = offer;
+    const isReady = chain.isIntact && !this.#recovery.isFenced(offer) &&
+      replica.isServing && !replica.isFollowing && !this.#blocksAllWrites &&
+      touched.past === undefined && touched.checkedRanges === undefined &&
+      (across === undefined || this.#needsOneEntry(touched));
+    const proposal = isReady ? this.#readAhead.tryNow(offer) : undefined;
+    if (proposal === undefined) return undefined;
+    // The first write has waited for the throttle on behalf of all, like one command with several writes.
+    const permit = this.#throttleOf(offer)?.acquireNow(offer);
+    return this.#log.append(proposal, deadlineMs, chain).then((result) => {
+      permit?.release();
+      if (isFinal(result)) return result;
+      // A retry can be pipelined again, for example in the shard that replaces this one.
+      return result.outcome === "blocked" ? this.#unlessBlocked(result) : undefined;
+    }, (error) => {
+      permit?.release();
+      // Headroom overtakes other proposals, so only the first write of a key may use it.
+      if (isDiskFull(error) && mayUseHeadroom(proposal)) return undefined;
+      throw error;
+    });
+  }
+
+  /** Returns whether a write that is appended now can neither meet a lock nor need another shard. */
+  #needsOneEntry(touched: Footprint): boolean {
+    const { replica, across, group } = this.#config;
+    return isSingleKeyWrite(touched) && this.#isUnlocked(touched) &&
+      !this.#log.mayLock(touched.writes[0]) && !mayClaim(replica.catalog, touched.writes) &&
+      across?.spans(touched, group.groupId) !== true;
+  }
+}

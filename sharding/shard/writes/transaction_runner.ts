@@ -1,0 +1,116 @@
+/**
+ * What a transaction needs before the writer's stages: a bound on its reads, and the validation of its range checks.
+ * One that only reads bypasses the log, unless its result must be recorded.
+ *
+ * @module
+ */
+import type { CommandResult, ReadOptions, WriteOptions } from "../api/database.ts";
+import { hasRanges } from "../commands/check.ts";
+import {
+  readsSizeBytesMax,
+  rememberedReadsSizeBytesMax,
+  type Transaction,
+} from "../commands/transaction.ts";
+import { ShardError } from "../model/errors.ts";
+import { usesArrayPaths } from "./array_path_commands.ts";
+import { runWithLargeReads } from "./large_reads.ts";
+import { RangeTransactions, type RangeTransactionsConfig } from "./range_transactions.ts";
+import type { CommandWriter, CommandWriterConfig } from "./writer.ts";
+
+type Config = CommandWriterConfig & Pick<RangeTransactionsConfig, "recoveredVersion">;
+type EvaluationOptions = Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">;
+
+/** The parts of a database that its transactions use. */
+export interface TransactionTarget {
+  readonly writer: CommandWriter;
+  readonly reader: RangeTransactionsConfig["reader"];
+  /** Evaluates the checks of keys and the reads, without the log. */
+  evaluate(
+    command: Transaction,
+    options: EvaluationOptions,
+    limitBytes?: number,
+  ): Promise<CommandResult>;
+}
+
+const empty: Transaction = { kind: "transaction", checks: [], mutations: [], reads: [] };
+
+/** Runs the transactions that one node receives. */
+export class TransactionRunner {
+  readonly #config: Config;
+  readonly #target: TransactionTarget;
+  readonly #ranges: RangeTransactions;
+
+  constructor(config: Config, target: TransactionTarget) {
+    this.#config = config;
+    this.#target = target;
+    this.#ranges = new RangeTransactions({
+      clock: config.clock,
+      reader: target.reader,
+      recoveredVersion: config.recoveredVersion,
+      identify: config.identify,
+      read: (command, options) => this.#evaluate(command, options),
+      write: (command, options) => target.writer.run(command, options),
+    });
+  }
+
+  /** See `Database.run`. */
+  run(command: Transaction, options: WriteOptions): Promise<CommandResult> {
+    const { resultSizeBytesMax = Infinity, valueSizeBytesMax } = this.#config;
+    const mostBytes = Math.min(
+      command.reads.length * valueSizeBytesMax,
+      options.request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax,
+    );
+    return mostBytes <= resultSizeBytesMax || bypassesLog(command, options)
+      ? this.#runWithinClusterLimit(command, options)
+      : this.#runWithinNodeLimit(command, options);
+  }
+
+  /** Measures the reads first, because replicas cannot apply the lower limit of a node with little memory. */
+  async #runWithinNodeLimit(command: Transaction, options: WriteOptions): Promise<CommandResult> {
+    const read = await this.#target.evaluate({ ...empty, reads: command.reads }, options);
+    if (read.outcome !== "invalid") return await this.#runWithinClusterLimit(command, options);
+    if (options.request === undefined) return read;
+    // The retry of an applied request still gets its recorded result.
+    const refusal = new ShardError("request_too_large", read.reason);
+    return await this.#runWithinClusterLimit(command, { ...options, refusalOf: () => refusal })
+      .catch((error) => error === refusal ? read : Promise.reject(error));
+  }
+
+  /** Gives the reads the same limit on any number of shards (`large_reads.ts`). */
+  #runWithinClusterLimit(command: Transaction, options: WriteOptions): Promise<CommandResult> {
+    const { valueSizeBytesMax, hasSeveralShards, clock } = this.#config;
+    const { request, deadlineMs } = options;
+    const isKeyed = request !== undefined;
+    const mayExceedDecision =
+      command.reads.length * valueSizeBytesMax >= rememberedReadsSizeBytesMax &&
+      (isKeyed ? hasSeveralShards?.() : command.mutations.length > 0);
+    if (!mayExceedDecision) return this.#runOnce(command, options);
+    return runWithLargeReads(command, {
+      isKeyed,
+      write: (one) => this.#runOnce(one, options),
+      check: ({ checks }) => this.#runOnce({ ...empty, checks }, { deadlineMs }),
+      read: ({ reads }, limitBytes) =>
+        this.#target.evaluate({ ...empty, reads }, { deadlineMs }, limitBytes),
+      hasTimeLeft: () => clock.monotonicMs() < deadlineMs,
+    });
+  }
+
+  #runOnce(command: Transaction, options: WriteOptions): Promise<CommandResult> {
+    if (hasRanges(command.checks)) return this.#ranges.run(command, options);
+    return bypassesLog(command, options)
+      ? this.#evaluate(command, options)
+      : this.#target.writer.run(command, options);
+  }
+
+  /** Evaluates checks with the semantics that they would have in the log. */
+  #evaluate(command: Transaction, options: EvaluationOptions): Promise<CommandResult> {
+    const { writer, evaluate } = this.#target;
+    if (!usesArrayPaths(command)) return evaluate(command, options);
+    return writer.compatibility.rewriteRead(command, options.deadlineMs)
+      .then((rewritten) => evaluate(rewritten, options));
+  }
+}
+
+function bypassesLog({ mutations }: Transaction, { request }: WriteOptions): boolean {
+  return mutations.length === 0 && request === undefined;
+}
