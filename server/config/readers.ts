@@ -53,7 +53,11 @@ export const apiSettings = {
 
 /** The other settings, by the file in `server/` that reads them. `tests/lint/setting_rules.ts` verifies both tables. */
 export const startupSettings = {
-  "assemble.ts": [
+  "assemble.ts": ["stopQuorumWait"],
+  "assembly/app_context.ts": ["advertise", "metricsAuth", "etcdAdvertise"],
+  "assembly/archives.ts": ["follow", "delay", "archiveKeyFile"],
+  "assembly/host.ts": ["dataDir", "encryptionKeyFile", "logLevel", "logFormat"],
+  "assembly/node_options.ts": [
     "retention",
     "autovacuum",
     "vacuumDeadRatio",
@@ -68,30 +72,15 @@ export const startupSettings = {
     "compression",
     "logSizeMax",
     "logSegmentSize",
-    "dataDir",
-    "advertise",
     "heartbeat",
     "clockOffsetMax",
     "leaseReads",
-    "peerProtocol",
     "handOver",
-    "linkLogMax",
-    "linkRetention",
-    "follow",
-    "delay",
-    "peerTlsMode",
-    "certWarning",
-    "encryptionKeyFile",
-    "archiveKeyFile",
-    "metricsAuth",
-    "etcdAdvertise",
     "etcdHistoryMax",
     "watchLagMax",
-    "stopQuorumWait",
-    "replicas",
-    "logLevel",
-    "logFormat",
   ],
+  "assembly/open_node.ts": ["linkLogMax", "linkRetention", "certWarning", "replicas"],
+  "assembly/peers.ts": ["peerProtocol", "peerTlsMode"],
   "config/archive_settings.ts": [
     "archive",
     "archiveEvery",
@@ -131,7 +120,8 @@ export const startupSettings = {
   "config/memory_settings.ts": ["storageMemory", "memoryLimit"],
   "config/open_files.ts": ["tableFilesMax"],
   "etcd/port.ts": ["etcdListen", "etcdConnectionsMax"],
-  "mod.ts": ["stopTimeout", "httpWorkers"],
+  "mod.ts": ["stopTimeout"],
+  "threads/front_count.ts": ["httpWorkers"],
 } as const satisfies Record<string, readonly SettingName[]>;
 
 /** The names of the fields that are neither deprecated nor in one of the tables. */

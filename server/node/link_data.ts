@@ -24,7 +24,8 @@ const eventMsMax = 10_000;
 
 /** From now on the node answers the reads of others too. */
 export function openLinkData(
-  { parts, database, clock, disk, dataDirectory }: NodeConfig & {
+  { clock, disk, dataDirectory }: NodeConfig,
+  { parts, database }: {
     readonly parts: NodeParts;
     readonly database: LocalDatabase;
   },
@@ -51,13 +52,15 @@ export function openLinkData(
 
 /** From now on the node works for links whenever it leads the first shard. */
 export function openLinks(
-  config: NodeConfig & LinkData & {
+  config: NodeConfig,
+  { parts, database, data: { reads, holds } }: {
+    readonly data: LinkData;
     readonly parts: NodeParts;
     readonly database: LocalDatabase;
   },
   opened: AsyncDisposableStack,
 ): Links {
-  const { parts, database, reads, holds, clock, logger, options } = config;
+  const { clock, logger, options } = config;
   const { router, calls, control, holdsData, identity, stopping } = parts;
   const local = () => router.isPlaced ? router.placed.shards[0]?.local : parts.shards.at(0);
   const telling = new Set<Promise<unknown>>();

@@ -12,7 +12,8 @@ import {
   type Logger,
   onBrokenInvariant,
 } from "../../storage/env/mod.ts";
-import { assemble, type Assembly, consoleLogger } from "../assemble.ts";
+import { assemble, type Assembly } from "../assemble.ts";
+import { consoleLogger } from "../assembly/host.ts";
 import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";

@@ -16,6 +16,13 @@ const denoVersionMin = "2.9.3";
 /** The folders from which a front loads its modules. */
 const rooms = ["server", "sharding", "consensus", "storage"];
 
+/** The HTTP workers that a server is to start. */
+export interface WorkerPlan {
+  readonly count: number;
+  /** The reason why `auto` cannot use any. */
+  readonly lack?: string;
+}
+
 /** Returns the number that `auto` stands for. Each thread has a core; from five on, one is left to the system. */
 export function autoFrontCount(coreCount: number, dataThreadCount = 1): number {
   const freeCount = coreCount - dataThreadCount - (coreCount > 4 ? 1 : 0);
@@ -40,7 +47,7 @@ export function frontSources(): readonly string[] {
 export function frontCountOf(
   config: ServerConfig,
   { coreCount = navigator.hardwareConcurrency, denoVersion = Deno.version.deno } = {},
-): { readonly count: number; readonly lack?: string } {
+): WorkerPlan {
   const given = config.word("httpWorkers");
   // The runtime counts the cores that the process may use: it minds affinity and the quota of a container.
   const count = given === "auto"

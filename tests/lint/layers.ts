@@ -115,7 +115,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/kv_connect"],
   ["server/etcd"],
   ["server/threads"],
-  ["server"],
+  ["server", "server/assembly"],
   ["server/cli/support", "server/cli/cli_io.ts"],
   ["server/cli/import"],
   ["server/cli/keys"],
@@ -208,7 +208,7 @@ const modules: readonly Module[] = [
 ];
 
 /** Wires the modules together, and so may import the entry point of each. */
-const compositionRoot = "server/assemble.ts";
+const compositionRoot = /^server\/(assemble\.ts$|assembly\/)/;
 
 /** The only file of `sharding/` that `server/backup/` may import. */
 const backupInterface = "sharding/backup/mod.ts";
@@ -257,7 +257,7 @@ function moduleViolation(importer: string, target: string): string | undefined {
     const isOwn = target === `${folderOf(importer)}/mod.ts` && !isEntryPoint(importer);
     return isOwn ? "it is this module's own entry point; import the declaring file" : undefined;
   }
-  if (importer !== compositionRoot && !from.uses.includes(to.name)) {
+  if (!compositionRoot.test(importer) && !from.uses.includes(to.name)) {
     return `${from.name} does not depend on ${to.name}`;
   }
   return isEntryPoint(target) ? undefined : `use ${to.entryPoints.join(" or ")}`;

@@ -33,7 +33,7 @@ export const permissionBugs: readonly PlantedBug[] = [
   },
   {
     name: "the printed command starts a node that cannot make the folder of its archive",
-    file: "server/assemble.ts",
+    file: "server/assembly/archives.ts",
     find: "if (path !== undefined) makeConfinedFolder(path);",
     replace: "",
     tests,

@@ -11,7 +11,7 @@ import { raftGroupOptionsDefault } from "../../consensus/group/options.ts";
 import { nodeLogOptionsDefault } from "../../consensus/log/options.ts";
 import { nodeOptionsDefault } from "../../server/node/options.ts";
 import { treeOptionsDefault } from "../../storage/mod.ts";
-import { nodeOptions } from "../../server/assemble.ts";
+import { nodeOptions } from "../../server/assembly/node_options.ts";
 import { formatValue } from "../../server/config/config.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { createServer, readConfig } from "../../server/mod.ts";

@@ -4,7 +4,7 @@ import { createServer } from "../../../server/mod.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { deepEqual, equal, match } from "node:assert/strict";
-import { nodeOptions } from "../../../server/assemble.ts";
+import { nodeOptions } from "../../../server/assembly/node_options.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { memorySettings } from "../../../server/config/memory_settings.ts";
 

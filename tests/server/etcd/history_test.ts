@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { nodeOptions } from "../../../server/assemble.ts";
+import { nodeOptions } from "../../../server/assembly/node_options.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { simWorld } from "../../sharding/cluster/sim_members.ts";

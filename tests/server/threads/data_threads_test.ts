@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { nodeOptions } from "../../../server/assemble.ts";
+import { nodeOptions } from "../../../server/assembly/node_options.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
 import { isLongRun } from "../../support/share.ts";
 

@@ -1,0 +1,63 @@
+/**
+ * Creates the adapters through which the deterministic core uses the host.
+ *
+ * @module
+ */
+import {
+  type Clock,
+  DenoDisk,
+  filePool,
+  ignoring,
+  type Logger,
+  MeteredDisk,
+  ServingClock,
+} from "../../storage/env/mod.ts";
+import { checkSchedules } from "../config/archive_settings.ts";
+import type { ServerConfig } from "../config/config.ts";
+import { readKeyRing } from "../config/key_file.ts";
+import { memoryPlan } from "../config/memory_plan.ts";
+import { memoryLimitOf } from "../config/memory_settings.ts";
+import { tableFileCountMax } from "../config/open_files.ts";
+import { ConsoleLogger } from "../telemetry/logger_console.ts";
+import { type AssembleOptions, isMainThread } from "./options.ts";
+import { warnOfSettings } from "./warnings.ts";
+
+/** The clock, the log and the disk of one data thread. */
+export interface Host {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly disk: MeteredDisk;
+  readonly dataDirectory: string;
+}
+
+/** Creates the adapters that `options.parts` does not replace. @throws {ConfigError} */
+export function openHost(options: AssembleOptions): Host {
+  const { config, parts = {} } = options;
+  const clock = parts.clock ?? new ServingClock();
+  const logger = parts.logger ?? consoleLogger(config);
+  if (isMainThread(options)) warnOfSettings(config, logger);
+  const keys = readKeyRing(config.text("encryptionKeyFile"));
+  filePool.shareWith(config.number("dataThreads"), tableFileCountMax(config), {
+    threadCountMax: memoryPlan(memoryLimitOf(config)).threadCount,
+  });
+  const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
+  const dataDirectory = config.word("dataDir");
+  // Only a new node refuses to start because of its backup schedules.
+  if (isMainThread(options) && !disk.exists(`${dataDirectory}/NODE`)) {
+    checkSchedules(config, clock.wallMicros() / 1_000);
+  }
+  return { clock, logger, disk, dataDirectory };
+}
+
+/** Returns the log on stderr. */
+export function consoleLogger(config: ServerConfig): Logger {
+  const encoder = new TextEncoder();
+  return new ConsoleLogger({
+    level: config.word("logLevel"),
+    format: config.word("logFormat"),
+    write: (line) => {
+      // A closed log pipe must not stop the node.
+      ignoring(Error, () => Deno.stderr.writeSync(encoder.encode(line)));
+    },
+  });
+}

@@ -1,0 +1,67 @@
+/**
+ * Builds the database that a node's clients use: all shards, behind the serving gate.
+ *
+ * @module
+ */
+import { recoveredVersion } from "../../sharding/cluster/recovered_version.ts";
+import { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { LeaseGateway } from "../../sharding/shard/leases/gateway.ts";
+import type { Repair } from "../../sharding/shard/model/repair_retry.ts";
+import { StorageError } from "../../storage/mod.ts";
+import type { NodeConfig } from "./node_config.ts";
+import type { NodeParts } from "./opening.ts";
+import { nodeOptions } from "./options.ts";
+
+/** Limits that change with the memory limit while the node runs. */
+export interface DatabaseLimits {
+  resultSizeBytesMax: number | undefined;
+}
+
+/** Creates the database, and has the transaction coordinator read through it. */
+export function openClientDatabase(
+  config: NodeConfig,
+  parts: NodeParts,
+  limits: DatabaseLimits,
+): LocalDatabase {
+  const { router, serving, control: { features } } = parts;
+  const database = new LocalDatabase({
+    replica: router.replica,
+    serving,
+    leader: serving,
+    gate: serving.reads,
+    clock: config.clock,
+    get resultSizeBytesMax() {
+      return limits.resultSizeBytesMax;
+    },
+    valueSizeBytesMax: nodeOptions(config.options).valueSizeBytesMax,
+    nodeName: config.nodeName,
+    watches: router.watches,
+    history: parts.history,
+    identify: (touched) => router.identify(touched),
+    features,
+    hasSeveralShards: () => parts.control.shardMap.count > 1,
+    recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
+    leases: new LeaseGateway({
+      calls: parts.calls,
+      groupOf: (key) => router.groupOf(key),
+      enable: (deadlineMs, feature) => features.enable(feature ?? "leases", deadlineMs),
+      checkMembers: () => features.checkReachable("leases"),
+      serving,
+    }),
+    placed: router.placed.reads,
+    repair: readRepair(parts),
+  });
+  router.transactions.readWith(database);
+  return database;
+}
+
+/** Returns a function that repairs the local replica after a request has failed on corrupt data. */
+function readRepair(parts: NodeParts): Repair {
+  return async (error, options) => {
+    // With placement, the node that has the replica repairs it.
+    if (parts.router.isPlaced && !(error instanceof StorageError)) return false;
+    const { shards } = parts;
+    const shard = shards.find(({ engine }) => engine.damage !== undefined) ?? shards.at(0);
+    return await shard?.repair.mend(error, options) === true;
+  };
+}
