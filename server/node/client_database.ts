@@ -49,14 +49,14 @@ export function openClientDatabase(
       serving,
     }),
     placed: router.placed.reads,
-    repair: readRepair(parts),
+    repair: replicaRepair(parts),
   });
   router.transactions.readWith(database);
   return database;
 }
 
 /** Returns a function that repairs the local replica after a request has failed on corrupt data. */
-function readRepair(parts: NodeParts): Repair {
+function replicaRepair(parts: NodeParts): Repair {
   return async (error, options) => {
     // With placement, the node that has the replica repairs it.
     if (parts.router.isPlaced && !(error instanceof StorageError)) return false;
