@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { Mutation } from "../../../../sharding/shard/api/database.ts";
 import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
-import { Leader } from "../../../../sharding/shard/replica/leader.ts";
+import { Proposer } from "../../../../sharding/shard/replica/proposer.ts";
 import { leaseKeyOf } from "../../../../storage/mod.ts";
 import {
   checkedEntryCount,
@@ -112,11 +112,11 @@ Deno.test("a removal that takes longer than its time limit gets more time", asyn
 
 Deno.test("leases that expire together share one close, unless one of them is locked", async () => {
   using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 1 });
-  const { decide } = Leader.prototype;
-  using _ = { [Symbol.dispose]: () => void (Leader.prototype.decide = decide) };
+  const { decide } = Proposer.prototype;
+  using _ = { [Symbol.dispose]: () => void (Proposer.prototype.decide = decide) };
   const closeCounts: number[] = [];
   let locked = "";
-  Leader.prototype.decide = function (offer, options) {
+  Proposer.prototype.decide = function (offer, options) {
     const { writes } = offer.touched;
     if (writes.includes(locked)) return Promise.resolve({ outcome: "blocked" });
     closeCounts.push(writes.length);
