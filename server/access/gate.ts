@@ -47,6 +47,7 @@ export function submit(
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   exchange.touched = command;
   admitCommand(exchange, command, isMove);
+  exchange.usage.submitted(command);
   const refusalOf = isInDoubt ? undefined : exchange.quotas.refusalOf;
   const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
   const options = { deadlineMs, writer, label, request, refusalOf, budgetBytes };

@@ -4,6 +4,7 @@
  * @module
  */
 import type { WorkerContext } from "../http/context.ts";
+import type { RequestUsage } from "../telemetry/request_usage.ts";
 import type { Touched } from "./audit_notes.ts";
 import type { Caller } from "./caller.ts";
 import type { QuotaLimits } from "./quotas.ts";
@@ -13,6 +14,7 @@ export interface RequestView {
   readonly context: WorkerContext;
   readonly caller: Caller;
   readonly quotas: QuotaLimits;
+  readonly usage: RequestUsage;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** `isCut` marks a response that was filtered by the caller's permissions. */

@@ -81,10 +81,15 @@ export class RequestStore implements Store {
     return this.#exchange.owner;
   }
 
+  get usage(): Store["usage"] {
+    return this.#exchange.usage;
+  }
+
   async submit(command: Parameters<Store["submit"]>[0]): ReturnType<Store["submit"]> {
     const result = await submit(this.#exchange, command);
     if (result.outcome === "committed") {
       this.#exchange.sawVersion(this.committedAt = result.version, command);
+      if (command.kind === "delete_range") this.#exchange.usage.wroteKeys(result.deletedCount);
     }
     return result;
   }
@@ -162,6 +167,14 @@ export function answerInPieces(
   sizeBytes: number,
 ): Response {
   exchange.resources.countChunk(sizeBytes);
+  const counted = Iterator.from(pieces).map((piece) => {
+    exchange.usage.streamed(piece.length);
+    return piece;
+  });
   // The entries stay in memory beside their encoding.
-  return exchange.answer(200, contentType, exchange.resources.memory.stream(pieces, 2 * sizeBytes));
+  return exchange.answer(
+    200,
+    contentType,
+    exchange.resources.memory.stream(counted, 2 * sizeBytes),
+  );
 }

@@ -20,6 +20,7 @@ import {
   type StoredValue,
   writeCountersOf,
 } from "../node/mod.ts";
+import type { RequestUsage } from "../telemetry/request_usage.ts";
 import { etcdError } from "./errors.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
@@ -31,6 +32,7 @@ export interface Store {
   readonly deadlineMs: number;
   /** Owner of its snapshots, for operators. */
   readonly owner: string;
+  readonly usage?: RequestUsage;
   /** Runs a command with the permissions and quotas of the request. */
   submit(command: Command): Promise<CommandResult>;
   /** Accounts for entries that the request keeps in memory, or drops if negative. @throws {RequestError} */
@@ -104,7 +106,9 @@ export class Snapshot {
   async count(span: Span): Promise<number> {
     const { database, deadlineMs } = this.store;
     if (isEmpty(span)) return 0;
-    return (await database.count(span, { at: this.version, deadlineMs })).count;
+    const { count } = await database.count(span, { at: this.version, deadlineMs });
+    this.store.usage?.scanned(count);
+    return count;
   }
 
   /** Yields the entries of a span in pages. @param options.wanted The number that the caller expects to need. */
@@ -124,6 +128,7 @@ export class Snapshot {
     let sizeBytesMax = firstPageSizeBytes;
     for (let rest = span; !isEmpty(rest);) {
       const page = await database.scan(rest, { ...options, limit, sizeBytesMax });
+      this.store.usage?.scanned(page.entries.length);
       yield page.entries;
       if (!page.hasMore) return;
       await this.hold(span);

@@ -197,6 +197,7 @@ export class MessageStream {
     const taken: Uint8Array[] = [];
     for (const message of this.#unsent.splice(0, count)) {
       this.#unsentBytes -= message.length;
+      this.#call.exchange.usage.streamed(message.length);
       if (isLarge(message)) message.release();
       else taken.push(message);
     }

@@ -40,6 +40,12 @@ export class NodeQuestion<Question, Answer> {
     const others = await askMembers<Answer>(context, { kind: this.#kind, question, deadlineMs });
     return new Map([[context.config.nodeName, await this.#answer(question)], ...others]);
   }
+
+  /** Returns the names of the members that have not answered. */
+  missingFrom(answers: ReadonlyMap<string, Answer>): string[] {
+    return this.#context.cluster.members()
+      .filter(({ name, isExpected }) => !isExpected && !answers.has(name)).map(({ name }) => name);
+  }
 }
 
 /** Sends the request of a {@linkcode NodeQuestion} to the other members, and returns their responses by name. */

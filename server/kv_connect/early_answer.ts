@@ -113,6 +113,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
     for (;;) {
       try {
         const bytes = await run();
+        exchange.usage.sizeBytes += bytes.length;
         if (this.#isGone) return;
         if (!exchange.resources.mustHold(bytes.length)) controller.enqueue(bytes);
         else this.#pieces = exchange.resources.held(bytes).getReader();

@@ -136,6 +136,7 @@ async function scan(
     const options = { limit: wanted, sizeBytesMax, reverse, deadlineMs };
     const { entries, hasMore, version } = await database.scan(range, { ...options, snapshot, at });
     exchange.sawVersion(version, range);
+    exchange.usage.scanned(entries.length);
     for (const stored of entries) {
       room.sizeBytes -= stored.key.length + stored.bytes.length;
       const entry = kv.entryOf(stored);

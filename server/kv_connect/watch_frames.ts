@@ -225,6 +225,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     });
     if (!hasChanges || this.#isEnded) return undefined;
     const frame = watchFrame(entries);
+    this.#exchange.usage.streamed(frame.length);
     if (!memory.mustHold(frame.length)) return frame;
     resources.countChunk(frame.length);
     this.#onSent = sent.resolve;

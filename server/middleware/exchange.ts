@@ -51,6 +51,8 @@ import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
 import type { RequestCounts } from "../telemetry/request_counts.ts";
+import { RequestUsage } from "../telemetry/request_usage.ts";
+import type { CursorToken } from "../wire/cursor_token.ts";
 import type { Exact, Json } from "../wire/schema_types.ts";
 import { electionWaitMs } from "../node/defaults.ts";
 
@@ -78,6 +80,8 @@ export interface Connection extends Delivery {
 }
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
+/** W3C Trace Context. Later versions may append fields. */
+const traceparentPattern = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}(?=-|$)/;
 const weakTagAdvice =
   "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 
@@ -95,6 +99,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   readonly headers: RequestHeaders;
   readonly resources: RequestResources;
   readonly response: ResponseBuilder;
+  readonly usage: RequestUsage = new RequestUsage();
   /** Scheme, host and port of the URL. */
   readonly origin: string;
   /** Path as the client sent it. */
@@ -118,7 +123,7 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   /** The age of the data that the client accepts: 0 for a linearizable read, `Infinity` for an eventual one. */
   stalenessMsMax = 0;
   /** The snapshot that a later page of a list continues. */
-  cursor: { readonly version: number; readonly isOffTimeline?: boolean } | undefined;
+  cursor: CursorToken | undefined;
   /** The role of the cluster when this node began to serve the request. */
   role: ServingRole = primaryRole;
   /** Set if the response is that of another node. */
@@ -190,6 +195,11 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
       this.#requestId = isUsable ? given : this.#host.nextRequestId();
     }
     return this.#requestId;
+  }
+
+  /** The client's `traceparent` header, if it is well-formed. */
+  get traceparent(): string | undefined {
+    return traceparentPattern.exec(this.header("traceparent") ?? "")?.[0];
   }
 
   /** The session that the client has sent; 0 for none. */
@@ -280,12 +290,14 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
   sawVersion(version: number, subject: string | KeyRange | Command): void {
     if (typeof subject === "string" || !("kind" in subject)) this.counts.data.readCount++;
     else this.counts.data.writeCount++;
+    if (typeof subject === "string") this.usage.readKeys(1);
     this.#noteVersion(version, subject);
   }
 
   /** Notes the version of a write in a batch. */
   wroteKey(version: number, key: string): void {
     this.counts.data.writeCount++;
+    this.usage.wroteKeys(1);
     this.#noteVersion(version, key);
   }
 
@@ -296,9 +308,9 @@ export class Exchange<in Answer = never, out Context extends WorkerContext = Wor
 
   #noteVersion(version: number, subject: string | KeyRange | Command): void {
     this.advanceSession(version);
-    if (typeof subject === "string" || "kind" in subject) {
-      this.#host.hotKeys.saw(subject, this.startedAtMs);
-    } else this.touched ??= subject;
+    const isSampled = this.#host.hotKeys.saw(subject, this.startedAtMs);
+    this.usage.isSampled ??= isSampled;
+    if (typeof subject !== "string" && !("kind" in subject)) this.touched ??= subject;
     const { explanation } = this.response;
     if (explanation === undefined) return;
     const touched = typeof subject === "string"

@@ -23,6 +23,8 @@ const allowed = {
     "last-event-id",
     "prefer",
     "x-request-id",
+    "traceparent",
+    "tracestate",
     "ankylo-explain",
     "ankylo-retry-scope",
     "ankylo-session",

@@ -5,6 +5,7 @@
  */
 import type { MemoryGuard } from "../admission/memory_guard.ts";
 import type { Freshness } from "../node/mod.ts";
+import type { RequestUsage } from "../telemetry/request_usage.ts";
 import type { ProblemBody } from "../wire/errors.ts";
 import type { RequestHeaders } from "../wire/fast_request.ts";
 import { appendGenerated, okResponse } from "../wire/fast_response.ts";
@@ -27,6 +28,7 @@ export interface Recipient {
   readonly connection: object | undefined;
   readonly requestId: string;
   readonly sendsRequestId: boolean;
+  readonly usage: RequestUsage;
   readonly resources: Pick<RequestResources, "held" | "mustHold">;
 }
 
@@ -76,10 +78,12 @@ export class ResponseBuilder {
 
   /** Returns an answer with the headers that the client has asked for. */
   build(status: number, contentType: string, body: AnswerBody): Response {
-    const { method, connection, headers } = this.#to;
+    const { method, connection, headers, usage } = this.#to;
     if (method === "HEAD") return this.#completed(new Response(null, initOf(status, contentType)));
     const isWhole = typeof body === "string" || body instanceof Uint8Array;
     if (isWhole) this.#memory.count(body.length);
+    if (isWhole) usage.sizeBytes += body.length;
+    else usage.isStreamed = body !== null;
     if (isWhole && body.length > plainSizeBytesMax && isCompressible(contentType)) {
       const answer = this.#answerCompressed(initOf(status, contentType), body);
       if (answer !== undefined) return answer;

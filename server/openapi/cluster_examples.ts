@@ -5,6 +5,18 @@
  */
 import type { Examples } from "./example_parts.ts";
 
+const scanTotals = {
+  token: "reports",
+  tokenId: "3f9a1c07b2e84d65",
+  cost: 2_644_800,
+  share: 1,
+  calls: 120,
+  timeMs: 2_870.4,
+  examined: 2_400_000,
+  bytes: 240_000,
+  refusals: 0,
+};
+
 const upgrade = {
   state: "finalized",
   protocol: 19,
@@ -121,6 +133,22 @@ export const clusterExamples: Examples = {
       keys: [{ key: "city/vienna", shard: 1, perSecond: 12.5 }],
       prefixes: [{ prefix: "city/", perSecond: 40 }],
       contended: [{ key: "visits", shard: 1, failedChecksPerSecond: 8.2, lockWaitsPerSecond: 0 }],
+    },
+  },
+  getTop: {
+    url: "/v1/top",
+    response: {
+      tokens: [scanTotals],
+      requests: [{
+        ...scanTotals,
+        operation: "listKeys",
+        shape: "city/* where country=?",
+        advice: "An index would help: ankylo index create city/ country",
+      }],
+      slow: [],
+      windowMs: 300_000,
+      isOwnOnly: false,
+      missingNodes: [],
     },
   },
   getRequests: {

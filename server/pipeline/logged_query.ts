@@ -17,7 +17,15 @@ export function loggedQuery(query: string): string {
     const [[name, value] = ["", ""]] = new URLSearchParams(part);
     if (shownParameter.test(name)) return part;
     if (name !== "where") return part.includes("=") ? `${encodeURIComponent(name)}=?` : "?";
-    const [start = "", operator] = conditionStart.exec(value) ?? [];
-    return `where=${encodeURIComponent(start)}${start === "" || operator !== undefined ? "?" : ""}`;
+    return `where=${conditionShape(value, encodeURIComponent)}`;
   }).join("&");
+}
+
+/** Returns a condition with `?` in place of its operands. */
+export function conditionShape(
+  condition: string,
+  escape: (text: string) => string = String,
+): string {
+  const [start = "", operator] = conditionStart.exec(condition) ?? [];
+  return escape(start) + (start === "" || operator !== undefined ? "?" : "");
 }

@@ -1,6 +1,6 @@
 /**
- * The last stage of the request pipeline: records a finished request in the metrics, the audit log, the server log and
- * the list of slow and failed requests.
+ * The last stage of the request pipeline: records a finished request in the metrics, the audit log, the server log,
+ * the request statistics and the list of slow and failed requests.
  *
  * @module
  */
@@ -8,6 +8,7 @@ import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { WorkerContext } from "../http/context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { RouteDescription } from "../middleware/route.ts";
+import type { HotKeys } from "../telemetry/hot_keys.ts";
 import type { RequestCounts } from "../telemetry/request_counts.ts";
 import { isFailure, type RequestLog } from "../telemetry/request_log.ts";
 import { RouteMeter } from "../telemetry/route_meter.ts";
@@ -15,12 +16,15 @@ import type { ProblemBody } from "../wire/errors.ts";
 import { isRoleRefusal } from "../wire/roles.ts";
 import { type AuditFilter, rankOf } from "./audit.ts";
 import { loggedQuery } from "./logged_query.ts";
+import { shapeOf, shapeText } from "./request_shape.ts";
+import { UsageRecorder } from "./usage_recorder.ts";
 
 /** The parts of the pipeline that a {@linkcode RequestRecorder} writes to. */
 export interface RecorderSinks {
   readonly context: WorkerContext;
   readonly counts: RequestCounts;
   readonly requestLog: RequestLog;
+  readonly hotKeys: HotKeys;
   readonly audit: AuditFilter;
 }
 
@@ -28,16 +32,19 @@ export interface RecorderSinks {
 export class RequestRecorder {
   /** Statuses and latencies, by operation. */
   readonly meters: Map<string, RouteMeter> = new Map();
+  readonly usage: UsageRecorder;
   readonly #sinks: RecorderSinks;
 
   constructor(sinks: RecorderSinks) {
     this.#sinks = sinks;
+    this.usage = new UsageRecorder(sinks.hotKeys);
   }
 
   record(route: RouteDescription, exchange: Exchange, status: number, nowMs: number): void {
     const { config } = this.#sinks.context;
     // The write that has asked for the retry scope counts when it is sent again.
     if (status === 428) return;
+    this.usage.ended(route, exchange, status, nowMs);
     const durationMs = nowMs - exchange.startedAtMs - exchange.resources.waitedMs;
     let meter = this.meters.get(route.operation);
     if (meter === undefined) {
@@ -54,7 +61,7 @@ export class RequestRecorder {
     // Under overload every request waits, and a line for each would add to the load.
     const isSlow = durationMs - exchange.resources.queuedMs >= config.slowRequestMs;
     if (isSlow || config.isAccessLogged) {
-      this.#log(exchange, { operation: route.operation, status, durationMs });
+      this.#log(route, exchange, { operation: route.operation, status, durationMs });
     }
     if (!isRedirect && (isSlow || isFailure(status))) {
       this.#recordSlowOrFailed(route, exchange, { status, durationMs, isSlow });
@@ -82,10 +89,11 @@ export class RequestRecorder {
 
   /** Adds a failed or slow request to the request log. */
   #recordSlowOrFailed(
-    { access, operation, traits }: RouteDescription,
+    route: RouteDescription,
     exchange: Exchange,
     seen: { readonly status: number; readonly durationMs: number; readonly isSlow: boolean },
   ): void {
+    const { access, operation, traits } = route;
     // Health checks report with 503, and a forwarded request counts on the node that received it.
     if (access === "open" || exchange.request instanceof PassedRequest) return;
     const { status, durationMs, isSlow } = seen;
@@ -108,10 +116,15 @@ export class RequestRecorder {
       status,
       durationMs: Math.round(durationMs * 10) / 10,
       token: exchange.caller.id || null,
+      tokenName: exchange.caller.made?.name ?? (exchange.caller.id || null),
+      operation,
+      shape: shapeText(shapeOf(route, exchange)),
+      traceparent: exchange.traceparent ?? null,
     });
   }
 
   #log(
+    route: RouteDescription,
     exchange: Exchange,
     seen: { readonly operation: string; readonly status: number; readonly durationMs: number },
   ): void {
@@ -125,7 +138,8 @@ export class RequestRecorder {
       token: exchange.caller.id,
     };
     if (seen.durationMs - exchange.resources.queuedMs >= config.slowRequestMs) {
-      logger.log("warn", "slow_request", fields);
+      const shape = shapeText(shapeOf(route, exchange));
+      logger.log("warn", "slow_request", { ...fields, shape, traceparent: exchange.traceparent });
     }
     if (config.isAccessLogged) logger.log("debug", "request", fields);
   }

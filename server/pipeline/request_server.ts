@@ -126,8 +126,10 @@ export class RequestServer extends RequestPipeline<AppContext> {
   }
 
   /** Adds the statistics of an HTTP worker to those of this thread. */
-  addFigures({ meters, counts, requests }: Figures): void {
+  addFigures({ meters, counts, requests, statistics }: Figures): void {
     this.requestLog.add(requests);
+    const nowMs = this.context.clock.monotonicMs();
+    for (const [id, totals] of statistics) this.recorder.usage.statistics.add(id, totals, nowMs);
     moveCounts(counts, this.counts);
     for (const [operation, figures] of meters) {
       const meter = this.recorder.meters.get(operation) ?? new RouteMeter(figures.auditRank);

@@ -314,7 +314,7 @@ function stateOf(
 
 /** Yields the keys of a range in pages. The last one has no `end`. */
 async function* pagesOf(
-  { store: { deadlineMs, clock, database }, snapshot }: Reading,
+  { store: { deadlineMs, clock, database, usage }, snapshot }: Reading,
   range: { readonly start: string; readonly end: string | undefined },
   { keysOnly }: { readonly keysOnly: boolean } = { keysOnly: true },
 ): AsyncGenerator<{ entries: readonly StoredEntry[]; start: string; end: string | undefined }> {
@@ -322,6 +322,7 @@ async function* pagesOf(
   const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly, withOwners: true };
   for (let start: string | undefined = range.start; start !== undefined; await slices.next()) {
     const { entries, hasMore }: ScanResult = await database.scan({ ...range, start }, options);
+    usage?.scanned(entries.length);
     const end: string | undefined = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;
     yield { entries, start, end };
     start = end;

@@ -71,7 +71,7 @@ export function queueOf(prefix: string): string {
 
 /** Reads ranges in order, until one fills a page. */
 async function readPage(
-  { database, deadlineMs }: QueueStore,
+  { database, deadlineMs, usage }: QueueStore,
   ranges: readonly KeyRange[],
 ): Promise<Pick<ScanResult, "entries" | "hasMore">> {
   const options = { deadlineMs, limit: pageKeyCount, keysOnly: true, withOwners: true };
@@ -79,6 +79,7 @@ async function readPage(
   for (const range of ranges) {
     const page = await database.scan(range, options);
     entries.push(...page.entries);
+    usage?.scanned(page.entries.length);
     if (page.hasMore) return { entries, hasMore: true };
   }
   return { entries, hasMore: false };

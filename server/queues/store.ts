@@ -58,6 +58,8 @@ export interface QueueStore {
   readonly database: QueueDatabase;
   readonly clock: Clock;
   readonly grace: LeaseGrace;
+  /** Counts the entries that the caller has had scanned. */
+  readonly usage?: { scanned(count: number): void };
   readonly shardMap: ShardMap;
   readonly valueSizeBytesMax: number;
   /** Most bytes of jobs that one scan reads. */

@@ -37,6 +37,11 @@ export interface SlowRequest {
   readonly status: number;
   readonly durationMs: number;
   readonly token: string | null;
+  /** Releases before 0.6.0 report none of these four. */
+  readonly tokenName?: string | null;
+  readonly operation?: string;
+  readonly shape?: string;
+  readonly traceparent?: string | null;
 }
 
 /** The contents of a log. */

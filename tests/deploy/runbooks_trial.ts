@@ -149,6 +149,7 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
 
   await run("ankylo status");
   await run("ankylo drain node2");
+  await run("ankylo top");
   await run("ankylo hot");
   await run("ankylo quota");
   await run("ankylo check --url URL");

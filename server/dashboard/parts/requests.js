@@ -1,5 +1,5 @@
 /**
- * Tables of failed requests, slow requests and hot keys.
+ * Tables of the load, failed requests, slow requests and hot keys.
  *
  * @module
  */
@@ -7,7 +7,17 @@ import { decodeName, nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { linkTo } from "../core/place.js";
 import { htm, useState } from "../core/view.js";
-import { ago, clock, count, duration, list, unknown } from "../core/words.js";
+import {
+  ago,
+  bytes,
+  clock,
+  count,
+  duration,
+  list,
+  percent,
+  unknown,
+  visible,
+} from "../core/words.js";
 import { Section } from "./heading.js";
 import { link, Listing, remark } from "./listing.js";
 import { figures } from "./table.js";
@@ -45,11 +55,18 @@ const slowColumns = [
   {
     title: "Request",
     kind: "request",
-    show: ({ method, path, requestId }) =>
-      htm`<code title=${`Request ID ${requestId}`}>${method} ${showKey(decodeName(path))}</code>`,
+    show: ({ method, path, requestId, traceparent, shape }) => {
+      const title = `Request ID ${requestId}${traceparent ? `, traceparent ${traceparent}` : ""}`;
+      const keys = method === "POST" && shape ? ` ${visible(shape)}` : "";
+      return htm`<code title=${title}>${method} ${showKey(decodeName(path))}${keys}</code>`;
+    },
   },
   { title: "Node", kind: "soft line wide", show: ({ node }) => node },
-  { title: "Token", kind: "soft line wide", show: ({ token }) => token ?? unknown },
+  {
+    title: "Token",
+    kind: "soft line wide",
+    show: ({ token, tokenName }) => tokenName ?? token ?? unknown,
+  },
   figures(
     "Status",
     ({ status }) => htm`<span class=${status >= 500 ? "critical" : "soft"}>${status}</span>`,
@@ -58,24 +75,67 @@ const slowColumns = [
   figures("Duration", ({ durationMs }) => duration(durationMs)),
 ];
 
+function SlowListing({ problem, rows }) {
+  return htm`<${ShortListing} problem=${problem} rows=${rows} columns=${slowColumns}
+    nameOf=${({ node, requestId, time }) => `${node} ${requestId} ${time}`}
+    empty=${remark("No request has been slow.")} />`;
+}
+
+const missingNotice = (report) =>
+  report?.missingNodes.length > 0 && htm`<p class="notice">
+    No report from ${list(report.missingNodes)}, so some requests may be missing.
+  </p>`;
+
+const tokenText = ({ token }) => visible(token ?? "no token");
+
+const loadColumns = [
+  { title: "Token", kind: "line", show: tokenText },
+  {
+    title: "Request",
+    kind: "request",
+    show: ({ operation, shape, advice }) =>
+      htm`<code><span class="soft">${operation}</span> ${visible(shape)}</code>
+        ${advice && htm`<p class="small"><i class="dot warning" /> ${visible(advice)}</p>`}`,
+  },
+  figures("Cost", ({ share }) => percent(share)),
+  figures("Calls", ({ calls }) => count(calls), "wide"),
+  figures("Time", ({ timeMs }) => duration(timeMs), "wide"),
+  figures("Examined", ({ examined }) => count(examined), "wide"),
+  figures("Bytes", (row) => bytes(row.bytes), "wide"),
+  figures("Refusals", ({ refusals }) => count(refusals), "wide"),
+];
+
+/** A limited token gets only its own requests. It has no access to `Requests`, so its slow ones are here. */
+export function Load() {
+  const { value, problem } = useAnswer("/v1/top?limit=30", 5000);
+  const shares = value?.tokens.slice(0, shortCount)
+    .map((row) => `${tokenText(row)} ${percent(row.share)}`);
+  return htm`<${Section} title="Load" end=${`${value?.isOwnOnly ? "this token, " : ""}last 5 min`}>
+      ${missingNotice(value)}
+      ${shares?.length > 1 && remark(`Cost by token: ${shares.join(", ")}`)}
+      <${ShortListing} problem=${problem} rows=${value?.requests} columns=${loadColumns}
+        nameOf=${({ tokenId, operation, shape }) => `${tokenId} ${operation} ${shape}`}
+        empty=${remark("No requests.")} />
+    <//>
+    ${
+    value?.isOwnOnly && htm`<${Section} title="Your slow requests" end="last hour">
+      <${SlowListing} rows=${value.slow} />
+    <//>`
+  }`;
+}
+
 /** Requires admin permission on all keys. */
 export function Requests() {
   const { value, problem } = useAnswer("/v1/admin/requests", 5000);
   const threshold = duration(value?.slowRequestMs);
   return htm`<${Section} title="Errors" end="last hour">
-      ${
-    value?.missingNodes.length > 0 && htm`<p class="notice">
-        No report from ${list(value.missingNodes)}, so some requests may be missing.
-      </p>`
-  }
+      ${missingNotice(value)}
       <${ShortListing} problem=${problem} rows=${value?.failures} columns=${failureColumns}
         nameOf=${({ operation, status, code }) => `${operation} ${status} ${code}`}
         empty=${remark("No request has failed.")} />
     <//>
     <${Section} title="Slow requests" end=${value && `${threshold} or longer, last hour`}>
-      <${ShortListing} problem=${problem} rows=${value?.slow} columns=${slowColumns}
-        nameOf=${({ node, requestId, time }) => `${node} ${requestId} ${time}`}
-        empty=${remark("No request has been slow.")} />
+      <${SlowListing} problem=${problem} rows=${value?.slow} />
     <//>`;
 }
 

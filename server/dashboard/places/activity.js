@@ -1,5 +1,5 @@
 /**
- * What went wrong: failed and slow requests, hot keys, the events of the cluster, and manually started jobs.
+ * What went wrong: the load, failed and slow requests, hot keys, the events of the cluster, and manually started jobs.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { gather, many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
 import { Headline, Section } from "../parts/heading.js";
 import { Bar } from "../parts/node_table.js";
-import { HotKeys, Requests } from "../parts/requests.js";
+import { HotKeys, Load, Requests } from "../parts/requests.js";
 import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
 const endedCountMax = 3;
@@ -47,8 +47,8 @@ export function Activity({ isAdmin }) {
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
       ${
     isAdmin
-      ? "Errors, slow requests, hot keys and events of the whole cluster."
-      : "Failed requests and hot keys. Details and events require admin permission on all keys."
+      ? "Load, errors, slow requests, hot keys and events of the whole cluster."
+      : "Failed requests, your load and hot keys. Details and events require admin permission on all keys."
   }
     <//>
     ${
@@ -58,6 +58,7 @@ export function Activity({ isAdmin }) {
       <//>`
       : htm`<p class="soft" style="height: 182px">${series.problem?.message}</p>`
   }
+    <div class="stack load"><${Load} /></div>
     <div class=${isAdmin ? "columns" : ""}>
       ${
     isAdmin && htm`<div class="stack">

@@ -67,6 +67,7 @@ export function committedOf(
 ): Committed {
   if (result.outcome !== "committed") throw refusalOf(result, { key, command });
   exchange.sawVersion(result.version, command);
+  if (command.kind === "delete_range") exchange.usage.wroteKeys(result.deletedCount);
   return result;
 }
 

@@ -122,6 +122,7 @@ export const historyRoutes = tagged("Keys", [
         sizeOf: ({ versions }) => sumBy(versions, sizeOf),
       });
       exchange.sawVersion(history.version, key);
+      exchange.usage.scanned(history.versions.length);
       if (history.versions.length === 0 && before === undefined) {
         const detail = "The key has no retained versions";
         return exchange.problem("key_not_found", detail, keyDetails(key));

@@ -22,6 +22,7 @@ import {
   userKeyOf,
 } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import { isWasteful } from "../../telemetry/request_usage.ts";
 import { unreadable } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import {
@@ -113,15 +114,13 @@ export async function explanationOf(
     readonly validated: number;
   },
 ) {
-  const { plans, examinedCount, matchedCount, entries, version } = found;
+  const { plans, examinedCount, matchedCount, version } = found;
   const lists = plans.map(({ estimates = [] }) => estimates);
   const chosen = lists.flatMap((estimates) => estimates.slice(0, 1));
   const plan = shown(chosen);
   const rivals = [...Map.groupBy(lists.flat(), planText).values()].map(shown)
     .filter((rival) => rival.plan !== plan.plan).sort((left, right) => left.cost - right.cost);
   const samples = plans.flatMap(({ statistics }) => statistics ?? []);
-  const usefulCount = entries.length > 0 ? entries.length : matchedCount;
-  const isWasteful = examinedCount > 1_000 && examinedCount > 10 * usefulCount;
   const catalog = await catalogOf(exchange);
   const warning = invalidJson > 0 &&
     `${invalidJson} of ${validated} values checked ${
@@ -129,7 +128,7 @@ export async function explanationOf(
       } not valid JSON, ` +
       "and such values have no fields: look for NaN, comments, trailing commas or an encoding other than UTF-8";
   const remedy = advice ??
-    (isWasteful &&
+    (isWasteful(found) &&
       (indexAdvice(request, catalog) ?? `${narrowAdvice}: most examined entries were discarded`));
   return {
     ...plan,
@@ -144,14 +143,16 @@ export async function explanationOf(
       changed: Math.round(1_000 * Math.max(...samples.map(({ changed }) => changed))) / 1_000,
     },
     advice: [warning, remedy].filter(Boolean).join(". ") || null,
-    ...advice === undefined && isWasteful && advisedIndexOf(request, catalog),
+    ...advice === undefined && isWasteful(found) && advisedIndexOf(request, catalog),
     versionstamp: versionstampText(version),
   };
 }
 
 /** Returns the catalog for advice: the indexes and partitions of which the caller may read all keys. */
 export async function catalogOf(
-  { context, deadlineMs, caller: { rights } }: Exchange,
+  { context, deadlineMs, caller: { rights } }: Pick<Exchange, "context" | "deadlineMs"> & {
+    readonly caller: Pick<Exchange["caller"], "rights">;
+  },
 ): Promise<Catalog> {
   const catalog = await context.database.catalog({ deadlineMs, freshness });
   const isOwn = (one: { readonly prefix: string }) => rights.covers("read", keysOf(one));
@@ -164,7 +165,10 @@ function keysOf({ prefix }: { readonly prefix: string }): KeyRange {
 }
 
 /** Names the index that would help; undefined if none would, or if the query may use it already. */
-export function indexAdvice(request: QueryRequest, catalog: Catalog): string | undefined {
+export function indexAdvice(
+  request: Pick<QueryRequest, "query" | "range" | "index"> & { readonly at?: number },
+  catalog: Catalog,
+): string | undefined {
   const { query, range, at = Infinity, index: forced } = request;
   const index = helpfulIndex(query, { range, catalog });
   const prefix = index && keyText(userKeyOf(index.prefix));

@@ -24,6 +24,7 @@ import type { WorkerContext } from "../../http/context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
+import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
@@ -102,7 +103,12 @@ export async function openStream(
   unanswered.defer(() => pieces.end?.());
   if (pieces.begin !== undefined) await pieces.begin();
   const parts = unanswered.move();
-  stream = new RangeStream(context, timeouts, { pieces, request, onEnd: () => parts.dispose() });
+  stream = new RangeStream(context, timeouts, {
+    pieces,
+    request,
+    usage: exchange.usage,
+    onEnd: () => parts.dispose(),
+  });
   timeouts.add(stream, exchange.caller);
   const body = new ReadableStream<Uint8Array<ArrayBuffer>>({
     start: (controller) => stream.start(controller),
@@ -179,6 +185,7 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   readonly #onEnd: () => void;
   readonly #request: ListRequest;
   readonly #pieces: Pieces;
+  readonly #usage: RequestUsage;
   #controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
   /** Reason for an early end. */
   #problem: ProblemBody | undefined;
@@ -187,7 +194,8 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   constructor(
     context: WorkerContext,
     timeouts: Timeouts,
-    { pieces, request, onEnd }: {
+    { pieces, request, usage, onEnd }: {
+      readonly usage: RequestUsage;
       readonly pieces: Pieces;
       readonly request: ListRequest;
       /** Called once, however the stream ends. */
@@ -199,6 +207,7 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     this.#onEnd = onEnd;
     this.#request = request;
     this.#pieces = pieces;
+    this.#usage = usage;
     this.endsAtMs = context.clock.monotonicMs() + context.config.streamIdleMs;
   }
 
@@ -236,6 +245,7 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       if (this.#isEnded) return;
       let lines = "";
       for (const entry of entries) lines += entryLine(entry, this.#request);
+      this.#usage.streamed(lines.length);
       if (lines !== "") controller.enqueue(encoder.encode(lines));
       if (this.#pieces.isOver && this.#end()) controller.close();
     } catch (error) {

@@ -110,6 +110,7 @@ export function watchRoutes(context: WorkerContext, timeouts: Timeouts) {
         oldestVersion,
         onEnd,
         state,
+        usage: exchange.usage,
       };
       const stream = new WatchStream(context, parts);
       unanswered.move();

@@ -15,6 +15,7 @@ import type { WorkerContext } from "../../http/context.ts";
 import { problemOf } from "../../wire/errors.ts";
 import { joinBytes } from "../../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
+import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
 import { keyJson, storedJson, warningJson } from "../../wire/entries.ts";
 import { PreviousValues } from "../../http/previous_values.ts";
@@ -30,6 +31,7 @@ export interface WatchStreamParts {
   readonly withPrevious: boolean;
   /** True if events show values to the byte. */
   readonly isExact?: boolean;
+  readonly usage: RequestUsage;
   readonly pacer: StreamPacer;
   readonly timeouts: Timeouts;
   /** Returns the oldest version after which a new watch may begin. */
@@ -154,6 +156,7 @@ export class WatchStream
       state.release();
       text += progressText(this.#sentVersion);
     }
+    this.#parts.usage.streamed(text.length);
     this.#enqueue(encoder.encode(text));
   }
 
@@ -225,6 +228,7 @@ export class WatchStream
       sizeBytes += bytes.length;
     }
     this.#batchSizeBytes += sizeBytes;
+    this.#parts.usage.streamed(sizeBytes);
     // Large events cost by the byte: nothing is won by letting them gather.
     this.#isPaced = this.#batchSizeBytes < chunkSizeBytesTarget;
     if (this.#position === this.#events.length) this.#dropEvents();

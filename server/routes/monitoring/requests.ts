@@ -20,6 +20,26 @@ import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 const askMsMax = 1_000;
 const names = listSchema({ type: "string" });
 
+export const missingNodesSchema = described(
+  names,
+  "Members that did not report in time, or run an older release",
+);
+
+export const slowRequestSchema = objectSchema("SlowRequest", {
+  time: described("string", "When it ended"),
+  node: "string",
+  requestId: "string",
+  method: "string",
+  path: described("string", "Percent-encoded; includes the parameters of a query on /v1/kv"),
+  status: "integer",
+  durationMs: "number",
+  token: described("string|null", "ID of the token"),
+  "tokenName?": "string|null",
+  "operation?": "string",
+  "shape?": described("string", "Pattern of the keys, and the query without its values"),
+  "traceparent?": described("string|null", "The request's W3C Trace Context header"),
+});
+
 const requestsSchema = objectSchema("Requests", {
   failures: described(
     listSchema(objectSchema("FailedRequests", {
@@ -33,26 +53,17 @@ const requestsSchema = objectSchema("Requests", {
     "Latest first; without health checks and the statuses 404, 409 and 412",
   ),
   slow: described(
-    listSchema(objectSchema("SlowRequest", {
-      time: described("string", "When it ended"),
-      node: "string",
-      requestId: "string",
-      method: "string",
-      path: described("string", "Percent-encoded; includes the parameters of a query on /v1/kv"),
-      status: "integer",
-      durationMs: "number",
-      token: described("string|null", "Name of the token"),
-    })),
+    listSchema(slowRequestSchema),
     "The latest 100, latest first",
   ),
   slowRequestMs: described("number", "The responding node's threshold for slow requests"),
-  missingNodes: described(names, "Members that did not report in time, or run an older release"),
+  missingNodes: missingNodesSchema,
 });
 
 /** The route of failed and slow requests. */
 export function requestRoutes(server: RequestServer) {
   const { context } = server;
-  const { clock, cluster, config } = context;
+  const { clock, config } = context;
   const question = new NodeQuestion<null, LoggedRequests>(context, {
     kind: "requests",
     async answer() {
@@ -72,17 +83,21 @@ export function requestRoutes(server: RequestServer) {
     async handle(exchange) {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
       const logs = await question.ask(null, deadlineMs);
-      const slow = [...logs].flatMap(([node, { slow }]) => slow.map((one) => ({ node, ...one })));
       return exchange.answerObject({
         failures: failureObjects(logs),
-        slow: slow.sort((left, right) => right.atMs - left.atMs).slice(0, slowRequestCountMax)
-          .map(({ atMs, ...request }) => ({ time: new Date(atMs).toISOString(), ...request })),
+        slow: latestSlow(logs, slowRequestCountMax),
         slowRequestMs: config.slowRequestMs,
-        missingNodes: cluster.members()
-          .filter(({ name, isExpected }) => !isExpected && !logs.has(name)).map(({ name }) => name),
+        missingNodes: question.missingFrom(logs),
       });
     },
   })];
+}
+
+/** Returns the latest slow requests in the reports of some nodes, latest first. */
+export function latestSlow(logs: ReadonlyMap<string, Pick<LoggedRequests, "slow">>, limit: number) {
+  return [...logs].flatMap(([node, { slow }]) => slow.map((one) => ({ node, ...one })))
+    .sort((left, right) => right.atMs - left.atMs).slice(0, limit)
+    .map(({ atMs, ...request }) => ({ time: new Date(atMs).toISOString(), ...request }));
 }
 
 function failureObjects(logs: ReadonlyMap<string, LoggedRequests>) {

@@ -38,6 +38,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     deadlineMs: exchange.deadlineMs,
     caller,
     owner: exchange.owner,
+    usage: exchange.usage,
     moveMemory: (deadlineMs) => exchange.resources.separateMemory(deadlineMs),
     enableJobIds: () => tryJobIds(context),
     mayColocateBulk: () => cluster.features.isAvailable("bulkColocation"),
@@ -85,11 +86,12 @@ async function tryJobIds({ cluster: { features }, clock }: WorkerContext): Promi
 }
 
 /** Returns a view that has every permission, and leaves nothing in the request's audit record. */
-function unrestricted({ context, caller, quotas, deadlineMs }: Exchange): RequestView {
+function unrestricted({ context, caller, quotas, usage, deadlineMs }: Exchange): RequestView {
   return {
     context,
     caller: { ...caller, rights: Rights.all },
     quotas,
+    usage,
     deadlineMs,
     response: { isCut: false },
     touched: undefined,

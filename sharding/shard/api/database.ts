@@ -281,6 +281,8 @@ export interface QueryResult extends ScanResult {
   /** Of a query with totals, in the order of their group values. */
   readonly totals?: TotalsState;
   readonly examinedCount: number;
+  /** The size of the examined entries, for statistics. */
+  readonly examinedBytes?: number;
   readonly matchedCount: number;
   /** Of a validation: the values that are not valid JSON. */
   readonly invalidCount?: number;

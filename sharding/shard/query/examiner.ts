@@ -308,6 +308,7 @@ export class Examiner {
       groups: [...this.#groups],
       totals: this.#totals?.state,
       examinedCount: this.#examinedCount,
+      examinedBytes: this.#sizeBytes,
       matchedCount: this.#matchedCount,
       invalidCount: this.#invalidCount,
       reached: this.#nextKey === undefined ? undefined : last,

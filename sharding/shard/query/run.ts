@@ -66,6 +66,7 @@ export async function runQuery(
   const totals = query.totals && new TotalsTable(query.totals);
   let groupsSizeBytes = 0;
   let examinedCount = 0;
+  let examinedBytes = 0;
   let matchedCount = 0;
   let invalidCount = 0;
   let needsLegacyIndex = false;
@@ -74,6 +75,7 @@ export async function runQuery(
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   const take = (result: StepResult) => {
     examinedCount += result.examinedCount;
+    examinedBytes += result.examinedBytes ?? 0;
     matchedCount += result.matchedCount;
     invalidCount += result.invalidCount ?? 0;
     needsLegacyIndex ||= result.needsLegacyIndex === true;
@@ -171,6 +173,7 @@ export async function runQuery(
     hasMore,
     version: at,
     examinedCount,
+    examinedBytes,
     matchedCount,
     groups: groups.size === 0
       ? []

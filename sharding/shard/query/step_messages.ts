@@ -47,6 +47,8 @@ export interface StepResult {
   /** Absent before peer protocol 15, which ignores `Query.totals`. */
   readonly totals?: TotalsState;
   readonly examinedCount: number;
+  /** Absent before peer protocol 19. */
+  readonly examinedBytes?: number;
   readonly matchedCount: number;
   /** The last key or entry of an index that was examined; undefined if the path has no more. */
   readonly reached: string | undefined;

@@ -98,7 +98,17 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>
       ["", "/db/{name}"].map((base) => `POST ${base}/v2/${call}`)
     ),
-    ...["status", "cluster", "shards", "shards/locate", "shards/map", "overview", "series", "hot"]
+    ...[
+      "status",
+      "cluster",
+      "shards",
+      "shards/locate",
+      "shards/map",
+      "overview",
+      "series",
+      "hot",
+      "top",
+    ]
       .map((view) => `GET /v1/${view}`),
     ...["GET /", "GET /docs", "GET /openapi.json", "GET /metrics"],
     ...["GET /v1/token", "GET /v1/admin/tokens", "POST /v1/admin/tokens"],
@@ -552,6 +562,7 @@ Deno.test("a tenant uses the command line and Deno KV through a router, and sees
         "members",
         "shards",
         "hot",
+        "top",
       ].join("\n");
       const done = await cli(["shell"], { stdin, environment });
       equal(done.exitCode, 0, done.stderr);

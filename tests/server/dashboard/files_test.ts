@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import * as view from "../../../server/dashboard/core/view.js";
 import { dashboardFiles } from "../../../server/dashboard/files.ts";
 
-const sizeBytesMax = 275_000;
+const sizeBytesMax = 277_500;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {

@@ -309,3 +309,19 @@ Deno.test("a forwarded request that fails is counted once, on the node that rece
     );
   }
 });
+
+Deno.test("a forwarded request is one call in the statistics, however many attempts it takes", async () => {
+  await using pair = await openPair();
+  const get = pair.database.get.bind(pair.database);
+  let attemptCount = 0;
+  pair.database.get = (key, options) =>
+    ++attemptCount < 3
+      ? Promise.reject(new RequestError("no_leader", "Planned failure"))
+      : get(key, options);
+  await problem(await pair.router.fetch(raw("/v1/kv/user/1")), 404, "key_not_found");
+  equal(attemptCount, 3);
+  for (const node of [pair.router, pair.data]) {
+    const { requests: [row], missingNodes } = await (await node.fetch(raw("/v1/top"))).json();
+    deepEqual([row.shape, row.calls, row.refusals, missingNodes], ["user/*", 1, 0, []]);
+  }
+});

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { mergedRates } from "../../../server/node/mod.ts";
 import { HotKeys } from "../../../server/telemetry/hot_keys.ts";
+import { RequestUsage } from "../../../server/telemetry/request_usage.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 
 function seeded(): HotKeys {
@@ -55,4 +56,22 @@ Deno.test("HotKeys.hotRatio() is the part of the busiest key, once there are eno
   deepEqual(hot.hotRatio(0), 0.1);
   for (let count = 0; count < 190; count++) hot.saw(count < 140 ? "a" : `b${count}`, 0);
   deepEqual([hot.hotRatio(0), hot.hotRatio(30_000)], [0.75, 0]);
+});
+
+Deno.test("HotKeys.weightOf() samples cheap requests without bias, and keeps every costly one", () => {
+  const hot = seeded();
+  const sums = [0, 0, 0];
+  let recordedCount = 0;
+  for (let at = 0; at < 90_000; at++) {
+    const usage = new RequestUsage();
+    if (at % 3 === 1) usage.isSampled = hot.saw("a", 0);
+    if (at % 3 === 2) usage.scanned(5_000);
+    const weight = hot.weightOf(usage, 0);
+    sums[at % 3] += weight;
+    if (weight > 0 && at % 3 < 2) recordedCount++;
+  }
+  ok(sums.every((sum) => Math.abs(sum - 30_000) < 1_500), String(sums));
+  equal(sums[2], 30_000);
+  ok(recordedCount < 7_000, String(recordedCount));
+  equal(hot.weightOf(new RequestUsage(), 1_000), 1);
 });

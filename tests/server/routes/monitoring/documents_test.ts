@@ -86,6 +86,7 @@ const answers: [string, string, string, unknown?][] = [
   ["Overview", "GET", "/v1/overview"],
   ["Series", "GET", "/v1/series"],
   ["Requests", "GET", "/v1/admin/requests"],
+  ["Top", "GET", "/v1/top"],
   ["Events", "GET", "/v1/events"],
   ["ClusterDone", "POST", "/v1/admin/cluster/drain", { name: "node1" }],
   ["Job", "POST", "/v1/admin/check"],

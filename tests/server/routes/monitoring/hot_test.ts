@@ -43,3 +43,10 @@ Deno.test("GET /v1/hot names the keys of failed checks and of lock waits", async
     { key: "leader", shard: 1, failedChecksPerSecond: 0.2, lockWaitsPerSecond: 0 },
   ]);
 });
+
+Deno.test("GET /v1/hot names the prefixes of lists, but not as keys", async () => {
+  const h = harness();
+  for (let count = 0; count < 200; count++) await h.send("GET", "/v1/kv?prefix=order/");
+  const { keys, prefixes } = await (await h.send("GET", "/v1/hot")).json();
+  deepEqual([keys, prefixes.length, prefixes[0].prefix], [[], 1, "order/"]);
+});

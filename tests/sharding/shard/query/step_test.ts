@@ -64,7 +64,8 @@ Deno.test("walkStep() pauses within one large value, and finds the same as in a 
       });
     const wanted = await run("");
     yieldCount = 0;
-    deepEqual(await run("x".repeat(40_000)), wanted);
+    const examinedBytes = Number(wanted.examinedBytes) + 40_000;
+    deepEqual(await run("x".repeat(40_000)), { ...wanted, examinedBytes });
     ok(yieldCount >= 10, `${yieldCount} pauses`);
   }
 });
