@@ -479,8 +479,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a hold outlives the rule that kept its versions",
     file: "sharding/shard/replica/replica.ts",
-    find:
-      "if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);",
+    find: "if (horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);",
     replace: "",
     tests: ["tests/sim/node/holds_test.ts"],
   },

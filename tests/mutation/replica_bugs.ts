@@ -191,7 +191,7 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "holds that another leader's horizon has passed go on",
     file: source("replica/replica"),
-    find: "if (!this.isLeading || isCut) this.#endPassedHolds(state.horizons);",
+    find: "if (!this.isLeading || isRaisedByCommand) this.#revokePassedPins(horizons);",
     replace: "",
     tests: [...twin("replica/horizon_drawing"), ...twin("replica/replica")],
   },

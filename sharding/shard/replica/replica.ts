@@ -1,29 +1,30 @@
 /**
- * One replica: the tree of a shard on this node, behind the StateMachine that its group drives.
+ * The Raft state machine of one shard on this node. It applies committed entries to the shard's LSM tree, and tells
+ * readers which versions they may use.
  *
  * ```
- * group closes a batch ─▶ sealHeader: versions, window end, watermark
- * entry is committed   ─▶ apply:      commands in order ─▶ tree, change record, remembered requests
- *                                     then Engine.commit: index, versions and horizons in one step
- * readers              ─▶ the tree, at the closed version or under a held snapshot
+ * the leader proposes a batch ─▶ sealHeader  assigns its versions, and a new watermark
+ * an entry commits            ─▶ apply       runs its commands, and commits their writes atomically
+ * a heartbeat is exchanged    ─▶             followers learn the closed version, and the leader their oldest pin
+ * a long read begins          ─▶ hold        pins its version
  * ```
  *
- * The **closed version** is what nothing will commit at or below any more (`replica_versions.ts`). On a
- * leader it follows the time, so that a value's time passes for a linearizable read though nobody
- * writes; a follower has it from its leader, as a note.
+ * Readable versions lie between two bounds:
+ *
+ * - The **closed version** is the newest. Nothing can commit at or below it any more (`replica_versions.ts`).
+ * - A **horizon** is the oldest. VACUUM may remove what was overwritten below it. Each retention rule has one, and the
+ *   **watermark** is that of all other keys. The leader proposes them in log entries (`horizon_drawing.ts`).
  *
  * Invariants:
  *
- *  1. No horizon ever falls, passes a held snapshot that it concerns, or passes the version that was
- *     newest when it was drawn: so the newest state can always be held.
- *  2. A hold is granted only at or above the largest horizons ever drawn, applied or not.
- *  3. Versions are drawn by a leader only, and above every version that was closed before its term.
- *  4. Entries are applied in log order, each once on top of what the manifest holds.
- *  5. The closed version never falls, over restarts and leaders too, and lies below the versions of all
- *     that is sealed and not applied.
- *  6. A hold that an applied horizon has passed is ended: on a follower the horizons are another's.
- *  7. An entry that meets damaged bytes leaves no write behind. Applied again, it must not read its own.
- *  8. Between two slices of an entry, readers see the tree, the locks and the versions as they were before it.
+ *  1. A horizon never decreases. The leader proposes none above a pin of its keys, or above the newest version.
+ *  2. A pin is granted only at or above all horizons that were proposed, whether or not they are applied.
+ *  3. Only the leader assigns versions, above every version that was closed before its term.
+ *  4. Entries are applied in log order, exactly once on top of the state in the manifest.
+ *  5. The closed version never decreases, even across restarts and elections. It is below every unapplied entry.
+ *  6. A pin is revoked if an applied horizon passes it, as when the leader did not know of a follower's pin.
+ *  7. An entry that encounters corruption is rolled back, so that its retry does not read its own writes.
+ *  8. While an entry is partly applied, readers see the tree, the locks and the versions as they were before it.
  *
  * @module
  */
@@ -114,7 +115,7 @@ export type ReplicaEngine =
     | "receive"
   >;
 
-/** Is told of every entry that was applied, before anybody is answered. */
+/** Is notified of each applied entry, before its clients get their responses. */
 export interface ReplicaObserver {
   /** True while a watch wants the changes. */
   readonly wantsChanges: boolean;
@@ -125,9 +126,9 @@ export interface ReplicaObserver {
     readonly earliestDue: number;
     readonly leaseWrites?: readonly LeaseWrite[];
   }): void;
-  /** The tree has become another's: what lies between was not told. */
+  /** The data was replaced by a Raft snapshot or by archive replay, whose changes are not reported. */
   restored(): void;
-  /** An entry, or a raft snapshot for another member, has met damaged bytes of the tree. */
+  /** Corruption was found while applying an entry or sending a Raft snapshot. */
   damaged(error: StorageError): void;
 }
 
@@ -137,14 +138,14 @@ export interface ReplicaConfig {
   readonly versions: ReplicaVersionSource;
   /** Retention of keys without a rule. */
   readonly retentionMs: number;
-  /** The archives of the cluster, if there may be any. */
+  /** The positions of the archives. VACUUM keeps what they have not yet received. */
   readonly archived?: ArchivedLog;
   readonly history?: KeptHistory;
-  /** Set if a split or a merge makes this shard. */
+  /** Set if this shard is the target of a split or a merge. */
   readonly isTarget?: boolean;
-  /** Returns the oldest version that is held in the shards that serve on this node; undefined if none is. */
+  /** Returns the oldest pinned version in this node's serving shards, if there is one. */
   heldInServing?(): number | undefined;
-  /** Returns the oldest version that any node holds in placed shards; `Infinity` if none does. */
+  /** Returns the oldest version that any node has pinned in placed shards, or `Infinity`. */
   heldInCluster?(): number;
   /** Called with `lastVersion` whenever it changes. */
   onVersion?(version: number): void;
@@ -155,20 +156,18 @@ const noChanges: readonly AppliedChange[] = [];
 /** A {@linkcode StateMachine} over one tree. */
 export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly headerSizeBytes = entryHeaderSizeBytes;
-  /** Filled by the sampler. */
+  /** Statistics for the query planner, which the sampler collects. */
   readonly samples: Samples = new Samples();
   readonly #engine: ReplicaEngine;
   readonly #versions: ReplicaVersions;
   readonly #applier: Applier;
-  readonly #drawing: HorizonDrawing;
+  readonly #retention: HorizonDrawing;
   readonly #archived: ArchivedLog;
-  /** Set if other shards have versions of the same source. */
+  /** True if its versions come from the timestamp oracle that all shards share. */
   readonly isShared: boolean;
-  /**
-   * False while requests on this node go to other shards. Their holds will move here, so they count already.
-   */
+  /** False while the router does not use this replica, as before a split has finished or after it replaced the shard. */
   isServing = true;
-  /** The lifecycle of a tree that names none. */
+  /** Applies until the tree has stored a lifecycle. */
   readonly #initialLifecycle: ShardLifecycle;
   #lifecycle: ShardLifecycle;
   readonly #heldInServing: ReplicaConfig["heldInServing"];
@@ -176,8 +175,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   #abandoned: AbandonedSpan | undefined;
   #following: Following | undefined;
   #observer: ReplicaObserver | undefined;
+  /** When each index was last used, by the version that identifies it. */
   readonly #indexUses = new Map<number, number>();
-  /** The rules with which all holds were last compared. */
+  /** The retention rules against which all pins were last checked. */
   #checkedRules: Horizons["rules"] | undefined;
 
   constructor(config: ReplicaConfig) {
@@ -198,10 +198,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.isShared = source.isShared === true;
     this.#reloadLocks();
     this.#versions = new ReplicaVersions({ engine, source, windowEnd, oldestLocked });
-    this.#drawing = new HorizonDrawing({
+    this.#retention = new HorizonDrawing({
       engine,
       oldestLocked: () =>
-        Math.min(oldestLocked(), this.#oldestImported, this.#comingHold ?? Infinity),
+        Math.min(oldestLocked(), this.#oldestReplayVersion, this.#oldestIncomingPin ?? Infinity),
       versions: source,
       retentionMicros: Math.floor(config.retentionMs * 1_000),
       archived,
@@ -230,37 +230,38 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   /**
    * The closed version, as far as this replica knows. On a leader it is the version of linearizable
-   * reads. While the cluster follows an archive, it is the version up to which this shard has everything.
+   * reads. On a standby, it is the version up to which this shard has replayed the archive.
    */
   get closedVersion(): number {
     return isFollowing(this.#following) ? this.#following.position : this.#versions.closed;
   }
 
-  /** No entry will be applied at or below this version: single keys that nobody has locked are read at it. */
+  /** As `closedVersion`, but ignoring prepared transactions. A get of an unlocked key can use it. */
   get newestVersion(): number {
     return Math.min(this.#versions.newest, this.versionLimit);
   }
 
-  /** The place of the shard in its life. */
+  /** Whether the shard is being filled, active, fenced by a switchover, or replaced by a split or a merge. */
   get lifecycle(): ShardLifecycle {
     return this.#lifecycle;
   }
 
-  /** The largest version of which this shard can tell: what comes later may be in others. */
+  /** The newest version that this shard may serve: 0 while it is being filled, and finite once it is replaced. */
   get versionLimit(): number {
     return versionLimitOf(this.#lifecycle);
   }
 
-  /** The versions that a restore has given up, if there was one. */
+  /** The versions that a restore has discarded, if there was one. */
   get abandoned(): AbandonedSpan | undefined {
     return this.#abandoned;
   }
 
-  /** The place in the archive that the cluster follows, or may begin to follow. */
+  /** The progress of archive replay. Defined on a standby, and on an empty shard, which may become part of one. */
   get following(): Following | undefined {
     return this.#following;
   }
 
+  /** True while the shard replays an archive. This is unrelated to being a Raft follower. */
   get isFollowing(): boolean {
     return isFollowing(this.#following);
   }
@@ -269,7 +270,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#following !== undefined;
   }
 
-  /** The keys that transactions over several shards hold here. */
+  /** The locks of prepared cross-shard transactions. */
   get locks(): Locks {
     return this.#applier.locks;
   }
@@ -279,29 +280,29 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#versions.isBehind;
   }
 
-  /** False on a new leader that has to apply an entry of its own before it answers readers. */
+  /** False on a new leader that must apply an entry of its own before it serves reads. */
   get isCurrent(): boolean {
     return this.#versions.isCurrent;
   }
 
-  /** The time as versions have it: what lies above it is still to come. */
+  /** The current time, as a version. */
   get versionNow(): number {
     return this.#versions.now;
   }
 
-  /** The oldest version that may be read if no rule says otherwise, held or not yet. */
+  /** The oldest readable version of keys without a retention rule. */
   get watermark(): number {
-    return this.#drawing.watermark;
+    return this.#retention.watermark;
   }
 
   /** Retention of keys without a rule, in microseconds of versions. */
   get retentionMicros(): number {
-    return this.#drawing.retentionMicros;
+    return this.#retention.retentionMicros;
   }
 
-  /** The horizons, drawn and perhaps not applied yet. */
+  /** The horizons, including those that are proposed but not yet applied. */
   get horizons(): Horizons {
-    return this.#drawing.horizons;
+    return this.#retention.horizons;
   }
 
   /** The indexes, partitions and drops, as applied. */
@@ -318,7 +319,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.catalog;
   }
 
-  /** True while this replica draws versions. */
+  /** True while this replica is the leader, and assigns versions. */
   get isLeading(): boolean {
     return this.#versions.isLeading;
   }
@@ -341,7 +342,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.readPolicy?.isSlow === true;
   }
 
-  /** Holds on the tree, oldest version first. */
+  /** The snapshot pins, oldest version first. */
   get holders(): readonly TreeHolder[] {
     return this.#engine.holders();
   }
@@ -355,7 +356,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return sample && [sample];
   }
 
-  /** Ends a hold. Returns false if there is none of that id. */
+  /** Revokes a pin. Returns false if it does not exist. */
   endHold(id: number): boolean {
     return this.#engine.endHold(id);
   }
@@ -370,53 +371,57 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#indexUses.set(indexVersion, this.versionNow);
   }
 
-  /** Returns the time, as versions have it, at which a query last read through an index here; 0 for never. */
+  /** Returns when a query last used an index on this replica, as a version; 0 if none has. */
   lastIndexUse(indexVersion: number): number {
     return this.#indexUses.get(indexVersion) ?? 0;
   }
 
-  /** Has somebody told of every entry from now on. */
+  /** Registers the only observer. */
   observe(observer: ReplicaObserver): void {
     invariant(this.#observer === undefined, "A replica has one observer");
     this.#observer = observer;
   }
 
+  /** Requests the versions of a batch from the oracle, if this shard uses it. */
   prepareHeader(commandCount: number): PreparedHeader | undefined {
     return this.#versions.prepare(commandCount);
   }
 
+  /** Writes the first version of a batch, the end of the versions that this leader has reserved, and the watermark. */
   sealHeader(target: Uint8Array, position: number, commandCount: number): void {
     const { base, windowEnd } = this.#versions.seal(commandCount);
-    const watermark = this.#drawing.drawWatermark(base);
+    const watermark = this.#retention.drawWatermark(base);
     writeEntryHeader(target, position, { base, windowEnd, watermark });
   }
 
+  /** Gives up the versions of the last sealed batch, which the log has refused. */
   abandon(): void {
     this.#versions.abandon();
   }
 
+  /** Returns the highest version used, so that the next leader need not wait for all reserved ones to pass. */
   handoverNote(): number | undefined {
     return this.#versions.handoverNote();
   }
 
-  leadDelayMs(elapsedMs: number, inheritedNote: number | undefined): number {
-    return this.#versions.leadDelayMs(elapsedMs, inheritedNote);
+  leadDelayMs(elapsedMs: number, previousLeaderVersion: number | undefined): number {
+    return this.#versions.leadDelayMs(elapsedMs, previousLeaderVersion);
   }
 
-  lead(isLeading: boolean, inheritedNote?: number): void {
-    this.#versions.lead(isLeading, inheritedNote);
-    // Versions that this leader drew for entries not yet applied may never be used.
-    this.#drawing.reset();
+  lead(isLeading: boolean, previousLeaderVersion?: number): void {
+    this.#versions.lead(isLeading, previousLeaderVersion);
+    // Horizons that were proposed in an earlier term may never commit.
+    this.#retention.reset();
   }
 
   skip(entry: EntryId): void {
     this.#engine.commit({ ...this.#engine.applied, index: entry.index, term: entry.term });
   }
 
-  /** Returns the closed version on a leader, and the oldest held version on a follower. */
+  /** Returns the closed version on a leader, and the oldest pinned version on a follower, or 0. */
   heartbeatPayload(): number {
     if (this.isLeading) return this.closedVersion;
-    return this.#comingHold ?? this.#engine.oldestHeldVersionIn("") ?? 0;
+    return this.#oldestIncomingPin ?? this.#engine.oldestHeldVersionIn("") ?? 0;
   }
 
   onLeaderPayload(closedVersion: number, index: number): void {
@@ -424,26 +429,26 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   onFollowerPayloads(oldestPinnedVersion: number): void {
-    this.#drawing.heldElsewhere = oldestPinnedVersion;
+    this.#retention.heldElsewhere = oldestPinnedVersion;
   }
 
   discardLeaderPayload(): void {
     this.#versions.discardPendingClosedVersion();
   }
 
-  /** Has this leader draw versions above another one. Not among several shards: there the oracle gives them. */
+  /** Makes the leader assign only versions above this one. Only for a shard that does not use the oracle. */
   assignVersionsAbove(version: number): void {
     this.#versions.assignVersionsAbove(version);
   }
 
-  /** Closes a version of the oracle on the leader; see `ReplicaVersions.closeVersion`. */
+  /** Closes a version from the oracle on the leader. The caller must first wait for the entries in flight. */
   closeVersion(version: number): void {
     this.#versions.closeVersion(version);
   }
 
-  /** Takes the closed version of the leader. It counts once `index` is applied here. */
-  learnClosedVersion(mark: number, index: number): void {
-    this.#versions.learnClosedVersion(mark, index);
+  /** Adopts the leader's closed version on a follower, as soon as the entry at `index` is applied. */
+  learnClosedVersion(version: number, index: number): void {
+    this.#versions.learnClosedVersion(version, index);
   }
 
   snapshot(): SnapshotSource {
@@ -472,7 +477,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       install: async () => {
         const { appliedIndex } = this;
         await sink.install();
-        this.#restored(appliedIndex);
+        this.#onSnapshotInstalled(appliedIndex);
       },
     };
   }
@@ -489,18 +494,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     const before = this.#engine.applied;
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
     const header = readEntryHeader(entry.payload);
-    this.#versions.check(header.base);
-    // A shard that was never written has still closed versions for the readers of all shards.
+    this.#checkHeader(header);
+    // Even a shard without any write has closed versions, for reads that span shards.
     const idleSince = before.lastVersion || (this.isShared ? this.#versions.closed : 0);
-    // An import, or the last piece of a copy, may have raised it after this entry was sealed.
-    const importedVersion = this.#following?.target ?? this.#abandoned?.after ?? -1;
-    invariant(
-      header.watermark >= before.horizons.userVersion ||
-        before.horizons.userVersion <= importedVersion ||
-        (header.watermark === 0 && this.#lifecycle.pieceCount > 0),
-      () => `The watermark falls from ${before.horizons.userVersion} to ${header.watermark}`,
-    );
-    // A watch may begin between two slices.
+    // Changes are always collected, because a watch may begin between two slices.
     const changes: AppliedChange[] = [];
     const steps = this.#applier.applyInSteps(entry.payload, {
       base: header.base,
@@ -510,34 +507,17 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       lifecycle: this.#lifecycle,
       changes,
     });
-    const applied = yield* this.#applyWhole(steps, isSliceOver);
-    this.#drawing.idleSpans.add(idleSince, header.base, before.horizons);
-    this.#versions.applied(header.windowEnd);
-    const { abandoned, following, lifecycle } = applied;
-    this.#lifecycle = lifecycle;
-    const hasBegun = !this.isFollowing && isFollowing(following);
-    this.#abandoned = abandoned;
-    this.#following = following;
-    const state: AppliedState = {
-      index: entry.index,
-      term: entry.term,
-      lastVersion: applied.lastVersion,
-      horizons: horizonsAfter(applied, header),
-      machine: encodeMachineState({
-        windowEnd: this.#versions.windowEnd,
-        abandoned,
-        following,
-        lifecycle: lifecycle === this.#initialLifecycle ? undefined : lifecycle,
-      }),
-    };
-    this.#engine.commit(state);
-    this.#onVersion?.(state.lastVersion);
-    if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);
-    // On a leader, no horizon passes a hold, but for what an import has cut off.
-    const isCut = applied.horizons.userVersion > before.horizons.userVersion;
-    if (!this.isLeading || isCut) this.#endPassedHolds(state.horizons);
-    // Imports come without changes.
-    if (hasBegun) this.#observer?.restored();
+    const applied = yield* this.#applyAtomically(steps, isSliceOver);
+    this.#retention.idleSpans.add(idleSince, header.base, before.horizons);
+    const startsReplay = !this.isFollowing && isFollowing(applied.following);
+    const { horizons } = this.#commit(entry, header, applied);
+
+    if (horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);
+    // A leader's own watermark respects its pins, but a command of archive replay can raise it too.
+    const isRaisedByCommand = applied.horizons.userVersion > before.horizons.userVersion;
+    if (!this.isLeading || isRaisedByCommand) this.#revokePassedPins(horizons);
+
+    if (startsReplay) this.#observer?.restored();
     this.#observer?.applied({
       changes: this.#observer.wantsChanges ? changes : noChanges,
       earliestDue: applied.earliestDue,
@@ -555,9 +535,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   /**
-   * Holds a version for a reader: the newest, unless one is given.
+   * Pins a version against VACUUM: the closed version, unless one is given.
    *
-   * @throws {ShardError} `version_vacuumed` if the range has lost it; `version_to_come` above the closed
+   * @throws {ShardError} `version_vacuumed` below the horizon of the range; `version_to_come` above the closed
    * version.
    */
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
@@ -571,7 +551,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     }
     const range = options.range === undefined ? undefined : treeRange(options.range);
     const oldestVersion = Math.max(
-      this.#drawing.oldestReadable(range ?? treeRange({})),
+      this.#retention.oldestReadable(range ?? treeRange({})),
       readsChanges === true ? this.watermark : 0,
     );
     if (version < oldestVersion) {
@@ -596,27 +576,56 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return hold;
   }
 
-  /**
-   * Draws how far the rules may be vacuumed: what an `advance` is to carry. From now on no hold is
-   * granted below.
-   */
+  /** Chooses new horizons of the retention rules for an `advance` command. No pin is granted below them any more. */
   drawRuleHorizons(): RuleHorizon[] {
-    return this.#drawing.drawRuleHorizons();
+    return this.#retention.drawRuleHorizons();
   }
 
-  /** Returns the rules whose horizons could move on, and how far. */
+  /** Returns the horizons that `drawRuleHorizons` would choose, without any effect. */
   wantedRuleHorizons(): RuleHorizon[] {
-    return this.#drawing.wantedRuleHorizons();
+    return this.#retention.wantedRuleHorizons();
   }
 
   /** Returns the watermark that an entry sealed now would carry. */
   wantedWatermark(): number {
-    // By the clock: if nobody writes the closed version stands still.
-    return this.#drawing.wantedWatermark(Math.max(this.versionNow, this.lastVersion + 1));
+    // This uses the clock, because the closed version of an idle shard does not advance.
+    return this.#retention.wantedWatermark(Math.max(this.versionNow, this.lastVersion + 1));
+  }
+
+  /** Asserts that neither the versions nor the watermark go backwards. */
+  #checkHeader({ base, watermark }: EntryHeader): void {
+    this.#versions.check(base);
+    const current = this.#engine.applied.horizons.userVersion;
+    // Archive replay, or the last chunk of a split, may have raised the watermark after this entry was proposed.
+    const isRaisedByReplay = current <= (this.#following?.target ?? this.#abandoned?.after ?? -1);
+    const isRaisedByCopy = watermark === 0 && this.#lifecycle.pieceCount > 0;
+    invariant(
+      watermark >= current || isRaisedByReplay || isRaisedByCopy,
+      () => `The watermark falls from ${current} to ${watermark}`,
+    );
+  }
+
+  /** Makes the writes of an entry visible, together with its log index, versions and horizons. */
+  #commit({ index, term }: EntryId, header: EntryHeader, applied: AppliedEntry): AppliedState {
+    const { lastVersion, abandoned, following, lifecycle } = applied;
+    this.#versions.applied(header.windowEnd);
+    this.#lifecycle = lifecycle;
+    this.#abandoned = abandoned;
+    this.#following = following;
+    const machine = encodeMachineState({
+      windowEnd: this.#versions.windowEnd,
+      abandoned,
+      following,
+      lifecycle: lifecycle === this.#initialLifecycle ? undefined : lifecycle,
+    });
+    const state = { index, term, lastVersion, horizons: horizonsAfter(applied, header), machine };
+    this.#engine.commit(state);
+    this.#onVersion?.(lastVersion);
+    return state;
   }
 
   /** Applies the commands of an entry, or none of them. @throws {StorageError} `corruption` */
-  *#applyWhole(steps: Steps<AppliedEntry>, isSliceOver: () => boolean): Steps<AppliedEntry> {
+  *#applyAtomically(steps: Steps<AppliedEntry>, isSliceOver: () => boolean): Steps<AppliedEntry> {
     try {
       for (;;) {
         const step = steps.next();
@@ -624,11 +633,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
         if (isSliceOver()) yield* this.#suspend(steps);
       }
     } catch (error) {
-      const isUnread = isCorruption(error) ||
+      const isReadFailure = isCorruption(error) ||
         (error instanceof StorageError && error.code === "io");
-      if (!isUnread) throw error;
+      if (!isReadFailure) throw error;
       this.#rollBack();
-      // A disk may fail for a moment only. If not, `Repair` finds that applying stands still.
+      // An I/O error may be transient, so Raft just retries. If it persists, `Repair` notices the stall.
       if (isCorruption(error)) this.#observer?.damaged(error);
       throw new StorageError("corruption", error.message, { cause: error });
     }
@@ -658,31 +667,33 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   /**
-   * The smallest version at which an import may still write, now or once the cluster begins to follow an archive.
-   * Readers of other shards may look just below.
+   * The oldest version that archive replay may still write in any shard. Horizons stay below it, because a standby
+   * reads at the position of its slowest shard.
    */
-  get #oldestImported(): number {
+  get #oldestReplayVersion(): number {
     // A fenced primary will replay its successor's writes, which begin just above the fence.
     if (isWriteFenced(this.#lifecycle)) return 1;
     return (this.#following?.whole ?? Infinity) + 1;
   }
 
-  /** The oldest version of the holds that will move here. */
-  get #comingHold(): number | undefined {
+  /** The oldest of the pins that will move to this replica when it begins to serve. */
+  get #oldestIncomingPin(): number | undefined {
     return this.isServing ? undefined : this.#heldInServing?.();
   }
 
-  /** Reads the locks from the tree. Without other shards there are none. */
+  /** Reads the locks from the tree. A shard without the oracle has no cross-shard transactions. */
   #reloadLocks(): void {
     if (this.isShared) this.locks.reload(this.#engine);
   }
 
+  /** Rebuilds the list of periods without writes (`idle_spans.ts`). */
   #recoverIdleSpans(): void {
     const { lastVersion, horizons: { userVersion: watermark } } = this.#engine.applied;
-    this.#drawing.idleSpans.recover(this.#engine, { watermark, lastVersion });
+    this.#retention.idleSpans.recover(this.#engine, { watermark, lastVersion });
   }
 
-  #restored(indexBefore: number): void {
+  /** Reloads all state that is derived from the tree. */
+  #onSnapshotInstalled(indexBefore: number): void {
     this.#recoverIdleSpans();
     this.#onVersion?.(this.lastVersion);
     this.#reloadLocks();
@@ -696,17 +707,17 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#observer?.restored();
   }
 
-  /** Ends what another leader's horizons have passed. */
-  #endPassedHolds(horizons: Horizons): void {
+  /** Revokes the pins that lie below the applied horizons. */
+  #revokePassedPins(horizons: Horizons): void {
     const { rules, userVersion } = horizons;
     const oldest = this.#engine.oldestHeldVersion() ?? Infinity;
-    // No hold is granted below the horizon of a rule, and there may be thousands.
+    // There may be thousands of pins. None is granted below a horizon, so unchanged rules need no check.
     const isChecked = rules.length === 0 || rules === this.#checkedRules;
     if (isChecked && oldest >= userVersion) return;
     this.#checkedRules = rules;
     for (const { id, version, range, isNarrow } of this.#engine.holders()) {
       const { start, end } = range ?? treeRange({});
-      // The watermark may pass a narrow hold. A retention rule of its keys must not.
+      // A narrow pin depends only on the retention rules of its keys, so the watermark may pass it.
       const horizon = Math.max(isNarrow ? 0 : userVersion, horizonOver(horizons, start, end));
       if (version < horizon) this.#engine.endHold(id);
     }
@@ -716,10 +727,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 /** Returns the horizons after an entry with its header. */
 function horizonsAfter(
   { horizons, lastVersion }: AppliedEntry,
-  { watermark: drawn, windowEnd }: EntryHeader,
+  { watermark: proposed, windowEnd }: EntryHeader,
 ): Horizons {
-  const watermark = Math.max(drawn, horizons.userVersion);
-  // A decision is needed until all shards have settled it. Among several, that is what the window tells.
+  const watermark = Math.max(proposed, horizons.userVersion);
+  // A transaction's decision is kept until all its shards have applied it. With the oracle, `windowEnd` is that bound.
   const requestVersion = Math.min(requestHorizon(lastVersion), windowEnd);
   const { rules, catalog } = horizons;
   const next: Required<Omit<Horizons, "catalog">> = {
