@@ -89,7 +89,7 @@ export function openShards(config: NodeConfig, given: Given): OpenShards {
       clusterId,
       isAlways: machineIn(identity) !== undefined,
       keeps: isKept,
-      route: (all, here) => router.place(mapOf(all, identity), all, here),
+      route: (all, here) => router.usePlacedShards(mapOf(all, identity), all, here),
     },
     keep: (shards) => given.file.change({ shards }),
     open: async (record) => {
@@ -103,7 +103,7 @@ export function openShards(config: NodeConfig, given: Given): OpenShards {
       control.add(shard.group, holdsData ? shard.replica : undefined);
       return shard;
     },
-    route: (next) => router.use(mapOf(next.map(({ record }) => record), identity), next),
+    route: (next) => router.useLocalShards(mapOf(next.map(({ record }) => record), identity), next),
     onLeave: (shard) => {
       given.formerShards.add(shard);
       shard.group.retire();
@@ -334,7 +334,7 @@ function workOpener(
         counts: leases.counts,
         enable: (deadlineMs) => control.features.enable("leases", deadlineMs, { hasData: true }),
       },
-      watches: router.watchesOf(replica),
+      watches: router.changeListenerFor(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),
       sampler,

@@ -18,7 +18,7 @@ import {
   sumOfSizes,
   userSpace,
 } from "../../storage/mod.ts";
-import { invariant, type Steps } from "../../storage/env/mod.ts";
+import { invariant } from "../../storage/env/mod.ts";
 import { locateIn } from "../shard/model/cursor_entries.ts";
 import { Heap } from "../shard/model/heap.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
@@ -48,6 +48,19 @@ export class MergedStore implements ReadStore {
   use(map: ShardMap, stores: readonly ReadStore[]): void {
     this.#map = map;
     this.#stores = stores;
+  }
+
+  get shards(): readonly ReadStore[] {
+    return this.#stores;
+  }
+
+  /** All trees of a node share one policy. */
+  get readPolicy(): ReadStore["readPolicy"] {
+    return this.#stores[0].readPolicy;
+  }
+
+  spansShards(range: TreeRange): boolean {
+    return this.#onlyStoreOf(range) === undefined;
   }
 
   get(treeKey: string, version: number): StoreValue | undefined {
@@ -101,19 +114,6 @@ export class MergedStore implements ReadStore {
   cursor(range: StoreRange): StoreCursor {
     const only = this.#onlyStoreOf(range);
     return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
-  }
-
-  *hasWrites(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined> {
-    const only = this.#onlyStoreOf(span);
-    const stores = only === undefined ? this.#stores : [only];
-    const before = this.#stores;
-    for (const store of stores) {
-      // A split has replaced the trees during a pause.
-      if (this.#stores !== before || store.hasWrites === undefined) return undefined;
-      const found = yield* store.hasWrites(span);
-      if (found !== false) return found;
-    }
-    return false;
   }
 
   *recentEntries(

@@ -1,42 +1,44 @@
 /**
- * The router: all shards of a node as one database.
+ * The router presents all shards as one database.
  *
- * ```
- * one key          ─▶ its shard
- * several keys     ─▶ read: one version of the oracle, once their shards have closed it  merged_gate.ts
- *                     written: by the leader of the first key's shard                    transactions.ts
- * ranges, watches  ─▶ all trees, merged                                                  merged_store.ts
- * ```
+ * | member         | job                                                            | see                 |
+ * | -------------- | -------------------------------------------------------------- | ------------------- |
+ * | `leader`       | sends a command to the leader of its shard                     | `merged_leader.ts`  |
+ * | `transactions` | coordinates commands that span shards                          | `transactions.ts`   |
+ * | `gate`         | selects a read version that all shards of the read have closed | `merged_gate.ts`    |
+ * | `replica`      | pins snapshots, and merges the local trees for ordered reads   | `merged_replica.ts` |
+ * | `placed`       | calls shards one by one, on this node or on others             | `placed_shards.ts`  |
+ * | `watches`      | delivers the changes of all shards in version order            | `layout.ts`         |
  *
- * At first every data node has a replica of every shard. A split or a merge changes the shards behind the router in
- * one step. The only shard of a cluster that was made with one draws its own versions, and tells the watches by itself.
- *
- * Once shards are **placed**, each is on some nodes only. From then on the router merges no trees: it asks their
- * holders, of which this node may be one (`placed_shards.ts`). It never goes back.
+ * Callers may keep these members. A split, a merge or a placement replaces the layout and the routing table behind
+ * them, in one synchronous step.
  *
  * @module
  */
 import type { Random } from "../../storage/env/mod.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
-import type { KeyRange, RequestIdentity } from "../shard/api/database.ts";
+import type { RequestIdentity } from "../shard/api/database.ts";
 import type { Footprint } from "../shard/commands/footprint.ts";
 import type { Leader } from "../shard/replica/leader.ts";
 import { ShardMap } from "../shard/model/shard_map.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
 import type { Replica } from "../shard/replica/replica.ts";
-import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
+import type { GroupView } from "../shard/rpc/group_calls.ts";
+import { WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
 import type { ProbedShard, WatchScope } from "../shard/watch/staleness_monitor.ts";
-import { type FenceStage, fenceStageOf } from "../shard/model/fence_stage.ts";
+import type { FenceStage } from "../shard/model/fence_stage.ts";
 import { watchRefusal } from "../shard/model/write_fence.ts";
 import { ChangeFeed } from "./change_feed.ts";
-import { MergedGate } from "./merged_gate.ts";
+import type { Layout, LayoutContext } from "./layout.ts";
+import { localLayout } from "./layout_local.ts";
+import { PlacedLayout } from "./layout_placed.ts";
+import { MergedGate, type MergedGateConfig } from "./merged_gate.ts";
 import { MergedLeader } from "./merged_leader.ts";
 import { MergedReplica } from "./merged_replica.ts";
-import { type ClosedRange, PlacedShards, type PlacedShardsConfig } from "./placed_shards.ts";
+import { PlacedShards, type PlacedShardsConfig } from "./placed_shards.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 import { Transactions, type TransactionsConfig } from "./transactions.ts";
-import type { GroupView } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of a {@linkcode Router}. */
 export interface RouterConfig
@@ -44,281 +46,266 @@ export interface RouterConfig
     PlacedShardsConfig,
     Pick<TransactionsConfig, "whyUnconfirmed" | "isDistant" | "recoveredVersion"> {
   readonly map: ShardMap;
-  /** Those of the shards, in order. */
+  /** The replica of each shard, in the order of the map. Empty if the shards are placed. */
   readonly replicas: readonly Replica[];
-  /** All shards, if they are placed from the start. Then there are no `replicas`. */
+  /** All shards, if they are already placed when the node starts. */
   readonly placed?: readonly ShardRecord[];
   readonly random: Random;
   readonly electionTimeoutMs?: number;
   readonly watchOptions: Partial<WatchOptions>;
 }
 
-/** All shards of a node as one. */
+/** How this node reaches one shard. */
+interface ShardRoute {
+  readonly gate: MergedGateConfig["gates"][number];
+  readonly leader: Pick<Leader, "run" | "runStep">;
+  readonly group: GroupView;
+  /** The shard's replica on this node, if there is one. */
+  readonly local: RoutedShard | undefined;
+}
+
+/** The routes to all shards, in the order of the map. It has the same form in every layout. */
+interface RoutingTable {
+  readonly map: ShardMap;
+  readonly routes: readonly ShardRoute[];
+  readonly gates: readonly ProbedShard[];
+  readonly leaders: readonly Pick<Leader, "runStep">[];
+  readonly gate: MergedGate;
+  readonly leader: MergedLeader;
+}
+
+/** All shards as one database. Opening a shard needs the router, so it routes only after `start`. */
 export class Router {
   readonly replica: MergedReplica;
+  readonly placed: PlacedShards;
   readonly watches: WatchHub;
   readonly transactions: Transactions;
-  /** Chooses the versions of reads. */
   readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach"> = {
-    version: (options, key) => this.#opened.gate.version(options, key),
-    versionNow: (key) => this.#opened.gate.versionNow(key),
-    reach: (version, options) => this.#opened.gate.reach(version, options),
+    version: (options, key) => this.#started.gate.version(options, key),
+    versionNow: (key) => this.#started.gate.versionNow(key),
+    reach: (version, options) => this.#started.gate.reach(version, options),
   };
-  /** Sends commands to their leaders. */
   readonly leader: Pick<Leader, "run"> = {
     run: (offer, options) => {
       // Only a command with an identity can span shards.
-      if (!offer.isRemembered) return this.#opened.leader.run(offer, options);
-      const forward = () => this.#opened.leader.run(offer, options);
+      if (!offer.isRemembered) return this.#started.leader.run(offer, options);
+      const forward = () => this.#started.leader.run(offer, options);
       return this.transactions.receive(offer, { deadlineMs: options.deadlineMs, forward });
     },
   };
-  /** The shards on all nodes, once they are placed. */
-  readonly placed: PlacedShards;
   readonly #config: RouterConfig;
-  #map: ShardMap;
-  #isPlaced: boolean;
-  /** The groups and the replicas that were last routed to. */
-  #routed: readonly unknown[] = [];
   readonly #feed: ChangeFeed;
-  #replicas: readonly Replica[];
-  #groups: readonly GroupView[] = [];
-  #leaders: readonly Pick<Leader, "runStep">[] = [];
-  #probed: { readonly map: ShardMap; readonly gates: readonly ProbedShard[] } | undefined;
-  #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
+  #layout: Layout;
+  /** Undefined until `start`. */
+  #table: RoutingTable | undefined;
 
   constructor(config: RouterConfig) {
-    const { map, replicas, clock, watchOptions } = config;
+    const { map, replicas, clock, placed: records } = config;
     this.#config = config;
-    this.#replicas = replicas;
-    this.#map = map;
     this.placed = new PlacedShards(config, this);
-    this.#isPlaced = config.placed !== undefined;
-    if (config.placed !== undefined) this.placed.use(map, config.placed);
-    this.replica = this.#isPlaced
-      ? new MergedReplica(new ShardMap(1, map.rule), [this.placed.holds])
-      : new MergedReplica(map, replicas);
+    if (records === undefined) {
+      this.replica = new MergedReplica(map, replicas);
+    } else {
+      this.placed.use(map, records);
+      this.replica = new MergedReplica(new ShardMap(1, map.rule), [this.placed.holds]);
+    }
     this.transactions = new Transactions(config);
-    const { replica } = this;
-    const feed = new ChangeFeed({ replica, newestVersion: newestOf(replicas), clock });
-    this.#feed = feed;
-    const position = () => this.#position;
-    const isShared = () => !this.#isPlaced && this.#replicas[0].isShared;
-    this.watches = new WatchHub({
-      store: replica.store,
-      replica: {
-        get lastVersion() {
-          return position();
-        },
-        get closedVersion() {
-          return replica.closedVersion;
-        },
-        closedOver: (range) => this.#closedOver(range),
-        get quietVersion() {
-          return isShared() ? feed.quietVersion : undefined;
-        },
-        get horizons() {
-          return replica.horizons;
-        },
-        hold: (holder, options) => replica.hold(holder, options),
-      },
+    this.#feed = new ChangeFeed({
+      replica: this.replica,
+      newestVersion: newestVersionOf(replicas),
       clock,
-      options: watchOptions,
-      probes: {
-        shardsOf: (scope) => this.#watchedShards(scope),
-        onFatal: config.onFatal,
-        electionTimeoutMs: config.electionTimeoutMs,
-      },
-      refusal: () =>
-        this.#replicas.values().map(({ lifecycle }) => watchRefusal(lifecycle)).find(Boolean),
-      onLive: () => {
-        if (isShared()) feed.wake();
-      },
-      pulled: () => this.#isPlaced ? this.placed.changes : undefined,
     });
+    this.#layout = records === undefined
+      ? localLayout({ ...this.#layoutContext, map, replicas })
+      : new PlacedLayout(map, this.#layoutContext);
+    this.watches = this.#createWatchHub();
   }
 
-  /** True once each shard is on some nodes only. */
+  /** True once each shard is only on selected nodes. */
   get isPlaced(): boolean {
-    return this.#isPlaced;
+    return this.#layout.isPlaced;
   }
 
-  /** The stages of all shards, as this node knows them. */
+  /** Each shard's progress through a switchover, as far as this node knows it. */
   get fenceStages(): readonly (FenceStage | undefined)[] {
-    return this.#isPlaced
-      ? this.placed.shards.map(({ stage }) => stage)
-      : this.#replicas.map(fenceStageOf);
+    return this.#layout.fenceStages;
   }
 
-  /** The leaders of all shards, wherever they are. */
+  /** The leaders of all shards, on any node. */
   get leaders(): readonly Pick<Leader, "runStep">[] {
-    return this.#leaders;
+    return this.#table?.leaders ?? [];
   }
 
-  /** Returns the watches as one shard tells them its entries. They hear nothing of one that does not serve. */
-  watchesOf(replica: Replica): Pick<WatchHub, "isWatched" | "applied" | "restored"> {
-    const { watches } = this;
-    const feed = this.#feed;
-    let shard = 0;
-    const changed = (): void => {
-      if (this.#replicas[shard] !== replica) shard = this.#replicas.indexOf(replica);
-      this.replica.changed(shard);
-    };
-    const endIfFenced = (): void => {
-      const refusal = watchRefusal(replica.lifecycle);
-      if (refusal !== undefined) watches.failAll(refusal);
-    };
-    return {
-      get isWatched() {
-        return replica.isServing && watches.isWatched;
-      },
-      applied: (entry: HubEntry) => {
-        if (!replica.isServing) return;
-        endIfFenced();
-        this.placed.applied(replica);
-        if (this.#isPlaced) return;
-        if (!replica.isShared) return watches.applied(entry);
-        changed();
-        feed.applied(entry, { shard, lastVersion: replica.lastVersion });
-      },
-      restored: () => {
-        if (!replica.isServing) return;
-        endIfFenced();
-        if (this.#isPlaced) return this.placed.applied(replica);
-        changed();
-        if (replica.isShared) feed.restored(replica.lastVersion);
-        watches.restored();
-      },
-    };
+  /** Returns this node's view of the Raft group that stores a key. */
+  groupOf(key: string): GroupView {
+    const { map, routes } = this.#started;
+    return routes[map.shardOf(key)].group;
   }
 
-  /** Begins to route. @param shards In order. */
-  start(shards: readonly RoutedShard[]): void {
-    const { map, placed } = this.#config;
-    if (placed === undefined) this.#route(map, shards);
-    else this.place(map, placed, shards);
+  /** Returns a new request identity if a command spans shards, so that its steps can be retried safely. */
+  identify(touched: Footprint): RequestIdentity | undefined {
+    return this.transactions.spans(touched) ? this.transactions.drawIdentity() : undefined;
+  }
+
+  /** Starts routing. @param locals The shards on this node, in the order of the map. */
+  start(locals: readonly RoutedShard[]): void {
+    const { map, placed: records } = this.#config;
+    if (records === undefined) this.#routeLocally(map, locals);
+    else this.usePlacedShards(map, records, locals);
     this.#feed.start(this.watches, this.gate);
   }
 
-  /** Routes to other shards from now on. They have all that those before had. */
-  use(map: ShardMap, shards: readonly RoutedShard[]): void {
-    const position = this.#position;
-    this.#replicas = shards.map(({ replica }) => replica);
-    this.#route(map, shards);
-    this.replica.use(map, this.#replicas);
-    this.#feed.resharded({ position, newestVersion: newestOf(this.#replicas) });
+  /** Switches to the local shards that a split or a merge has produced. */
+  useLocalShards(map: ShardMap, shards: readonly RoutedShard[]): void {
+    const position = this.#layout.watchPosition;
+    const replicas = shards.map(({ replica }) => replica);
+    this.#layout = localLayout({ ...this.#layoutContext, map, replicas });
+    this.#routeLocally(map, shards);
+    this.replica.use(map, replicas);
+    this.#feed.resharded({ position, newestVersion: newestVersionOf(replicas) });
   }
 
-  /** Routes to placed shards from now on. @param locals Their replicas on this node. */
-  place(map: ShardMap, records: readonly ShardRecord[], locals: readonly RoutedShard[]): void {
+  /** Switches to placed shards, or follows a change of their placement. @param locals Those on this node. */
+  usePlacedShards(
+    map: ShardMap,
+    records: readonly ShardRecord[],
+    locals: readonly RoutedShard[],
+  ): void {
     const { placed } = this;
-    const wasPlaced = this.#isPlaced;
-    const position = this.#position;
-    placed.use(map, records, wasPlaced ? [] : this.#closedRanges());
+    const { isPlaced: wasPlaced, watchPosition } = this.#layout;
+    placed.use(map, records, this.#layout.unplacedRanges());
     placed.hold(locals);
-    this.#isPlaced = true;
-    this.#replicas = [];
-    // Transactions that are under way begin anew, so not for each change of a placement.
-    const routed = [...placed.shards, ...locals];
-    if (
-      routed.length !== this.#routed.length || routed.some((one, at) => one !== this.#routed[at])
-    ) {
-      const { shards } = placed;
-      const { replica } = this;
-      const keptVersion = () => surelyKept(replica);
-      const gate = new MergedGate({ ...this.#config, map, gates: shards, replica, keptVersion });
-      this.#open = { gate, leader: new MergedLeader(map, shards) };
-      this.transactions.use(
-        map,
-        shards.map((one) => ({ leader: one, group: one, local: one.local })),
-      );
-      this.#routed = routed;
-      this.#groups = shards;
-      this.#leaders = shards;
-      this.#probed = { map, gates: shards };
-    }
+    this.#layout = new PlacedLayout(map, this.#layoutContext);
+    const routes = placed.shards.map((shard) => ({
+      gate: shard,
+      leader: shard,
+      group: shard,
+      local: shard.local,
+    }));
+    // A new table restarts the running transactions, which a move between other nodes should not do.
+    if (!areSameRoutes(routes, this.#table?.routes ?? [])) this.#setRoutes(map, routes);
     if (!wasPlaced) {
+      // Snapshot pins move from the local trees to one cluster-wide registry, and watches start to poll.
       this.replica.use(new ShardMap(1, map.rule), [placed.holds]);
-      this.watches.missed(position + 1);
+      this.watches.missed(watchPosition + 1);
     }
     placed.neighbours.tell();
   }
 
-  #watchedShards({ range, isImpatient }: WatchScope): readonly ProbedShard[] {
-    if (this.#probed === undefined) return [];
-    const { map, gates } = this.#probed;
-    // The change feed waits for all shards. An impatient watch falls back to reading its own.
-    const only = this.#isPlaced || isImpatient === true ? map.onlyShardOf(range) : undefined;
-    return only === undefined ? gates : [gates[only]];
+  /**
+   * Returns the listener to which a local replica reports its changes. It ignores a replica that is not serving, such
+   * as the target of an unfinished split.
+   */
+  changeListenerFor(replica: Replica): Pick<WatchHub, "isWatched" | "applied" | "restored"> {
+    const { watches } = this;
+    return {
+      get isWatched() {
+        return replica.isServing && watches.isWatched;
+      },
+      applied: (entry) => {
+        if (!replica.isServing) return;
+        this.#failWatchesIfFenced(replica);
+        this.placed.applied(replica);
+        this.#layout.onApplied?.(replica, entry, watches);
+      },
+      restored: () => {
+        if (!replica.isServing) return;
+        this.#failWatchesIfFenced(replica);
+        this.#layout.onRestored(replica, watches);
+      },
+    };
   }
 
-  #closedOver(range: KeyRange): number {
-    if (this.#isPlaced) return this.placed.holds.closedOver(range);
-    const only = this.#map.onlyShardOf(range);
-    return (only === undefined ? this.replica : this.#replicas[only]).closedVersion;
-  }
-
-  /** Returns how far each shard on this node is closed. */
-  #closedRanges(): ClosedRange[] {
-    return this.#replicas.map(({ closedVersion }, shard) => ({
-      ...this.#map.hashesOf(shard),
-      closedVersion,
-    }));
-  }
-
-  #route(map: ShardMap, shards: readonly RoutedShard[]): void {
-    const { oracle, clock } = this.#config;
-    this.#map = map;
-    this.placed.hold(shards);
-    const gates = shards.map(({ gate }) => gate);
-    const gate = new MergedGate({ map, gates, replica: this.replica, oracle, clock });
-    const leader = new MergedLeader(map, shards.map((shard) => shard.leader));
-    this.#open = { gate, leader };
-    this.#probed = { map, gates };
-    this.#groups = shards.map(({ group }) => group);
-    this.#leaders = shards.map(({ leader }) => leader);
-    if (!this.#replicas[0].isShared) return;
-    this.transactions.use(map, shards.map((local) => ({ ...local, local })));
-  }
-
-  /** The watches were told everything up to this version. */
-  get #position(): number {
-    const first = this.#replicas.at(0);
-    if (first === undefined || first.isShared) return this.#feed.position;
-    return Math.min(first.lastVersion, first.versionLimit);
-  }
-
-  /** Stops. Resolves once nothing is running. */
+  /** Resolves once all background work has stopped. */
   async stop(): Promise<void> {
     await Promise.all([this.#feed.stop(), this.placed.stop()]);
     await this.watches.close();
     await this.transactions.stop();
   }
 
-  /** Returns the group of a key's shard, as far as this node has heard of it. */
-  groupOf(key: string): GroupView {
-    if (this.#probed === undefined) throw new TypeError("A router is used once it is started");
-    return this.#groups[this.#probed.map.shardOf(key)];
+  get #started(): RoutingTable {
+    if (this.#table === undefined) throw new TypeError("The router has not been started");
+    return this.#table;
   }
 
-  /** Returns an identity for a command whose keys are in several shards: it may have to be sent again. */
-  identify(touched: Footprint): RequestIdentity | undefined {
-    return this.transactions.spans(touched) ? this.transactions.drawIdentity() : undefined;
+  get #layoutContext(): LayoutContext {
+    return { replica: this.replica, feed: this.#feed, placed: this.placed };
   }
 
-  get #opened(): { readonly gate: MergedGate; readonly leader: MergedLeader } {
-    if (this.#open === undefined) throw new TypeError("A router is used once it is started");
-    return this.#open;
+  #routeLocally(map: ShardMap, shards: readonly RoutedShard[]): void {
+    this.placed.useUnplaced(map, shards);
+    const routes = shards.map((local) => ({
+      gate: local.gate,
+      leader: local.leader,
+      group: local.group,
+      local,
+    }));
+    this.#setRoutes(map, routes);
+  }
+
+  #setRoutes(map: ShardMap, routes: readonly ShardRoute[]): void {
+    const { oracle, clock } = this.#config;
+    const gates = routes.map(({ gate }) => gate);
+    const leaders = routes.map(({ leader }) => leader);
+    const keptVersion = (): number => this.#layout.eventualVersionMin;
+    const gate = new MergedGate({ map, gates, replica: this.replica, keptVersion, oracle, clock });
+    this.#table = { map, routes, gates, leaders, gate, leader: new MergedLeader(map, leaders) };
+    if (this.#layout.usesOracle) this.transactions.use(map, routes);
+  }
+
+  /** Watches survive a change of layout, so the hub always consults the current one. */
+  #createWatchHub(): WatchHub {
+    const { clock, watchOptions, onFatal, electionTimeoutMs } = this.#config;
+    const { replica } = this;
+    const layout = (): Layout => this.#layout;
+    return new WatchHub({
+      store: replica.store,
+      replica: {
+        get lastVersion() {
+          return layout().watchPosition;
+        },
+        get quietVersion() {
+          return layout().quietVersion;
+        },
+        get closedVersion() {
+          return replica.closedVersion;
+        },
+        get horizons() {
+          return replica.horizons;
+        },
+        closedOver: (range) => layout().closedVersionOf(range),
+        hold: (holder, options) => replica.hold(holder, options),
+      },
+      clock,
+      options: watchOptions,
+      probes: { shardsOf: (scope) => this.#shardsToProbe(scope), onFatal, electionTimeoutMs },
+      refusal: () => layout().watchRefusal(),
+      onLive: () => layout().onWatchLive?.(),
+      pulled: () => layout().pulledChanges,
+    });
+  }
+
+  /** Returns the shards whose leaders must be reachable for a watch to be current. */
+  #shardsToProbe(scope: WatchScope): readonly ProbedShard[] {
+    if (this.#table === undefined) return [];
+    const { gates } = this.#table;
+    const shard = this.#layout.onlyShardOf(scope);
+    return shard === undefined ? gates : [gates[shard]];
+  }
+
+  #failWatchesIfFenced(replica: Replica): void {
+    const refusal = watchRefusal(replica.lifecycle);
+    if (refusal !== undefined) this.watches.failAll(refusal);
   }
 }
 
-function newestOf(replicas: readonly Replica[]): number {
+function newestVersionOf(replicas: readonly Replica[]): number {
   return Math.max(0, ...replicas.map(({ lastVersion }) => lastVersion));
 }
 
-/** Returns a version that no horizon has passed, also by a clock that is a little ahead. */
-function surelyKept({ versionNow, retentionMicros, horizons }: Router["replica"]): number {
-  const rules = horizons.rules.filter(({ isRetired }) => !isRetired);
-  return versionNow -
-    Math.min(retentionMicros, ...rules.map((rule) => rule.retentionMicros ?? 0)) / 2;
+function areSameRoutes(left: readonly ShardRoute[], right: readonly ShardRoute[]): boolean {
+  return left.length === right.length &&
+    left.every(({ group, local }, shard) =>
+      group === right[shard].group && local === right[shard].local
+    );
 }

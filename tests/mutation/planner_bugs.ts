@@ -92,7 +92,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a query answers from an index that was dropped",
     file: "sharding/shard/query/run.ts",
-    find: "if (isIndexLost) return",
+    find: "if (mustRestart) return",
     replace: "if (false) return",
     tests: plans,
   },

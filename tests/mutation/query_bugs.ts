@@ -109,4 +109,25 @@ export const queryBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/server/routes/keys/query_coverage_test.ts"],
   },
+  {
+    name: "shard by shard: a total resumes at the last key of another shard",
+    file: "sharding/shard/query/step.ts",
+    find: "if (examiner.examinedCount > countBefore) last",
+    replace: "last",
+    tests: ["tests/sharding/shard/query/shard_by_shard_test.ts"],
+  },
+  {
+    name: "shard by shard: a total ends at a shard that was split",
+    file: "sharding/shard/query/run.ts",
+    find: " || result.isShardLost === true",
+    replace: "",
+    tests: ["tests/sharding/shard/query/shard_by_shard_test.ts"],
+  },
+  {
+    name: "shard by shard: a count includes a shard and its successors",
+    file: "sharding/shard/reads/local_shards.ts",
+    find: "shards.map((shard) => results.get(shard) as Result)",
+    replace: "[...results.values()]",
+    tests: ["tests/sharding/shard/reads/local_shards_test.ts"],
+  },
 ];

@@ -216,6 +216,7 @@ function validate(
     at,
     index: "",
     limit: 0,
+    isSample: true,
     // A query stops at the first entry beyond its bound.
     examinedCountMax: Math.max(countMin, examinedCount) - 1,
   });
@@ -232,7 +233,7 @@ async function fieldAdvice(
     const tryFirst = (test: Pick<Query["where"][number], "operator" | "operands">) =>
       run(exchange, range, {
         ...{ query: { where: [{ field, isNegated, ...test }], order: [] }, at, index: "" },
-        ...{ limit: 0, examinedCountMax: sampleCount },
+        ...{ limit: 0, isSample: true, examinedCountMax: sampleCount },
       });
     const { matchedCount, examinedCount } = await tryFirst({ operator: "there", operands: [] });
     if (matchedCount === 0 && examinedCount > 0) {

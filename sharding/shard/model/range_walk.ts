@@ -28,6 +28,8 @@ export interface WalkOptions {
   readonly reverse?: boolean;
   /** Time on the monotonic clock at which the walk fails. */
   readonly deadlineMs: number;
+  /** The time slices of a job that consists of several walks. By default, the walk has its own. */
+  readonly slices?: Slices;
   /** Tells whether the last visits took so long that the walk should look at the clock early. */
   isLookDue?(): boolean;
   /** Called after each pause. An error that it throws ends the walk. */
@@ -83,7 +85,7 @@ export async function walkRange(
     pauseAfterCount: passedPerLook,
     task,
   });
-  const slices = new Slices(clock);
+  const slices = options.slices ?? new Slices(clock);
   /** The entries that the cursor has left for the sake of prefetching, starting with the current one. */
   const peeked: CursorEntry[] = [];
   const visitCurrent = () => visit(peeked.length === 0 ? cursor : peeked[0]);

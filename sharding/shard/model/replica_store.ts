@@ -84,6 +84,12 @@ export interface ReadStore {
   hasWrites?(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined>;
   /** See `Engine.recentEntries`. Only archiving needs it. */
   recentEntries?: Engine["recentEntries"];
+  /** See `Engine.readPolicy`. A store in memory needs none. */
+  readonly readPolicy?: Engine["readPolicy"];
+  /** The trees that this store merges, in the order of their hash ranges. Absent for a single tree. */
+  readonly shards?: readonly ReadStore[];
+  /** Returns whether a cursor over a range would merge several of `shards`. */
+  spansShards?(range: { readonly start: string; readonly end: string }): boolean;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */

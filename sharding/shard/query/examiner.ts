@@ -208,6 +208,15 @@ export class Examiner {
     this.#drainAtCount = isDrained ? 0 : Infinity;
   }
 
+  get examinedCount(): number {
+    return this.#examinedCount;
+  }
+
+  /** True once the step has declined an entry, with which the next step must begin. */
+  get hasStopped(): boolean {
+    return this.#nextKey !== undefined;
+  }
+
   /** Examines an entry. Returns false, and does not, once the step is over. */
   visit(entry: WalkedEntry & Pick<StoreCursor, "drain">): boolean | Steps {
     if (this.#isFull || (this.#lastTies !== undefined && !entry.key.startsWith(this.#lastTies))) {
@@ -299,7 +308,7 @@ export class Examiner {
     return true;
   }
 
-  result(plan?: Plan, isIndexLost?: boolean): StepResult {
+  result(plan?: Plan): StepResult {
     this.#ranking.trim(isInOrder(this.#path) && !this.#hasOddMatch);
     const isScan = this.#path.index === undefined;
     const last = isScan ? userKeyOf(this.#lastKey) : this.#lastKey;
@@ -314,7 +323,6 @@ export class Examiner {
       reached: this.#nextKey === undefined ? undefined : last,
       frontier: isScan ? undefined : this.#frontier(),
       plan,
-      isIndexLost,
     };
   }
 

@@ -9,7 +9,7 @@
  *
  *  1. All steps read one version.
  *  2. No entry is returned before every lane has come past its place.
- *  3. A lane keeps its plan. If that loses its index, the query begins again.
+ *  3. A lane keeps its plan. If it loses its index, or the local shard that it is reading, the query begins again.
  *
  * @module
  */
@@ -20,7 +20,7 @@ import { checkDeadline } from "../model/failures.ts";
 import { commonRange, type KeyRange } from "../model/key_codec.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
-import type { QueryStep, StepResult } from "./step_messages.ts";
+import type { QueryStep, ShardPosition, StepResult } from "./step_messages.ts";
 import { groupCountMax, TotalsTable } from "./totals.ts";
 import type { Plan } from "../api/query_plan.ts";
 
@@ -42,6 +42,8 @@ interface Progress {
   plan?: Plan;
   /** The last key or entry of an index that was examined. */
   last?: string;
+  /** Replaces `last` if the lane goes shard by shard. */
+  position?: ShardPosition;
   frontier?: Frontier;
 }
 
@@ -118,9 +120,9 @@ export async function runQuery(
     const leftCount = examinedCountMax + 1 - examinedCount;
     const countMax = Math.min(stepCountMax, Math.ceil(leftCount / open.size));
     const examinedSizeBytesMax = Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size);
-    let isIndexLost = false;
+    let mustRestart = false;
     await Promise.all([...open].map(async ([progress, lane]) => {
-      const { range, within, plan, last } = progress;
+      const { range, within, plan, last, position } = progress;
       const index = plan?.index;
       // Spreading objects here would cost as much as reading ten entries.
       const result = await lane({
@@ -135,12 +137,19 @@ export async function runQuery(
         examinedSizeBytesMax,
         wishes: index ? undefined : within === undefined ? wishes : { ...wishes, within },
         range: index ? range : restOf(range, { last, isReverse }),
-        course: index ? { index, last } : roundCount > 0 ? {} : undefined,
+        course: position
+          ? { index, position }
+          : index
+          ? { index, last }
+          : roundCount > 0
+          ? {}
+          : undefined,
       });
-      isIndexLost ||= result.isIndexLost === true;
+      mustRestart ||= result.isIndexLost === true || result.isShardLost === true;
       take(result);
       progress.plan ??= result.plan;
-      progress.last = result.reached;
+      progress.position = result.position;
+      progress.last = result.position === undefined ? result.reached : undefined;
       const isKeyWalk = isByKey && progress.plan?.index === undefined;
       progress.frontier = isKeyWalk ? { key: result.reached, values: [] } : result.frontier;
       if (result.reached === undefined) open.delete(progress);
@@ -152,7 +161,7 @@ export async function runQuery(
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
     }));
     if (needsLegacyIndex) break;
-    if (isIndexLost) return await runQuery(range, options, { lanes, clock });
+    if (mustRestart) return await runQuery(range, options, { lanes, clock });
     const { bar } = ranking;
     if (bar === undefined) continue;
     for (const progress of open.keys()) if (isPast(bar, progress)) open.delete(progress);
@@ -191,7 +200,14 @@ export async function runQuery(
 }
 
 function newProgress({ range, within }: Pick<Progress, "range" | "within">): Progress {
-  return { range, within, plan: undefined, last: undefined, frontier: undefined };
+  return {
+    range,
+    within,
+    plan: undefined,
+    last: undefined,
+    position: undefined,
+    frontier: undefined,
+  };
 }
 
 /** Returns the part of a range that a walk has before it, behind the last key that it has seen. */

@@ -10,6 +10,15 @@ import type { Query } from "../documents/language.ts";
 import type { Frontier, Rank, Ranked } from "./ranking.ts";
 import type { TotalsState } from "../api/totals_state.ts";
 import type { Plan, PlanWishes } from "../api/query_plan.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+
+/** Where a walk of the local shards, one after the other, continues. It is never sent to another node. */
+export interface ShardPosition {
+  /** The shards before this one are finished. */
+  readonly tree: ReadStore;
+  /** Its last key or index entry that was examined. */
+  readonly last?: string;
+}
 
 /**
  * A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. Older
@@ -31,7 +40,11 @@ export interface QueryStep {
   /** For the plan, which a step without a course makes. */
   readonly wishes?: PlanWishes;
   /** The index of the plan, and its last entry that was examined. A scan has neither: its range shrinks. */
-  readonly course?: { readonly index?: DeclaredIndex; readonly last?: string };
+  readonly course?: {
+    readonly index?: DeclaredIndex;
+    readonly last?: string;
+    readonly position?: ShardPosition;
+  };
   /** Only entries behind this place match. */
   readonly after: Rank | undefined;
   /** The step ends once it has examined so many entries, or so many bytes. */
@@ -54,6 +67,10 @@ export interface StepResult {
   readonly reached: string | undefined;
   /** Of a walk through an index in the order of the results. */
   readonly frontier?: Frontier;
+  /** Set if the step went shard by shard. The next one continues here, instead of after `reached`. */
+  readonly position?: ShardPosition;
+  /** Set if a split or a merge has replaced the shard that was being read, so the query must restart. */
+  readonly isShardLost?: boolean;
   /** Of a step without a course. */
   readonly plan?: Plan;
   /** Set if the index is gone. Entries may have been missing, so the other fields do not count. */

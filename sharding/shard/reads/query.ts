@@ -36,8 +36,9 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
   read(request, context) {
     const { range, options, steps } = request;
     const { clock, deadlineMs, placed } = context;
+    const isUnordered = options.limit === 0 && options.isSample !== true;
     const lane = (step: QueryStep) =>
-      steps.run(deadlineMs, (suspend) => readStep(step, context, suspend));
+      steps.run(deadlineMs, (suspend) => readStep(step, context, { suspend, isUnordered }));
     return runQuery(range, options, { lanes: [lane], clock }).catch((error) =>
       // The shards may have been placed between two steps.
       isPlaced(placed) ? dispatch(queryRead, request, context) : Promise.reject(error)
@@ -84,7 +85,7 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
         if (!shard.replica.isServing) throw resharding();
         return shard.reads.atVersion(
           { at: step.at, deadlineMs },
-          (_, context) => readStep(step, context, suspend),
+          (_, context) => readStep(step, context, { suspend }),
         );
       });
       if (queryHasWholeValue(step.query)) return { ...result, hasPositions, hasWholeValue: true };
@@ -97,10 +98,14 @@ function sentStep(step: QueryStep): QueryStep {
   return { ...step, query: mapQueryFields(step.query, withoutPositions), hasPositions: true };
 }
 
-function readStep(step: QueryStep, context: ReadContext, suspend: Suspend): Promise<StepResult> {
+function readStep(
+  step: QueryStep,
+  context: ReadContext,
+  { suspend, isUnordered }: { readonly suspend: Suspend; readonly isUnordered?: boolean },
+): Promise<StepResult> {
   const { replica, clock, deadlineMs, placed } = context;
   if (isPlaced(placed)) throw resharding();
   const { hold } = walkOf(step, context);
   const limitWait = (wait: Promise<unknown>) => suspend(waitForDisk(wait, context));
-  return walkStep({ replica, clock, deadlineMs, hold, limitWait }, step);
+  return walkStep({ replica, clock, deadlineMs, hold, limitWait, isUnordered }, step);
 }

@@ -17,7 +17,6 @@ import {
   horizonOver,
   type LoadSteps,
   ReadTask,
-  StorageError,
   versionMax,
 } from "../../../storage/mod.ts";
 import {
@@ -120,13 +119,7 @@ function* writtenByRange(
 ): LoadSteps<boolean | undefined> {
   if (!isRetained(request, replica)) return undefined;
   const span = { ...treeRange(request.range), after: request.since, through: request.at, task };
-  try {
-    return replica.store.hasWrites && (yield* replica.store.hasWrites(span));
-  } catch (error) {
-    // The horizon has risen while another shard was searched.
-    if (error instanceof StorageError && error.code === "version_vacuumed") return undefined;
-    throw error;
-  }
+  return replica.store.hasWrites && (yield* replica.store.hasWrites(span));
 }
 
 function* expiryByTime(request: ChangesRequest, source: Source): LoadSteps<number | undefined> {
