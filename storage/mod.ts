@@ -24,6 +24,8 @@ export { LogConsolidator } from "./archive/consolidation.ts";
 export { takeIncrementalBackup } from "./archive/incremental_backup.ts";
 export * from "./archive/tree_builder.ts";
 export * from "./archive/inventory.ts";
+export { renewMetadata } from "./archive/lifecycle_rules.ts";
+export * from "./archive/deletion_notices.ts";
 export { dropTimeline } from "./archive/timeline_objects.ts";
 export { expireTimelines } from "./archive/expire.ts";
 export { getPromotion, type PromotionRecord, putPromotion } from "./archive/promotion_records.ts";

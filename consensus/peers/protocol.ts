@@ -172,6 +172,8 @@ export const protocolSince = {
 
   /** A mutation names the role of its result (`sharding/shard/model/item_role.ts`). */
   itemRoles: 19,
+  /** A node tells whether it lacks an archive (`server/backup/archiving/archiver_redundancy.ts`). */
+  archiverRedundancy: 19,
   /** The path `.` in queries, checks and indexes (`sharding/shard/documents/whole_value.ts`). */
   wholeValues: 19,
   /** A cross-shard transaction reports its first failing mutation (`sharding/shard/commands/part.ts`). */

@@ -8,10 +8,7 @@ import {
   archivedDeclarations,
   checkStore,
   createLongTermBackup,
-  dropTimeline,
   EncryptedStore,
-  expireTimelines,
-  type ObjectStore,
   probeRestore,
   RecoveryTargets,
   type Scratch,
@@ -19,7 +16,6 @@ import {
   versionOfWallTime,
   withSelectedLogs,
 } from "../node/mod.ts";
-import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import {
   duration,
@@ -30,8 +26,8 @@ import {
   type ValuesOf,
 } from "../wire/fields.ts";
 import { timeText } from "../wire/times.ts";
-import type { KeepTerms } from "../config/archive_settings.ts";
 import { settingBounds, settingDefault } from "../config/settings.ts";
+import { dropManually, expireManually, type ExpiryTools } from "./manual_expiry.ts";
 
 /** The kinds of work. */
 export const archiveTasks = ["verify", "expire", "keep", "check"] as const;
@@ -63,17 +59,15 @@ export const taskQuery = {
 };
 
 /** The means for the work. */
-export interface TaskTools {
-  readonly store: ObjectStore;
-  readonly clock: Clock;
+export interface TaskTools extends ExpiryTools {
   /** Returns a place for pieces of the log that are looked at. */
   scratch(): Scratch;
   /** The past that is meant if the parameters do not say it: the one of the cluster. */
   readonly past?: string;
   /** The timeline from which that cluster has its data. */
   readonly source?: string;
-  /** The terms that count if the parameters do not say others. */
-  readonly terms?: KeepTerms;
+  /** Receives the newest damage that makes a time of the cluster's timeline unrestorable, if there is any. */
+  onVerified?(damage: { readonly version: number; readonly reason: string } | undefined): void;
   onProgress?(progress: { readonly doneBytes: number; readonly totalBytes: number }): void;
 }
 
@@ -105,6 +99,13 @@ export async function runArchiveTask(
         checkChanges: archivedDeclarations,
       };
       const { problems, gaps, lastGood, keyIds, ...found } = await verifyArchive(request);
+      const uncovered = problems.flatMap(({ name, version, reason, isCovered }) =>
+        version !== undefined && !isCovered && name.startsWith(`${tools.past}/`) &&
+          !name.includes("/kept/")
+          ? { version, reason }
+          : []
+      ).sort((left, right) => right.version - left.version);
+      if (past === undefined || past === tools.past) tools.onVerified?.(uncovered.at(0));
       return {
         ...found,
         problems: problems.map(({ version, ...problem }) => ({
@@ -119,9 +120,7 @@ export async function runArchiveTask(
     case "expire": {
       const isDryRun = given.dry_run === true;
       const dropped = given.drop_past;
-      if (dropped !== undefined) {
-        return { isDryRun, ...await dropTimeline({ store, clock, timeline: dropped, isDryRun }) };
-      }
+      if (dropped !== undefined) return await dropManually(tools, { timeline: dropped, isDryRun });
       const { keep: keepMs = tools.terms?.keepMs, keep_full: count } = given;
       if (keepMs === undefined) throw missing("keep", "the length of the recovery window");
       const request = {
@@ -134,8 +133,7 @@ export async function runArchiveTask(
         keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),
         isDryRun,
       };
-      const { start, reason = null, ...found } = await expireTimelines(request);
-      return { isDryRun, ...found, start: timeOrNull(start), reason };
+      return await expireManually(tools, request);
     }
     case "keep": {
       if (name === undefined) throw missing("name", "the name under which it is kept");

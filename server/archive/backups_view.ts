@@ -5,7 +5,9 @@
  * @module
  */
 import {
+  covers,
   type ListedBackup,
+  listHistoryPoints,
   listRestorePoints,
   longTermNameOf,
   type ManifestCache,
@@ -113,10 +115,37 @@ export async function readBackups(
       if (timeline === undefined) {
         return kept.length === 0 ? [] : { ...emptyPast, past: name, kept };
       }
-      return { ...timelineView(timeline, points.get(timeline.folder) ?? []), kept };
+      const usable = withoutExpired(points.get(timeline.folder) ?? [], name, inventory);
+      return { ...timelineView(timeline, usable), kept };
     });
   const shown = views.find((view) => view.past === past) ?? views.at(0) ?? emptyPast;
   return { target, ...shown, older: views.filter((view) => view !== shown), url };
+}
+
+/** Reads the restore points of a timeline's history whose times have not expired. @throws {ArchiveError} */
+export async function readUsablePoints(
+  store: ObjectStore,
+  timeline: string,
+): Promise<readonly RestorePoint[]> {
+  const points = await listHistoryPoints(store, timeline);
+  if (points.length === 0) return points;
+  return withoutExpired(points, timeline, await readInventory(store, { examined: [] }));
+}
+
+/** A long-term backup can keep a point's time restorable. A point beyond the listed log is merely newer than the listing. */
+function withoutExpired(
+  points: readonly RestorePoint[],
+  timeline: string,
+  inventory: readonly TimelineInventory[],
+): readonly RestorePoint[] {
+  const { history = [], restorableSpans = [] } =
+    inventory.find(({ folder }) => folder === `${timeline}/`) ?? {};
+  const spans = inventory.filter(({ folder }) =>
+    history.some((part) => folder.startsWith(part.folder))
+  )
+    .flatMap((one) => one.restorableSpans);
+  const unbrokenFrom = restorableSpans.at(-1)?.from ?? 0;
+  return points.filter(({ version }) => version >= unbrokenFrom || covers(spans, version));
 }
 
 const emptyPast: PastView = {
@@ -131,7 +160,7 @@ const emptyPast: PastView = {
 };
 
 function timelineView(
-  { folder, backups, restorableSpans, logSizeBytes }: TimelineInventory,
+  { folder, backups, restorableSpans, inaccessible, logSizeBytes }: TimelineInventory,
   points: readonly RestorePoint[],
 ): Omit<PastView, "kept"> {
   const [first, last] = [restorableSpans.at(0), restorableSpans.at(-1)];
@@ -143,7 +172,12 @@ function timelineView(
       from: timeText(restorableSpans[index].to),
       to: timeText(from),
     })),
-    backups: backups.map((backup) => backupView(backup, restorableSpans)),
+    backups: backups.map((backup) => {
+      const { to, job } = backup.segment;
+      const flaw = inaccessible.find(({ segment }) => segment.to === to && segment.job === job)
+        ?.reason;
+      return { ...backupView(backup, restorableSpans), ...flaw && { flaw, restorable: false } };
+    }),
     logSizeBytes,
     points: points.map(({ name, version }) => ({ name, time: timeText(version) })),
   };

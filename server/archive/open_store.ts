@@ -16,7 +16,7 @@
  * @module
  */
 import { resolve } from "node:path";
-import { archiveUrl } from "../config/archive_url.ts";
+import { archiveUrl, policyParameters, withoutPolicy } from "../config/archive_url.ts";
 import {
   ArchiveError,
   EncryptedStore,
@@ -97,8 +97,8 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
   const keys = keysOf(access);
   const { clock = new SystemClock() } = access;
   const { store, ...place } = url.startsWith("s3:")
-    ? openBucket(url, access, clock)
-    : openFolder(archiveUrl(url), access, clock);
+    ? openBucket(withoutPolicy(url), access, clock)
+    : openFolder(withoutPolicy(archiveUrl(url)), access, clock);
   return {
     store: new EncryptedStore(withoutForeignObjects(store), {
       keys,
@@ -112,6 +112,13 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
 type Opened = Omit<OpenedStore, "store"> & { readonly store: ObjectStore };
 
 function openFolder(url: string, { directory = "." }: StoreAccess, clock: Clock): Opened {
+  const unknown = /^file:[^?]+\?([\w-]+)=/.exec(url)?.[1];
+  if (unknown !== undefined) {
+    throw refused(
+      url,
+      `${unknown} is not a parameter of a directory; use ${policyParameters.join(", ")}`,
+    );
+  }
   const path = /^file:(?:\/\/(?=\/))?([^?#]+)$/.exec(url)?.[1];
   if (path === undefined) throw refused(url, forms);
   if (path.startsWith("//")) {

@@ -12,6 +12,7 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import type { SwitchoverState } from "../../sharding/backup/mod.ts";
+import { encryptionQuery, encryptionWarnings, withoutEncryption } from "./bucket_encryption.ts";
 import {
   type PrimaryStep,
   type ProbeStep,
@@ -143,7 +144,9 @@ export class SwitchoverProcedure {
       ...{ primary, standby, successor, timeline, rejoins, archive },
       progress: "new",
       isReady: probes.every(({ failures }) => failures.length === 0),
-      warnings: [...warningsOf(from, to), ...probes.flatMap(({ warnings }) => warnings)],
+      warnings: [
+        ...new Set([...warningsOf(from, to), ...probes.flatMap(({ warnings }) => warnings)]),
+      ],
     };
   }
 
@@ -424,7 +427,13 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
     warnings.push("the old primary requires no token, and will serve the new one's data to anyone");
   }
   const { archives = [] } = standby;
-  if (archives.length > 0 && primary.archives?.some((url) => archives.includes(url)) === false) {
+  const counterpartOf = (url: string): string | undefined =>
+    archives.find((other) => withoutEncryption(other) === withoutEncryption(url));
+  // The standby of a primary before release 0.6.0 does not know its encryption.
+  for (const url of primary.archives ?? []) {
+    warnings.push(...encryptionWarnings(counterpartOf(url) ?? "", encryptionQuery(url)));
+  }
+  if (archives.length > 0 && primary.archives?.some(counterpartOf) === false) {
     warnings.push(
       `the standby archives to ${
         archives[0]

@@ -9,7 +9,7 @@
 import { Cron } from "npm:croner@11.0.0";
 import type { ArchiveSettings, BackupPolicy } from "../node/mod.ts";
 import { durationHint, parseDurationMs } from "../wire/durations.ts";
-import { splitUrls } from "./archive_url.ts";
+import { policyParameters, splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { withoutSecrets } from "./values.ts";
 import type { SettingName } from "./settings.ts";
@@ -77,7 +77,7 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
     }
     const rest = new URLSearchParams(query);
     const urlParameters = readUrlPolicy(config, rest);
-    for (const name of [...scheduledJobs, "keep", "keep_full"]) rest.delete(name);
+    for (const name of policyParameters) rest.delete(name);
     return { ...settings, urlParameters, url: rest.size === 0 ? place : `${place}?${rest}` };
   });
 }

@@ -5,6 +5,16 @@
  */
 import { parseBoolean } from "../wire/booleans.ts";
 
+/** The URL parameters that set the backup policy of an archive. */
+export const policyParameters: readonly string[] = [
+  "keep",
+  "keep_full",
+  "full",
+  "differential",
+  "incremental",
+  "drill",
+];
+
 const explicitPathPattern = /^(\.{0,2}[/\\]|[a-z]:[/\\])/i;
 
 /** Returns the `file:` URL of a plain path. Other text is returned for the caller to validate. */
@@ -67,4 +77,13 @@ function resolved(url: string, resolvePath: (path: string) => string): string {
 /** Returns the URL of one timeline of an archive. The parameters stay at the end. */
 export function timelineUrl(url: string, folder: string): string {
   return url.replace(/(?=\?)|$/, () => `/${folder.replace(/\/$/, "")}`);
+}
+
+/** Removes the parameters of the backup policy, which matter only in `--archive`. */
+export function withoutPolicy(url: string): string {
+  const [place, query = ""] = url.split(/\?(.*)/s);
+  const rest = query.split("&").filter((part) =>
+    part !== "" && !policyParameters.includes(part.split("=")[0])
+  );
+  return rest.length === 0 ? place : `${place}?${rest.join("&")}`;
 }

@@ -66,6 +66,7 @@ const table = {
     problem: "not_archiving",
   },
   backup_policy: { title: "Applying the backup policy" },
+  recovery_window: { title: "The recovery window check" },
   archive_survey: { title: "Listing the archive", stallMs: 10 * minuteMs },
   archive_continuity: { title: "The archive continuity check", problem: "archive_unprotected" },
   full_backup: { title: "The full backup", stallMs: 10 * minuteMs },

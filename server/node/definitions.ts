@@ -17,6 +17,5 @@ export {
   partitionUnits,
 } from "../../storage/definitions.ts";
 export { SwitchoverError } from "../backup/switchover/switchover_steps.ts";
-export { SwitchoverProcedure } from "../backup/switchover_procedure.ts";
 export { LinkError } from "../links/link_admin.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/definitions.ts";

@@ -148,6 +148,10 @@ function* archiveJobs({ archives, role, machine: { state } }: NodeParts): Iterab
       const failure = "the latest writes cannot be restored until the next full backup";
       yield ["archive_continuity", { failure }, target];
     }
+    const threats = archives.threats(target).join("; ");
+    if (threats !== "") {
+      yield ["recovery_window", { failure: threats, needsOperator: true }, target];
+    }
     for (const [kind, job] of jobStates) yield [archiveJobNames[kind], job, target];
     for (const missing of missingArchives(state, state.archives)) {
       const failure =

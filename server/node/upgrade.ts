@@ -7,7 +7,12 @@
  *
  * @module
  */
-import { ignoreCallFailure, type NodeId, protocolVersionMax } from "../../consensus/mod.ts";
+import {
+  ignoreCallFailure,
+  type NodeId,
+  peerSupports,
+  protocolVersionMax,
+} from "../../consensus/mod.ts";
 import { archiveOf, commonProtocol } from "../../sharding/backup/mod.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { type CallKind, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
@@ -109,9 +114,14 @@ export class Upgrade {
     { target: question, archiverId }: { readonly target: string; readonly archiverId: NodeId },
     deadlineMs: number,
   ): Promise<readonly RegisteredStandby[] | string> {
+    const { channel, archives, identity } = this.#parts;
     const local = () => this.#standbysOf(question);
-    return await this.#call(archiverId, { kind: standbysKind, question, local, deadlineMs }) ??
-      `${question} or its archiver does not respond`;
+    // An archiver before release 0.5.0 does not know the call, so this node reads the archive if it can.
+    const mayBeOlder = channel.isConnected(archiverId) &&
+      !peerSupports(channel, archiverId, "backupPolicy");
+    const readerId = mayBeOlder && archives.store(question) ? identity.nodeId : archiverId;
+    return await this.#call(readerId, { kind: standbysKind, question, local, deadlineMs }) ??
+      `${question} does not respond, or its archiver is down or not upgraded yet`;
   }
 
   /** Finalizes the upgrade. Safe to repeat. @throws {ShardError} `no_leader`, `outcome_unknown`. */
@@ -218,7 +228,7 @@ function memberBlocker(
 function standbyBlockers(listing: readonly RegisteredStandby[] | string, target: number): string[] {
   const override = "or use --ignore-standbys";
   if (typeof listing === "string") {
-    return [`the standbys cannot be listed (${listing}): repair the archive, ${override}`];
+    return [`the standbys cannot be listed (${listing}): correct that, ${override}`];
   }
   return listing.filter(({ protocol }) => (protocol ?? 0) < target).map(({ clusterId }) =>
     `standby ${clusterId} does not use peer protocol ${target}: upgrade and finalize it, ${override}`

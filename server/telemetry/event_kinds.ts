@@ -38,6 +38,7 @@ export const eventKinds: Readonly<Record<ClusterEvent["kind"], string>> = {
   archive_forgotten: "An archive was deregistered and no longer retains old versions",
   commits_lost: "The archive has commits that the cluster lacks; a new timeline starts",
   backup_failed: "An archive job failed or found corruption",
+  backups_deleted: "An operator deleted backups that the backup policy keeps",
   drill: "A restore drill passed",
   drill_failed: "A restore drill failed",
   link:

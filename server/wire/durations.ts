@@ -64,7 +64,9 @@ export function durationText(durationMs: number): string {
 export function durationHint(text: string): string {
   if (text.length > textLengthMax || parseDurationMs(text) !== undefined) return "";
   if (/\d,\d/.test(text)) return commaHint;
-  if (/\d\s*M\b/.test(text)) return "; M could mean minutes or months, so write m or use days";
+  if (/\d\s*M\b/.test(text)) {
+    return "; M could mean minutes or months, so write min for minutes, and months as days, such as 180d";
+  }
   if (/\d[\s+]*(mo|month|y|yr|year)s?\b/i.test(text)) {
     return "; months and years vary in length, so use days";
   }

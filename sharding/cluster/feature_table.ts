@@ -89,6 +89,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   snapshotCalls: betweenPeers,
   writeSequences: betweenPeers,
   readinessProbes: betweenPeers,
+  archiverRedundancy: betweenPeers,
   boundedFencingCheck: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },

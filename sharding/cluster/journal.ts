@@ -36,6 +36,7 @@ const archiveKinds: ReadonlySet<ClusterEvent["kind"]> = new Set([
   "archive_cloned",
   "archive_forgotten",
   "backup_failed",
+  "backups_deleted",
   "drill_failed",
 ]);
 

@@ -33,6 +33,7 @@ const layouts: readonly (readonly RegExp[])[] = [
   `standby/[0-9a-z]+-${version}-${timeline}-${version}-(?:held|current)`,
   "revoked/[0-9a-f]{16}",
   `check/${version}`,
+  `deleted/${version}[.]json`,
 ].map((path) => path.split("/").map((part) => new RegExp(`^${part}$`)));
 
 /** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */

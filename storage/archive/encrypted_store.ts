@@ -67,6 +67,10 @@ export class EncryptedStore implements ObjectStore {
     return this.#inner.remarks;
   }
 
+  get lifecycleRule(): ObjectStore["lifecycleRule"] {
+    return this.#inner.lifecycleRule;
+  }
+
   get respondedAtMs(): number | undefined {
     return this.#inner.respondedAtMs;
   }

@@ -60,6 +60,14 @@ export interface StoredObject {
   readonly coldClass?: string;
 }
 
+/** A rule of the store that deletes objects. */
+export interface LifecycleRule {
+  /** URL-encoded. */
+  readonly id: string;
+  /** The time from an upload to its deletion. */
+  readonly lifetimeMs: number;
+}
+
 /** Options of {@linkcode ObjectStore.list}. */
 export interface ListOptions {
   /** Lists only the names that sort after this one. */
@@ -70,6 +78,8 @@ export interface ListOptions {
 export interface ObjectStore {
   /** Warnings about the store's configuration, such as a lifecycle rule, that its responses have revealed. */
   readonly remarks?: ReadonlySet<string>;
+  /** The rule that deletes uploaded segments soonest, if the store has announced any. */
+  readonly lifecycleRule?: LifecycleRule;
   /** The time of the store's own clock at its last response, in milliseconds since the Unix epoch. */
   readonly respondedAtMs?: number;
   /** The folders of the pending logs that this view reads (`pending_log.ts`). */
@@ -119,6 +129,9 @@ export function wrapStore(
     delete: (name) => intercept(() => store.delete(name)),
     get remarks() {
       return store.remarks;
+    },
+    get lifecycleRule() {
+      return store.lifecycleRule;
     },
     get respondedAtMs() {
       return store.respondedAtMs;

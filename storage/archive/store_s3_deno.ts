@@ -13,8 +13,10 @@ import { createHash } from "node:crypto";
 import { AwsClient } from "npm:aws4fetch@1.0.20";
 import { type Clock, type Random, requestGate } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
+import { LifecycleRules } from "./lifecycle_rules.ts";
 import {
   ArchiveError,
+  type LifecycleRule,
   type ListOptions,
   type ObjectStore,
   type StoredObject,
@@ -126,11 +128,16 @@ export class S3Store implements ObjectStore {
   readonly #options: S3Options;
   readonly #signers = new WeakMap<S3Credentials, AwsClient>();
   readonly #root: string;
+  readonly #lifecycle = new LifecycleRules();
 
   constructor(options: S3Options) {
     this.#options = options;
     const { endpoint, bucket, isInPath } = options;
     this.#root = isInPath ? `${endpoint}/${bucket}` : endpoint.replace("://", `://${bucket}.`);
+  }
+
+  get lifecycleRule(): LifecycleRule | undefined {
+    return this.#lifecycle.shortest;
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
@@ -141,8 +148,11 @@ export class S3Store implements ObjectStore {
           "lifecycle rule removes noncurrent versions",
       );
     }
-    const expiry = headers.get("x-amz-expiration");
-    if (expiry !== null) {
+    const expiry = headers.get("x-amz-expiration") ?? "";
+    const atMs = this.respondedAtMs ?? this.#options.clock.wallMicros() / 1_000;
+    this.#lifecycle.record({ name, sizeBytes: bytes.length, atMs }, expiry);
+    // A directory bucket always sends "NotImplemented".
+    if (expiry.includes("=")) {
       this.remarks.add(
         `A lifecycle rule deletes objects that a restore may need: remove it (${expiry})`,
       );

@@ -140,6 +140,10 @@ tests:
       - { series: 'ankylo_archive_rpo_seconds{target="b"}', values: "60x30" }
       - { series: 'ankylo_archive_last_full_time{target="a"}', values: "-700000x30" }
       - { series: 'ankylo_archive_last_full_time{target="b"}', values: "-610000x30" }
+      - { series: 'ankylo_archive_last_full_time{target="daily"}', values: "-180000x30" }
+      - { series: 'ankylo_archive_full_overdue_seconds{target="daily"}', values: "90000x30" }
+      - { series: 'ankylo_archive_last_full_time{target="yearly"}', values: "-9000000x30" }
+      - { series: 'ankylo_archive_full_overdue_seconds{target="yearly"}', values: "0x30" }
       - { series: 'ankylo_archive_drill_failed{target="a"}', values: "1x30" }
       - { series: 'ankylo_archive_drill_failed{target="b"}', values: "0x30" }
       - { series: 'ankylo_link_state{link="a",state="refused"}', values: "1x30" }
@@ -167,6 +171,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloRequestsFail",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloArchiveLate",target="a"}' }
           - { value: 1, labels: '{alertname="AnkyloBackupMissing",target="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloBackupMissing",target="daily"}' }
           - { value: 1, labels: '{alertname="AnkyloDrillFailed",target="a"}' }
           - { value: 1, labels: '{alertname="AnkyloLinkStopped",link="a"}' }
           - { value: 1, labels: '{alertname="AnkyloLinkLate",link="b"}' }

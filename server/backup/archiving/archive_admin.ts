@@ -52,6 +52,8 @@ export interface JobStatistics {
   readonly job: JobProgress & { readonly kind: string; readonly startedAtMs: number } | undefined;
   /** The time of the timeline's own last base backup. */
   readonly lastFullAtMs: number | undefined;
+  /** The time for which a scheduled full backup has been due, or 0. */
+  readonly fullOverdueMs: number;
   readonly lastBackupAtMs: number | undefined;
   readonly lastDrill: Omit<DrillReport, "version" | "keyCount"> | undefined;
   readonly jobs: Readonly<Record<JobKind, JobCounts>>;

@@ -5,7 +5,13 @@
  */
 import type { OffsetSample, PeerChannel } from "../../../consensus/mod.ts";
 import type { Deadline, Random } from "../../../storage/env/mod.ts";
-import type { ArchivedCluster, Engine, ObjectStore, Scratch } from "../../../storage/mod.ts";
+import type {
+  ArchivedCluster,
+  Engine,
+  LifecycleRule,
+  ObjectStore,
+  Scratch,
+} from "../../../storage/mod.ts";
 import type {
   ArchiveState,
   ClusterFeatures,
@@ -128,6 +134,7 @@ export interface TimelineContext
   readonly segmentSizeBytesMax?: number;
   /** Opens the archive anew from its URL and key files, as a restore would. @throws {ArchiveError} */
   reopen?(): Promise<ObjectStore>;
+  lifecycleRule?(): LifecycleRule | undefined;
   retryScope(): RetryScope;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;

@@ -7,14 +7,24 @@
  *
  * @module
  */
-import { isolateInvariants, type JobState, JobTracker } from "../../../storage/env/mod.ts";
+import {
+  isolateInvariants,
+  type JobState,
+  JobTracker,
+  Semaphore,
+} from "../../../storage/env/mod.ts";
 import {
   type Backup,
   expireTimelines,
+  ignoreArchiveError,
   type ListedBackup,
   LogConsolidator,
   readInventory,
+  renewMetadata,
+  segmentName,
+  takeDeletionNotices,
   takeIncrementalBackup,
+  type TimelineInventory,
   verifySegment,
 } from "../../../storage/mod.ts";
 import { archivedDeclarations, pause } from "../../../sharding/backup/mod.ts";
@@ -34,6 +44,12 @@ import {
   jobKinds,
   repairPauseMsMin,
 } from "./schedule.ts";
+import {
+  type UncoveredDamage,
+  windowBase,
+  type WindowFacts,
+  windowThreats,
+} from "./window_threats.ts";
 
 type JobPolicy = Pick<ArchivePolicy, "schedule" | "confirm">;
 
@@ -42,6 +58,8 @@ interface Survey {
   /** Oldest first. */
   readonly backups: readonly ListedBackup[];
   readonly lastDrill: DrillReport | undefined;
+  readonly timeline: TimelineInventory | undefined;
+  readonly hasKeptBackups: boolean;
 }
 
 const pollMs = 60_000;
@@ -52,11 +70,15 @@ const repairPauseMsMax = 3_600_000;
 
 /** Runs the jobs of one timeline while this node is the archiver. */
 export class ArchiveJobs {
+  /** The newest damage that the last verification of the whole archive has found. */
+  damage: UncoveredDamage | undefined;
   readonly #context: ArchiveContext;
   readonly #policy: JobPolicy;
   readonly #queue: JobQueue;
   readonly #consolidator: LogConsolidator;
   readonly #manifests = new Map<string, Backup>();
+  /** Keeps an earlier listing from replacing a later one. */
+  readonly #surveys = new Semaphore(1);
   readonly #surveyJob = new JobTracker();
   /** The names of the backups, and the errors of the log segments, that were found corrupt. */
   readonly #damaged = new Set<string>();
@@ -65,6 +87,7 @@ export class ArchiveJobs {
   #scheduling: Promise<void> | undefined;
   #survey: Survey | undefined;
   #isSurveyStale = true;
+  #fullDueMs = Infinity;
   /** The policy of the last expiry. A newly verified backup clears it, because more may expire then. */
   #expiredBy: BackupSchedule | undefined;
   #lastConsolidation: { readonly atMs: number; readonly shippedBytes: number };
@@ -94,6 +117,7 @@ export class ArchiveJobs {
     return {
       ...this.#queue.statistics,
       lastFullAtMs: timeOf(complete.findLast(({ kind }) => kind === "full")),
+      fullOverdueMs: Math.max(0, this.#nowMs - this.#fullDueMs),
       lastBackupAtMs: timeOf(complete.at(-1)),
       lastDrill: this.#survey?.lastDrill,
       jobStates: [
@@ -102,6 +126,17 @@ export class ArchiveJobs {
         ...jobKinds.map((kind) => [kind, stateOf(kind)] as const),
       ],
     };
+  }
+
+  /** The known threats to the recovery window. */
+  get threats(): readonly string[] {
+    return windowThreats(this.#windowFacts);
+  }
+
+  /** Lists the archive now, after an operator may have changed it. @throws {ArchiveError} */
+  resurvey(): Promise<void> {
+    this.#isSurveyStale = true;
+    return this.#refreshSurvey();
   }
 
   /** Starts the scheduler. */
@@ -143,10 +178,18 @@ export class ArchiveJobs {
     return this.#context.replica.versionNow / 1_000;
   }
 
+  get #windowFacts(): WindowFacts {
+    const lifecycleRule = this.#context.lifecycleRule?.();
+    const { schedule } = this.#policy;
+    return { ...this.#survey, schedule, nowMs: this.#nowMs, lifecycleRule, damage: this.damage };
+  }
+
   async #dueJobs(): Promise<JobKind[]> {
     await this.#refreshSurvey();
     const { schedule } = this.#policy;
     const drilled = this.#survey?.lastDrill;
+    const { lastFullAtMs } = this.statistics;
+    this.#fullDueMs = (lastFullAtMs && schedule.full?.(lastFullAtMs)) ?? Infinity;
     return dueJobs(schedule, {
       nowMs: this.#nowMs,
       isProtected: !this.#needsRepair,
@@ -190,7 +233,16 @@ export class ArchiveJobs {
 
   /** Lists the timeline, unless the last survey is still valid. @throws {ArchiveError} */
   async #refreshSurvey(): Promise<void> {
-    const { store, folder, coverage } = this.#context;
+    try {
+      await this.#surveys.run(() => this.#surveyIfStale());
+    } catch (error) {
+      this.#isSurveyStale = true;
+      throw error;
+    }
+  }
+
+  async #surveyIfStale(): Promise<void> {
+    const { store, folder, coverage, reportEvent } = this.#context;
     const atMs = this.#nowMs;
     const isValid = !this.#isSurveyStale && this.#surveyJob.failure === undefined &&
       !coverage.needsListing && atMs - (this.#survey?.atMs ?? 0) < surveyAgeMsMax;
@@ -198,13 +250,21 @@ export class ArchiveJobs {
     this.#isSurveyStale = false;
     const { position } = this.#context.state();
     const options = { prefix: folder, manifests: this.#manifests, damaged: this.#damaged };
-    const timeline = (await readInventory(store, options)).find((one) => one.folder === folder);
+    // Cold storage and retired keys affect the oldest objects first, so that manifest is read again.
+    const oldest = windowBase(this.#windowFacts) ?? this.#usableBackups.at(0);
+    if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
+    const inventory = await readInventory(store, options);
+    const timeline = inventory.find((one) => one.folder === folder);
     this.#survey = {
       atMs,
       backups: timeline?.backups ?? [],
+      timeline,
+      hasKeptBackups: inventory.some((one) => one !== timeline),
       lastDrill: await lastDrill(this.#context),
     };
     coverage.recordListing(timeline?.restorableSpans ?? [], position);
+    await takeDeletionNotices(store, (text) => reportEvent(eventOf("backups_deleted", text)))
+      .catch(ignoreArchiveError);
   }
 
   async #execute(kind: JobKind, onProgress: ProgressListener): Promise<object> {
@@ -231,6 +291,7 @@ export class ArchiveJobs {
     const { clock, signal } = this.#context;
     const isRepair = this.#needsRepair;
     const nextPauseMs = Math.min(2 * this.#repairPauseMs, repairPauseMsMax);
+    if (this.#context.lifecycleRule?.() !== undefined) await renewMetadata(this.#context);
     const outcome = await takeBaseBackup(this.#context, {
       bytesPerSecond: this.#policy.schedule.bytesPerSecond,
       preferredVersion: this.#uncoveredBranchVersion,
@@ -243,8 +304,7 @@ export class ArchiveJobs {
     this.#queue.clearFailure("incremental");
     this.#queue.clearFailure("differential");
     // The status must show the backup when the command returns.
-    this.#isSurveyStale = true;
-    await this.#refreshSurvey().catch((error) => {
+    await this.resurvey().catch((error) => {
       if (!isOperationalError(error, signal)) throw error;
     });
     return outcome;

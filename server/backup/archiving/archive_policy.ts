@@ -16,10 +16,12 @@ import {
   type StoredPolicy,
 } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
+import { encryptionQuery } from "../bucket_encryption.ts";
 import type { ArchiveClaim } from "./archive_claim.ts";
 import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
 import type { BackupSchedule, NextTime } from "./schedule.ts";
 import {
+  keepsLess,
   type PolicyChange,
   policyFieldNames,
   policyFields,
@@ -91,7 +93,8 @@ export class ArchivePolicy {
       ...[own, ...others].map(({ target, past }) => ({ target, timeline: past })),
       ...storedHandover(state)?.archives.filter(({ target }) => missingUrls.includes(target)) ?? [],
     ];
-    return { policy: this.#policy, archives, historyLimits };
+    const encryption = encryptionQuery(this.#archive.url ?? "");
+    return { policy: this.#policy, archives, historyLimits, ...encryption && { encryption } };
   }
 
   /** Applies this node's flags to the stored or inherited policy. @throws {ArchiveError} @throws {ShardError} */
@@ -139,12 +142,18 @@ export class ArchivePolicy {
   }
 
   async #commit(policy: StoredPolicy): Promise<void> {
-    const { target, policy: previous = policy } = this.#claim.state;
+    // A flag can also shorten an inherited policy, which this cluster has not stored yet.
+    const isShorter = this.#policy !== initialPolicy &&
+      keepsLess(policy.inEffect, this.#policy.inEffect);
+    const { target, policy: previous = isShorter ? this.#policy : policy } = this.#claim.state;
     const changes = policyFields
       .filter((field) => policy.inEffect[field] !== previous.inEffect[field])
       .map((field) => `${policyFieldNames[field]}=${policyValueText(policy.inEffect, field)}`);
-    const event = eventOf("settings", `backup policy of ${target}: ${changes.join(", ")}`);
+    const reason = `backup policy of ${target}: ${changes.join(", ")}` +
+      (isShorter ? "; it keeps less than before, so older backups expire" : "");
+    const event = eventOf("settings", reason);
     await this.#claim.commit({ policy }, changes.length > 0 ? event : undefined);
+    if (isShorter) this.#node.logger.log("warn", "backup_policy_shortened", { target, reason });
     this.#policy = policy;
   }
 }

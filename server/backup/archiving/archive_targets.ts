@@ -8,6 +8,8 @@
  */
 import type { ObjectStore } from "../../../storage/mod.ts";
 import { lazyStore } from "../abortable_store.ts";
+import { encryptionQuery } from "../bucket_encryption.ts";
+import { storedHandover } from "../policy/inheritance.ts";
 import { backlogBytesDefault } from "../policy/backup_policy.ts";
 import type { ArchiveSettings, ArchiveTarget, ArchivingNode } from "./archive_context.ts";
 
@@ -65,12 +67,17 @@ export class ArchiveTargets {
     return url !== undefined && (await this.locate(url)).target === target;
   }
 
-  /** Normalizes a URL. It never rejects, because missing credentials must not prevent a failover. */
+  /**
+   * Normalizes a followed URL, and adds the primary's server-side encryption if it has none. It never rejects, because
+   * missing credentials must not prevent a failover.
+   */
   async locate(given: string): Promise<ArchiveLocation> {
     const asGiven = { target: given.split("?")[0], url: given };
     try {
       const { target, url } = { ...asGiven, ...await this.#config.openArchive?.(given) };
-      return { target, url };
+      const { archives = [], encryption = "" } = storedHandover(this.#config.machine.state) ?? {};
+      const inherits = archives.at(0)?.target === target && encryptionQuery(url) === "";
+      return { target, url: inherits ? url + encryption : url };
     } catch {
       return asGiven;
     }

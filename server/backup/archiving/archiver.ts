@@ -243,6 +243,7 @@ export class Archiver {
       signal,
       segmentSizeBytesMax: node.segmentSizeBytesMax,
       reopen: async () => abortableStore(this.#mountedStore(await this.#reopen()), signal),
+      lifecycleRule: () => this.#config.archive.store.lifecycleRule,
       retryScope: () => retryScopeOf(node),
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {

@@ -41,9 +41,12 @@ import {
   removeUnusedArchiveFolders,
 } from "./archiver.ts";
 import { archivingKind, isArchiving } from "./archiver_election.ts";
+import { ArchiverRedundancy } from "./archiver_redundancy.ts";
+import type { UncoveredDamage } from "./window_threats.ts";
 import { WrittenBytes } from "./written_bytes.ts";
 
 const backlogCheckMs = 5_000;
+const redundancyCheckMs = 5_000;
 /** How long a job waits for the archiver, which must watch and compare the archive after a full restart. */
 const comparedMsMax = 180_000;
 const pollMs = 50;
@@ -58,6 +61,8 @@ export class Archives {
   readonly #shared: Omit<ArchiverConfig, "archive">;
   readonly #archivers = new Map<ArchiveTarget, Archiver>();
   readonly #backlogCheck: PeriodicTask;
+  readonly #redundancy: ArchiverRedundancy;
+  readonly #redundancyCheck: PeriodicTask;
   readonly #stopping = new AbortController();
   /** The removal of archivers and directories that are no longer needed. */
   #cleanup: Promise<unknown> = Promise.resolve();
@@ -77,6 +82,16 @@ export class Archives {
       startedMicros: Math.max(clock.wallMicros(), time.wallMicros(), ...changeTimes),
       startupVersionMax: Math.max(state.windowEnd, newestVersion() + windowMicros),
     };
+    this.#redundancy = new ArchiverRedundancy(config, this.#targets);
+    this.#redundancyCheck = new PeriodicTask({
+      clock,
+      periodMs: redundancyCheckMs,
+      run: async (): Promise<void> => {
+        for (const [{ target }, { work }] of this.#archivers) {
+          if (work !== undefined) await this.#redundancy.check(target);
+        }
+      },
+    });
     this.#backlogCheck = new PeriodicTask({
       clock,
       periodMs: backlogCheckMs,
@@ -92,12 +107,14 @@ export class Archives {
     this.#updateArchivers();
     this.#cleanup = this.#removeUnusedFolders();
     this.#backlogCheck.start();
+    this.#redundancyCheck.start();
   }
 
   /** Resolves promptly, even if a store hangs. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     this.#backlogCheck.stop();
+    this.#redundancyCheck.stop();
     await Promise.all([...this.#archivers.values()].map((archiver) => archiver.stop()));
     await Promise.all([this.#backlogCheck.running, this.#cleanup]);
   }
@@ -127,6 +144,34 @@ export class Archives {
     const work = this.#archiverOf(target)?.work;
     return work &&
       { ...work.jobs?.statistics, ...work.shipping.statistics, state: work.shipping.state };
+  }
+
+  /** Returns the known threats to the recovery window. Only the archiver knows any. */
+  threats(target: string): readonly string[] {
+    const work = this.#archiverOf(target)?.work;
+    if (work === undefined) return [];
+    return [work.jobs?.threats ?? [], this.#redundancy.threatTo(target) ?? []].flat();
+  }
+
+  /** Brings `threats` up to date. @throws {ArchiveError} */
+  async reassess(target: string): Promise<void> {
+    await this.#redundancy.check(target);
+    await this.#archiverOf(target)?.work?.jobs?.resurvey();
+  }
+
+  /** Takes the result of an operator's verification. */
+  recordVerification(target: string, damage: UncoveredDamage | undefined): void {
+    const jobs = this.#archiverOf(target)?.work?.jobs;
+    if (jobs !== undefined) jobs.damage = damage;
+  }
+
+  /** Records that an operator deletes backups which the policy keeps. @throws {ShardError} */
+  async recordDeletion(reason: string): Promise<void> {
+    const { control, clock, identity } = this.#config;
+    const event = { ...eventOf("backups_deleted", reason), node: identity.nodeName };
+    await control.propose({ kind: "event", event }, {
+      deadlineMs: clock.monotonicMs() + proposalMsMax,
+    });
   }
 
   /** Resolves once each of `targets` has an archiver, or at the deadline. */

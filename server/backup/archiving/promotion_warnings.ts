@@ -7,6 +7,7 @@
  */
 import type { BackupPolicy } from "../../../sharding/backup/mod.ts";
 import { timeOf } from "../archive_event.ts";
+import { encryptionWarnings } from "../bucket_encryption.ts";
 import type { ArchiveTarget, ArchivingNode } from "./archive_context.ts";
 import { policyValueText, resolvePolicy } from "../policy/backup_policy.ts";
 import { missingArchives, readInheritedPolicy, storedHandover } from "../policy/inheritance.ts";
@@ -18,6 +19,7 @@ export async function promotionWarnings(
 ): Promise<string[]> {
   const warnings: string[] = [];
   for (const archive of archives) {
+    warnings.push(...encryptionWarnings(archive.url ?? "", storedHandover(state)?.encryption));
     const inherited = await readInheritedPolicy(archive.store, state);
     const previous = inherited.inEffect;
     const next = resolvePolicy(inherited, archive).inEffect;

@@ -22,14 +22,18 @@ export interface ResolvedSource<Target = RecoveryTarget> {
   readonly hasLaterRival: boolean;
 }
 
-/** How a target is chosen. */
-export interface SourceChoice<Target> {
+/** How a pending log is chosen. */
+export interface PendingLogChoice {
   /** The name of a pending log, or `none`; by default the one that continues its timeline. */
   readonly pendingLog?: string;
-  /** Interprets the operator's target. It may be called twice. */
-  pick(targets: RecoveryTargets, scope: TargetScope): Promise<Target>;
   /** Receives each pending log that may belong to a clone. */
   onAmbiguous?(log: PendingLog): void;
+}
+
+/** How a target is chosen. */
+export interface SourceChoice<Target> extends PendingLogChoice {
+  /** Interprets the operator's target. It may be called twice. */
+  pick(targets: RecoveryTargets, scope: TargetScope): Promise<Target>;
 }
 
 /** Resolves a recovery target. @throws {ArchiveError} */

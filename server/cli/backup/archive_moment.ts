@@ -8,9 +8,11 @@ import {
   describeNearest,
   getRestorePoint,
   listRestorePoints,
+  type PendingLogChoice,
   type Period,
-  type RecoveryTarget,
-  RecoveryTargets,
+  type RecoveryTargets,
+  type ResolvedSource,
+  resolveSource,
   restorableEnd,
   type TargetScope,
   TimelineChoiceError,
@@ -53,23 +55,18 @@ export interface FoundMoment extends PlacedTime {
 type Candidate = Period & PlacedTime;
 
 /** Resolves a recovery target. @throws {CliError} `invalid_usage`, `not_covered`. @throws {ArchiveError} */
-export async function findMoment(archive: OpenArchive, text: string): Promise<FoundMoment> {
-  return (await RecoveryTargets.find(archive, momentPicker(archive, text))).moment;
-}
-
-/** Returns the function that finds a target among those of an archive, or of a narrower scope in it. */
-export function momentPicker(
+export async function findMoment(
   archive: OpenArchive,
   text: string,
-): (
-  targets: RecoveryTargets,
-  scope?: TargetScope,
-) => Promise<RecoveryTarget & { readonly moment: FoundMoment }> {
+  pendingLogs: PendingLogChoice = {},
+): Promise<FoundMoment & Omit<ResolvedSource, "target">> {
   const asked = readMoment(text, Date.now());
-  return async (targets, scope) => {
+  const pick = async (targets: RecoveryTargets, scope: TargetScope) => {
     const moment = await chooseMoment({ ...archive, ...scope }, targets, { text, asked });
-    return { timeline: moment.past, version: moment.version, missing: moment.missing, moment };
+    return { timeline: moment.past, version: moment.version, moment };
   };
+  const { target, ...source } = await resolveSource(archive, { ...pendingLogs, pick });
+  return { ...target.moment, ...source };
 }
 
 async function chooseMoment(

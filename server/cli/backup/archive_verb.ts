@@ -42,7 +42,7 @@ export function defineArchive(command: Command, io: CliIo): void {
     .command("check")
     .description(
       "test access to the archive. Writes, lists, reads and deletes a test object " +
-        "and, without --from, waits for the log to be archived. On a standby, tests the permissions for a promotion",
+        "and, without --from, waits for the log to be archived and checks the recovery window. On a standby, tests the permissions for a promotion",
     );
   withExamples(withArchive(check), ["archive check", "archive check --from s3://shop/backup"]);
   check.action((options: ArchiveOptions) => runCheck(io, options));
@@ -141,7 +141,14 @@ async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
     if ((await client.json<Archives>(route)).role !== "standby") throw error;
     return await checkStandby(io, client, options);
   }
-  if (options.output === "json") return await printJson(io, found);
+  await (options.output === "json" ? printJson(io, found) : printCheck(io, found));
+  const threats = (found.threats ?? []) as readonly string[];
+  if (threats.length > 0) {
+    throw new CliError("check_failed", `The check failed: ${threats.join("; ")}`);
+  }
+}
+
+async function printCheck(io: CliIo, found: Record<string, unknown>): Promise<void> {
   const { tookMs, archivedMs, remarks } = found;
   await io.write(`an object was written, listed, read and deleted in ${ageText(Number(tookMs))}\n`);
   if (typeof archivedMs === "number") {

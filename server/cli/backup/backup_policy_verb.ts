@@ -4,6 +4,7 @@
  * @module
  */
 import { Argument, type Command } from "commander";
+import { ignore } from "../../../storage/env/mod.ts";
 import { settingBounds } from "../../config/settings.ts";
 import { policyFieldNames, policyFields, policyValueText } from "../../node/defaults.ts";
 import type { backupPolicySchema } from "../../routes/admin/backup_policy.ts";
@@ -14,6 +15,7 @@ import { momentText } from "../support/moment_text.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { clientOf, duration, wholeNumber, withExamples } from "../support/verb_options.ts";
 import { archivePath, type TargetOptions, withTarget } from "./archive_options.ts";
+import { confirmLoss, warnOfLoss } from "./loss_confirmation.ts";
 
 type Policy = TypeOf<typeof backupPolicySchema>;
 
@@ -42,7 +44,7 @@ export function defineBackupPolicy(command: Command, io: CliIo): void {
   show.action(async (options: TargetOptions) => {
     await printPolicy(
       io,
-      await clientOf(io, options).json<Policy>(archivePath(route, options)),
+      await clientOf(io, options).json<Policy>(archivePath(route, options)).catch(explainOlderNode),
       options,
     );
   });
@@ -94,18 +96,24 @@ async function changePolicy(
 ): Promise<void> {
   const client = clientOf(io, options);
   const send = (more: Readonly<Record<string, string>>): Promise<Policy> =>
-    client.json<Policy>(archivePath(route, options, { ...query, ...more }), { method: "POST" });
-  if (options.dryRun || !options.yes) {
-    const preview = await send({ dry_run: "true" });
-    if (options.dryRun) return await printPolicy(io, preview, options);
-    if (preview.deletesBefore !== null) confirm(io, lossText(preview.deletesBefore));
-  }
+    client.json<Policy>(archivePath(route, options, { ...query, ...more }), { method: "POST" })
+      .catch(explainOlderNode);
+  const preview = send({ dry_run: "true" });
+  if (options.dryRun) return await printPolicy(io, await preview, options);
+  // With --yes, the policy can be changed while the archive is unreachable.
+  const time = (await (options.yes ? preview.catch(ignore(CliError)) : preview))?.deletesBefore;
+  if (time && !options.yes) confirmLoss(io, lossText(time));
   await printPolicy(io, await send({}), options);
+  if (time && options.yes) warnOfLoss(io, lossText(time));
 }
 
-function confirm(io: CliIo, loss: string): void {
-  if (!io.isInputTerminal) throw usageError(`${loss}: use --yes to confirm`);
-  if (!io.confirm(`${loss}. Continue?`)) throw new CliError("cancelled", "Nothing was changed");
+/** The request is forwarded to the archiver, which may not have been upgraded yet. */
+function explainOlderNode(error: unknown): never {
+  if (!(error instanceof CliError) || !error.message.includes("No such path")) throw error;
+  const message =
+    "The backup policy needs release 0.5.0 or later on all nodes: finish the upgrade. " +
+    "Until then, the --backup-* flags apply";
+  throw new CliError(error.code, message, { cause: error, exitCode: error.exitCode });
 }
 
 function lossText(time: string): string {

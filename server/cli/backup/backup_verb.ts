@@ -22,6 +22,7 @@ import {
   withTarget,
 } from "./archive_options.ts";
 import { defineBackupPolicy } from "./backup_policy_verb.ts";
+import { confirmLoss, warnOfLoss } from "./loss_confirmation.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
@@ -119,14 +120,19 @@ function addUpkeep(command: Command, io: CliIo): void {
     )
     .option(
       "--drop-timeline <name>",
-      "delete this entire timeline instead, as named by `backup list`",
+      "delete this entire timeline instead, or the kept backup TIMELINE/kept/NAME, as named by `backup list`",
     )
     // The former name.
     .addOption(new Option("--drop-past <name>").hideHelp())
-    .option("--dry-run", "show what would be deleted, without deleting it");
-  withExamples(withArchive(expire), ["backup expire --dry-run", "backup expire --keep 90d"]);
+    .option("--dry-run", "show what would be deleted, without deleting it")
+    .option("-y, --yes", "do not ask before deleting backups that the backup policy keeps");
+  withExamples(withArchive(expire), [
+    "backup expire --dry-run",
+    "backup expire --keep 90d",
+    "backup expire --drop-timeline 20261217T030000-3f2a91c4/kept/year-2026",
+  ]);
   expire.action(async (options: ArchiveOptions & ExpireOptions) => {
-    const { keep, keepFull, dropPast, dropTimeline = dropPast, dryRun } = options;
+    const { keep, keepFull, dropPast, dropTimeline = dropPast } = options;
     if (dropPast !== undefined && dropPast !== dropTimeline) {
       throw usageError(
         "--drop-timeline and --drop-past name different timelines: --drop-past is the former " +
@@ -137,9 +143,8 @@ function addUpkeep(command: Command, io: CliIo): void {
       keep,
       keep_full: keepFull === undefined ? undefined : String(keepFull),
       drop_past: dropTimeline,
-      dry_run: dryRun === true ? "true" : undefined,
     };
-    await print(io, await runTask(io, "expire", given, options), options, expireText);
+    await runExpire(io, given, options);
   });
 
   const keep = command
@@ -175,6 +180,30 @@ interface ExpireOptions {
   readonly dropTimeline?: string;
   readonly dropPast?: string;
   readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+async function runExpire(
+  io: CliIo,
+  limits: Readonly<Record<string, string | undefined>>,
+  options: ArchiveOptions & ExpireOptions,
+): Promise<void> {
+  const run = (isDryRun?: boolean): Promise<Result> =>
+    runTask(io, "expire", { ...limits, dry_run: isDryRun ? "true" : undefined }, options);
+  const isOverride = Object.values(limits).some((limit) => limit !== undefined);
+  // A script that redirects its output would wait for a question that nobody sees.
+  const isInteractive = io.isInputTerminal && io.isOutputTerminal;
+  let isConfirmed = false;
+  if (isOverride && isInteractive && !options.yes && !options.dryRun) {
+    const preview = await run(true);
+    // A node before release 0.6.0 does not compare with the policy.
+    const { loss = preview.deletedCount && `This ${expireText(preview)}` } = preview;
+    if (typeof loss === "string") confirmLoss(io, loss);
+    isConfirmed = typeof loss === "string";
+  }
+  const result = await run(options.dryRun);
+  await print(io, result, options, expireText);
+  if (typeof result.loss === "string" && !isConfirmed) warnOfLoss(io, result.loss);
 }
 
 async function runMaking(io: CliIo, type: string, options: TargetOptions): Promise<void> {
@@ -326,7 +355,8 @@ async function printBackups(
   options: ArchiveOptions,
 ): Promise<void> {
   const nowMs = Date.now();
-  await io.write(`${target}   times are ${zoneText(nowMs)}\n`);
+  const timeline = newest.past && `   timeline ${newest.past}`;
+  await io.write(`${target}${timeline}   times are ${zoneText(nowMs)}\n`);
   await printPast(io, newest, nowMs);
   for (const past of older) {
     await io.write(`\nother timeline in this archive (${past.past})\n`);
@@ -361,7 +391,7 @@ async function printPast(io: CliIo, past: PastView, nowMs: number): Promise<void
   const named = [
     ...past.points.map(({ name, time }) => `restore point ${name}: ${momentText(time)}`),
     ...past.kept.map(({ name, time, sizeBytes }) =>
-      `kept ${name}: ${momentText(time)}, ${sizeText(sizeBytes)}`
+      `kept ${name}: ${momentText(time)}, ${sizeText(sizeBytes)} (${past.past}/kept/${name})`
     ),
   ];
   if (named.length > 0) await io.write(`${named.join("\n")}\n`);

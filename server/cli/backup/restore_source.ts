@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type ObjectStore, resolveSource } from "../../node/mod.ts";
-import { choicesText, type FoundMoment, momentPicker, type OpenArchive } from "./archive_moment.ts";
+import type { ObjectStore } from "../../node/mod.ts";
+import { choicesText, findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -68,11 +68,11 @@ export async function findRestoreSource(
   archive: OpenArchive,
   options: { readonly to: string; readonly pendingLog?: string },
 ): Promise<RestoreSource> {
-  const { store, target: { moment }, pendingLog: log, hasLaterRival } = await resolveSource(
+  const { store, pendingLog: log, hasLaterRival, ...moment } = await findMoment(
     archive,
+    options.to,
     {
       pendingLog: options.pendingLog,
-      pick: momentPicker(archive, options.to),
       onAmbiguous: ({ name, start, end }) =>
         io.writeError(
           `a cluster that may be a clone archived from ${localTimeText(start)} to ` +

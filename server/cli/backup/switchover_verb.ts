@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import type { SwitchoverPeer } from "../../node/mod.ts";
-import { SwitchoverError, SwitchoverProcedure } from "../../node/definitions.ts";
+import { SwitchoverError } from "../../node/definitions.ts";
 import { parseDurationMs } from "../../wire/durations.ts";
 import { timeText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -64,6 +64,7 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   if (timeoutMs < timeoutMsMin) throw usageError("--timeout must be at least 1s");
   const clock = new SystemClock();
   const interruption = new AbortController();
+  const { SwitchoverProcedure } = await import("../../node/mod.ts");
   const procedure = new SwitchoverProcedure({
     primary: peerAt(clientOf(io, options), { clock, title: "primary" }),
     clock,

@@ -223,6 +223,7 @@ const tones = {
   clock: "warning",
   archive_late: "warning",
   archive_gap: "warning",
+  backups_deleted: "warning",
   clock_skew: "warning",
   conflicts_dropped: "warning",
   damage: "critical",

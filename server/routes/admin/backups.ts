@@ -6,12 +6,17 @@
 import {
   type ArchiveState,
   deleteRestorePoint,
-  listHistoryPoints,
+  ignoreArchiveError,
   type ObjectStore,
   putRestorePoint,
 } from "../../node/mod.ts";
-import { archiveTasks, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
-import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
+import {
+  archiveTasks,
+  runArchiveTask,
+  taskQuery,
+  type TaskTools,
+} from "../../archive/archive_tasks.ts";
+import { backupsSchema, readBackups, readUsablePoints } from "../../archive/backups_view.ts";
 import type { KeepTerms } from "../../config/archive_settings.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -85,7 +90,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
         keep: "For expire: recovery window to retain",
         keep_full: "For expire: minimum number of full backups to retain",
         past: "For verify, expire, keep and check: timeline to work on",
-        drop_past: "For expire: timeline to delete entirely",
+        drop_past: "For expire: timeline, or TIMELINE/kept/NAME, to delete entirely",
         dry_run: "For expire: only report what would be deleted",
       },
       query: {
@@ -118,7 +123,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();
-              const tools = {
+              const tools: TaskTools = {
                 store,
                 clock,
                 past,
@@ -126,15 +131,20 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 terms: task === "expire" ? await keepTermsOf(exchange, archive) : undefined,
                 onProgress,
                 scratch,
+                recordLoss: (reason) => archives.recordDeletion(`${archive.target}: ${reason}`),
+                onVerified: (damage) => archives.recordVerification(archive.target, damage),
               };
               // A task uses only the archive and scratch files.
               const result = await isolateInvariants(() => runArchiveTask(task, tools, given));
+              // The hourly survey reports an archive that cannot be listed.
+              await archives.reassess(archive.target).catch(ignoreArchiveError);
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;
               const version = exchange.context.database.versionNow;
               await archives.archived(archive.target, { version, deadlineMs });
-              return { ...result, archivedMs: clock.monotonicMs() - startedAtMs };
+              const archivedMs = clock.monotonicMs() - startedAtMs;
+              return { ...result, archivedMs, threats: archives.threats(archive.target) };
             },
           });
         }),
@@ -151,7 +161,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
       problems: ["not_found", "no_leader", "archive_failed"],
       handle: (exchange, { target }) =>
         archivers.answer(exchange, target, async (archive) => {
-          const found = await listHistoryPoints(
+          const found = await readUsablePoints(
             storeOf(exchange.context, archive),
             archive.past,
           );
@@ -181,9 +191,11 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
           if (before?.isProtected !== true) {
             throw refused("the first full backup has not completed");
           }
-          if ((await listHistoryPoints(store, archive.past)).some((point) => point.name === name)) {
+          if ((await readUsablePoints(store, archive.past)).some((point) => point.name === name)) {
             throw refused(`${name} already exists; delete it first`);
           }
+          // The name may be that of an expired point, which is no longer listed.
+          await deleteRestorePoint(store, archive.past, name);
           const version = await archives.archived(archive.target, { deadlineMs });
           const after = archives.status(archive.target);
           if (after?.gapCount !== before.gapCount || after.state.past !== archive.past) {

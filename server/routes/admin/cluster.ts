@@ -45,6 +45,7 @@ import {
   memberVersionProperties,
 } from "./member_versions.ts";
 import { settingBounds } from "../../config/settings.ts";
+import { shownReason } from "./event_reasons.ts";
 
 const pathPrefix = "/v1/admin/cluster/";
 const eventCountDefault = 100;
@@ -452,7 +453,7 @@ function recoveryObject({ shard, from, lastVersion }: RecoveryView) {
 }
 
 function eventObject(event: ClusterEvent, shardCount: number) {
-  const { sequence, atMicros, kind, node, groupId: group, term, reason } = event;
+  const { sequence, atMicros, kind, node, groupId: group, term } = event;
   return {
     sequence,
     time: new Date(atMicros / 1_000).toISOString(),
@@ -461,7 +462,7 @@ function eventObject(event: ClusterEvent, shardCount: number) {
     group,
     groupName: group === 0 ? "" : groupTitle(group, { shardCount }),
     term,
-    reason,
+    reason: shownReason(event),
     outcome: reshardOutcomeOf(event) ?? null,
   };
 }

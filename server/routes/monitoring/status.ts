@@ -338,6 +338,7 @@ function archiveStatistics(archives: Pick<ArchiveAdmin, "states" | "status">): o
       shippedBytes: others.shippedBytes,
       failedCount: others.failedCount,
       gapCount: others.gapCount,
+      fullOverdueMs: others.fullOverdueMs,
       // Moments in seconds since 1970, as Prometheus counts them.
       lastFullTime: secondsOf(lastFullAtMs),
       lastBackupTime: secondsOf(lastBackupAtMs),

@@ -67,6 +67,8 @@ export interface PolicyHandover {
   readonly archives: readonly { readonly target: string; readonly timeline: string }[];
   /** The archiver's limits for old versions, by flag. They are compared, but not inherited. */
   readonly historyLimits: Readonly<Record<string, number>>;
+  /** The URL parameters with which that archive requests server-side encryption. Absent before release 0.6.0. */
+  readonly encryption?: string;
 }
 
 /** The first version of a timeline, and the reason for it. */

@@ -286,6 +286,8 @@ export interface ClusterEvent {
     | "archive_forgotten"
     /** A job on an archive has failed, or has found damage there. */
     | "backup_failed"
+    /** An operator has deleted backups that the policy keeps. */
+    | "backups_deleted"
     /** An archive was asked for the state of the cluster, and gave it back or did not. */
     | "drill"
     | "drill_failed"

@@ -89,3 +89,9 @@ Deno.test("openStore() encrypts with the first key of the file, and reads with a
     Deno.removeSync(directory, { recursive: true });
   }
 });
+
+Deno.test("openStore() ignores the parameters of the policy, and names an unknown one", () => {
+  const access = { environment: () => undefined };
+  equal(openStore("file:///backup?keep=90d&full=0+3+1,15+*+*", access).url, "file:///backup");
+  throws(() => openStore("file:///backup?keep=90d&kep=1d", access), /kep is not a parameter/);
+});

@@ -28,6 +28,12 @@ function grantsOf(policy: string): Grant[] {
  */
 class Bucket implements AsyncDisposable {
   readonly policies = new Map(["Writer", "Follower", "Reader"].map((one) => [one, grantsOf(one)]));
+  /** The keys of all uploads, and of the objects in Glacier. */
+  readonly uploads: string[] = [];
+  cold: readonly string[] = [];
+  /** The header with which a lifecycle rule is announced. */
+  expiration = "NotImplemented";
+  requiresEncryption = true;
   readonly #objects = new Map<string, Uint8Array<ArrayBuffer>>();
   readonly #server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen() {} },
@@ -54,13 +60,16 @@ class Bucket implements AsyncDisposable {
     const denied = error(403, "AccessDenied");
     const isEncrypted = headers.get("x-amz-server-side-encryption") === "aws:kms" &&
       headers.get("x-amz-server-side-encryption-aws-kms-key-id") === "alias/backup";
-    if (isEncrypted !== (method === "PUT")) return denied;
+    if (this.requiresEncryption && isEncrypted !== (method === "PUT")) return denied;
     if (key === "") {
       const entries = [...this.#objects].filter(([name]) =>
         name.startsWith(searchParams.get("prefix") ?? "")
       )
         .map(([name, { length }]) =>
-          `<Contents><Key>${name}</Key><Size>${length}</Size></Contents>`
+          `<Contents><Key>${name}</Key><Size>${length}</Size>` +
+          `<StorageClass>${
+            this.cold.includes(name) ? "GLACIER" : "GLACIER_IR"
+          }</StorageClass></Contents>`
         );
       return allows("ListBucket", "")
         ? new Response(`<ListBucketResult>${entries.join("")}</ListBucketResult>`)
@@ -68,6 +77,7 @@ class Bucket implements AsyncDisposable {
     }
     if (!allows(`${method[0]}${method.slice(1).toLowerCase()}Object`, `/${key}`)) return denied;
     if (method === "GET") {
+      if (this.cold.includes(key)) return error(403, "InvalidObjectState");
       if (this.#objects.has(key)) return new Response(this.#objects.get(key));
       return allows("ListBucket", "") ? error(404, "NoSuchKey") : denied;
     }
@@ -79,8 +89,24 @@ class Bucket implements AsyncDisposable {
     const content = source === undefined ? body : this.#objects.get(source);
     if (content === undefined) return error(404, "NoSuchKey");
     this.#objects.set(key, content);
-    return new Response(source && "<CopyObjectResult/>", { headers: { etag: '"1"' } });
+    this.uploads.push(key);
+    return new Response(source && "<CopyObjectResult/>", {
+      headers: { etag: '"1"', "x-amz-expiration": this.expiration },
+    });
   }
+}
+
+/** Gives the credentials to the nodes in this process. */
+function exportCredentials(): Disposable {
+  const cleanup = new DisposableStack();
+  for (const [name, value] of Object.entries(environment)) {
+    cleanup.adopt(
+      Deno.env.get(name),
+      (old) => old === undefined ? Deno.env.delete(name) : Deno.env.set(name, old),
+    );
+    Deno.env.set(name, value);
+  }
+  return cleanup;
 }
 
 function open(url: string): ReturnType<typeof openStore> {
@@ -125,14 +151,7 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
   ignore: !isLongRun,
 }, async () => {
   await using bucket = new Bucket();
-  using cleanup = new DisposableStack();
-  for (const [name, value] of Object.entries(environment)) {
-    cleanup.adopt(
-      Deno.env.get(name),
-      (old) => old === undefined ? Deno.env.delete(name) : Deno.env.set(name, old),
-    );
-    Deno.env.set(name, value);
-  }
+  using _credentials = exportCredentials();
   const on = (url: string, ...args: string[]) => cli([...args, "--url", url], { environment });
   const passes = async (url: string, ...args: string[]): Promise<string> => {
     const { exitCode, stdout, stderr } = await on(url, ...args);
@@ -196,4 +215,71 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
     });
     ok(exitCode === 0, stderr);
   }, { archive: bucket.url("Writer") });
+});
+
+Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no restore", {
+  ignore: !isLongRun,
+}, async () => {
+  await using bucket = new Bucket();
+  using _credentials = exportCredentials();
+  const archive = `${bucket.url("Writer")}&keep=365d`;
+  await withNode(async (run, _, folder) => {
+    const backUpAndCheck = async (): Promise<string> => {
+      await run(["put", "k", "1"]);
+      equal((await run(["backup", "full"])).exitCode, 0);
+      return (await run(["archive", "check"])).stderr;
+    };
+    const expireIn = (days: number): string =>
+      bucket.expiration = `expiry-date="${
+        new Date(Date.now() + days * 86_400_000).toUTCString()
+      }", rule-id="tidy"`;
+    equal(await backUpAndCheck(), "");
+    const older = bucket.uploads.filter((key) => key.includes("/backup/"));
+    expireIn(3);
+    match(await backUpAndCheck(), /check_failed.*lifecycle rule "tidy"/);
+    await untilHolds(async () => match((await run(["status", "--strict"])).stdout, /lifecycle/));
+    expireIn(400);
+    bucket.uploads.length = 0;
+    equal(await backUpAndCheck(), "");
+    match(bucket.uploads.join(), /past\/.*\/config\//, "the metadata is renewed");
+
+    bucket.cold = older;
+    match(await backUpAndCheck(), /check_failed.*GLACIER/);
+    equal((await run(["backup", "drill"])).stderr, "");
+    const restore = [
+      "restore",
+      "--from",
+      archive,
+      "--to",
+      "latest",
+      "--data-dir",
+      `${folder}/copy`,
+    ];
+    equal((await cli(restore, { environment })).exitCode, 0);
+  }, { archive });
+});
+
+Deno.test("a standby accepts policy parameters, and its promotion keeps the encryption", {
+  ignore: !isLongRun,
+}, async () => {
+  await using bucket = new Bucket();
+  using _credentials = exportCredentials();
+  bucket.requiresEncryption = false;
+  await withNode(async (primary) => {
+    await primary(["put", "k", "1"]);
+    await primary(["backup", "full"]);
+    const follow = bucket.url("Writer", "&keep=90d");
+    await withNode(async (standby, { url }) => {
+      await untilHolds(async () => equal((await standby(["get", "k"])).exitCode, 0));
+      const { stdout, stderr } = await primary(["switchover", "--to", url, "--dry-run"]);
+      equal((stdout + stderr).match(/no server-side encryption/g)?.length, 1);
+      doesNotMatch(stdout + stderr, /the standby archives to/);
+    }, { follow, archive: follow });
+    await withNode(async (standby, { url }) => {
+      await untilHolds(async () => equal((await standby(["get", "k"])).exitCode, 0));
+      equal((await primary(["switchover", "--to", url, "--yes"])).exitCode, 0);
+      bucket.requiresEncryption = true;
+      equal((await standby(["backup", "full"])).stderr, "");
+    }, { follow });
+  }, { archive: `${bucket.url("Writer")}&keep=90d` });
 });

@@ -559,6 +559,13 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     match(await expectProblem(cluster, "backup_policy", { repair }), /s3:..yearly/);
   },
 
+  async recovery_window() {
+    await using cluster = await openNodes("abc");
+    await cluster.start([["a", cluster.kill("a")]]);
+    const repair = () => cluster.start([["b", cluster.kill("b")]]);
+    match(await expectProblem(cluster, "recovery_window", { repair }), /--archive on b, c/);
+  },
+
   async archive_survey() {
     await using cluster = await archiving();
     await cluster.backUp("drill");

@@ -103,6 +103,7 @@ Deno.test("metricsText() is bounded in number and depth", () => {
 const seldom: readonly string[] = [
   "ankylo_archive_drill_failed",
   "ankylo_archive_drill_rto_seconds",
+  "ankylo_archive_full_overdue_seconds",
   "ankylo_archive_job_duration_seconds",
   "ankylo_archive_job_last_time",
   "ankylo_archive_job_size_bytes",

@@ -69,6 +69,17 @@ Deno.test("ArchiveJobs makes a full backup at once, reads it back, and follows t
   deepEqual(driven.told, []);
 });
 
+Deno.test("ArchiveJobs tells how long a scheduled full backup has been due", async () => {
+  await using driven = await DrivenArchive.open();
+  driven.write("a");
+  await using jobs = follow(driven, { ...byHand, full: every(hourMs) });
+  await until(driven, () => jobs.statistics.jobs.expire.successCount > 0);
+  equal(jobs.statistics.fullOverdueMs, 0);
+  driven.store.onPut = () => Promise.reject(new ArchiveError("store_refused", "Access denied"));
+  await until(driven, () => jobs.statistics.fullOverdueMs > hourMs);
+  equal(jobs.statistics.jobs.full.successCount, 1);
+});
+
 Deno.test("ArchiveJobs.run() runs one job at a time, and one of a kind for all that ask", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");

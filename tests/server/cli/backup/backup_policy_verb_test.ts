@@ -1,5 +1,5 @@
 import { equal, match } from "node:assert/strict";
-import { withNode } from "../harness.ts";
+import { withNode, withStub } from "../harness.ts";
 
 Deno.test("backup policy shows, changes and resets fields, and asks before it deletes", async () => {
   const folder = await Deno.makeTempDir();
@@ -24,10 +24,21 @@ Deno.test("backup policy shows, changes and resets fields, and asks before it de
     match(await policy("set", "--keep", "0s"), /deletes the backups of times before .* --yes/);
     match(await policy("set", "--keep", "0s", "--dry-run"), /nothing was changed.*deletes/s);
     match((await run(["backup", "expire"])).stdout, /deleted nothing/);
-    await policy("set", "--keep", "0s", "--yes");
+    match(await policy("set", "--keep", "0s", "--yes"), /warning: This policy deletes/);
+    match((await run(["events", "--output", "json"])).stdout, /keep=0d; it keeps less/);
     match((await run(["backup", "expire"])).stdout, /everything since/);
     match(await policy("reset", "keep"), /keep 90d flag/);
     match(await policy("reset", "drill"), /drill never default/);
   }, { archive: `file://${folder}?incremental=never`, backupKeep: "90d" })
     .finally(() => Deno.remove(folder, { recursive: true }));
+});
+
+Deno.test("backup policy says that an older archiver must be upgraded", async () => {
+  const problem = { code: "not_found", detail: "No such path for POST" };
+  const headers = { "content-type": "application/problem+json" };
+  await withStub(() => Response.json(problem, { status: 404, headers }), async (run) => {
+    for (const words of [["show"], ["set", "--keep", "1d", "--yes"]]) {
+      match((await run(["backup", "policy", ...words])).stderr, /finish the upgrade/);
+    }
+  });
 });
