@@ -48,7 +48,7 @@ export interface TreeRead<Question extends Versions, Answer> {
 /** Dependencies of {@linkcode Trees}. */
 export interface TreesConfig {
   readonly router: Pick<Router, "replica" | "placed">;
-  readonly database: Pick<LocalDatabase, "fresh" | "reach" | "mending">;
+  readonly database: Pick<LocalDatabase, "fresh" | "reach" | "withRepair">;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
   /** Aborted when the node closes. */
@@ -80,7 +80,7 @@ export class Trees {
   ): Promise<Answer[]> {
     const { database, calls } = this.#config;
     const read = this.#descriptor(kind);
-    return database.mending(
+    return database.withRepair(
       { deadlineMs },
       (context) =>
         calls.retry(async () => await dispatch(read, question, context), {
@@ -96,7 +96,7 @@ export class Trees {
     const call: ShardCall<Asked<Question>, Answer> = {
       name: kind.name,
       answer: (asked, { shard, deadlineMs }) =>
-        shard.reads.mending({ deadlineMs }, async () => {
+        shard.reads.withRepair({ deadlineMs }, async () => {
           const { replica } = shard;
           await reachHere(shard, asked.question.at, { deadlineMs });
           return await this.#held(kind, asked, { replica, deadlineMs }).finally(() => {

@@ -1,8 +1,15 @@
 /**
- * The {@linkcode Database} of one replica, on the leader or a follower.
+ * The {@linkcode Database} of this node, over all shards (through the router) or over one replica.
  *
- * Writes go to `writes/writer.ts`. For a read, this class selects the version (`replica/read_gate.ts`) and has
- * corruption repaired; `reads/dispatcher.ts` decides where it runs.
+ * | request      | goes to                                                                       |
+ * | ------------ | ----------------------------------------------------------------------------- |
+ * | transactions | `writes/transaction_runner.ts`                                                |
+ * | other writes | `writes/writer.ts`                                                            |
+ * | gets         | `reads/point_reader.ts`                                                       |
+ * | queries      | `reads/query_reader.ts`                                                       |
+ * | other reads  | `atVersion`, which selects a version, and `dispatch`, which finds the shards  |
+ *
+ * A read that encounters corruption is retried once the data has been repaired from another replica.
  *
  * @module
  */
@@ -86,7 +93,7 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach">;
   readonly watches: { watch(request: WatchRequest): Watch };
   readonly history?: KeptHistory;
-  /** Runs the reads once shards are placed. Absent in the database of a single shard. */
+  /** Reaches individual shards. Absent in the database of one replica. */
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
@@ -94,7 +101,7 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   recoveredVersion?(deadlineMs: number): Promise<number>;
 }
 
-/** A {@linkcode Database} over one replica. */
+/** See {@linkcode Database} for the contract of each method. */
 export class LocalDatabase implements Database, ShardReader {
   readonly #replica: ReplicaView;
   readonly #config: LocalDatabaseConfig;
@@ -106,7 +113,7 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #points: PointReader;
   readonly #queries: QueryReader;
   readonly #transactions: TransactionRunner;
-  /** Set during `releaseHolder`, which ends a hold synchronously. */
+  /** Set during `releaseHolder`, so that a pin's owner learns that an operator has revoked it. */
   #isOperatorReleasing = false;
 
   constructor(config: LocalDatabaseConfig) {
@@ -155,6 +162,7 @@ export class LocalDatabase implements Database, ShardReader {
     return versionNowOf(this.#replica);
   }
 
+  /** On a standby, time advances only as the archive is replayed. */
   get isStill(): boolean {
     return this.#replica.isFollowing;
   }
@@ -225,7 +233,7 @@ export class LocalDatabase implements Database, ShardReader {
     );
   }
 
-  mending<Result>(
+  withRepair<Result>(
     limits: ReadLimits,
     read: (context: DatabaseContext) => Result | Promise<Result>,
   ): Promise<Result> {
@@ -252,12 +260,12 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#writer.lease(request, options);
   }
 
-  /** Tells whether the answer to a request is remembered. @param key The first one of its command. */
+  /** Returns whether a request has an idempotency record. @param key The first key of its command. */
   remembers(
     key: string,
     options: { readonly id: Uint8Array; readonly deadlineMs: number },
   ): Promise<boolean> {
-    return this.mending(
+    return this.withRepair(
       options,
       (context) => dispatch(remembersRead, { key, id: options.id }, context),
     );
@@ -268,7 +276,7 @@ export class LocalDatabase implements Database, ShardReader {
     key: string,
     options: { readonly id: Uint8Array; readonly deadlineMs: number },
   ): Promise<StoreValue | undefined> {
-    return this.mending(
+    return this.withRepair(
       options,
       (context) => dispatch(recordRead, { key, id: options.id }, context),
     );
@@ -281,6 +289,7 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#writer.batch(operations, options);
   }
 
+  /** Returns a closed version that is as fresh as the options require. */
   fresh(options: GateOptions): number | Promise<number> {
     try {
       return this.#config.gate.version(options);
@@ -289,6 +298,7 @@ export class LocalDatabase implements Database, ShardReader {
     }
   }
 
+  /** Pins a snapshot. */
   hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold {
     try {
       if (options?.onEnded === undefined) return this.#replica.hold(holder, options);
@@ -306,7 +316,7 @@ export class LocalDatabase implements Database, ShardReader {
   history(key: string, options: HistoryOptions): Promise<KeyHistory> {
     const { freshness, limit, sizeBytesMax, before, withoutValues } = options;
     const request = { key, freshness, limit, sizeBytesMax, before, withoutValues };
-    return this.mending(options, (context) => dispatch(historyRead, request, context));
+    return this.withRepair(options, (context) => dispatch(historyRead, request, context));
   }
 
   watch(request: WatchRequest): Watch {
@@ -315,7 +325,7 @@ export class LocalDatabase implements Database, ShardReader {
     const { from } = request;
     if (from !== undefined) {
       checkKept(this.abandoned, from);
-      // What has expired next has done so at a version that was given up: nobody could go on from there.
+      // The next event could be an expiry at a version that a restore has discarded, from which no watch can resume.
       checkKept(this.abandoned, from + 1);
     }
     try {
@@ -342,7 +352,7 @@ export class LocalDatabase implements Database, ShardReader {
     }
   }
 
-  /** Reads several keys at one version. At the first miss, it loads the blocks of all and starts again. */
+  /** Reads several keys at one version. At the first cache miss, it loads the blocks of all keys and restarts. */
   #readKeys<Result>(
     options: ReadOptions & { readonly keys: readonly string[] },
     read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
@@ -363,6 +373,7 @@ export class LocalDatabase implements Database, ShardReader {
     );
   }
 
+  /** Evaluates a read-only transaction without the log. With `budgetBytes`, it uses only cached local data. */
   #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
     options: Pick<ReadOptions & WriteOptions, "deadlineMs" | "at" | "budgetBytes">,

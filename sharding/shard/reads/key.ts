@@ -121,7 +121,7 @@ function keyRead<Request extends KeyRequest, Result>(
     returnsValues,
     answer: (request, { shard: { reads }, deadlineMs }) =>
       request.at === undefined
-        ? reads.mending({ deadlineMs }, (context) => descriptor.read(request, context))
+        ? reads.withRepair({ deadlineMs }, (context) => descriptor.read(request, context))
         : reads.atVersion(
           { at: request.at, deadlineMs },
           (at, context) => read(request, at, context),

@@ -20,7 +20,8 @@ Deno.test("Trees.read() holds its version, reads again if the tree was replaced,
   const trees = new Trees({
     router: { replica } as never,
     database: {
-      mending: (limits: object, read: (context: object) => unknown) => read({ ...limits, replica }),
+      withRepair: (limits: object, read: (context: object) => unknown) =>
+        read({ ...limits, replica }),
     } as never,
     calls: { retry: (run, options) => retry(run, { ...options, clock, isClosing: () => false }) },
     clock,
