@@ -32,6 +32,8 @@ import {
   isVacant,
   openCursor,
   type RangeSpan,
+  rawEntriesIn,
+  type ResumedSpan,
   runsInside,
   searchMemory,
   searchTables,
@@ -436,6 +438,21 @@ export class Engine {
     this.#lifecycle.check();
     this.#checkRange(span.after, span);
     return yield* hasWritesIn(this.#tree, span);
+  }
+
+  /**
+   * Yields the values and tombstones of a range by key, newest first, each valid until the next step; undefined instead
+   * of blocking on a slow disk. Those up to the version `after` may be left out. It ignores drops.
+   *
+   * @throws {StorageError} `version_vacuumed`, `corruption`, `io`, `closed`, from its steps.
+   */
+  *rawEntries(span: ResumedSpan): ReturnType<typeof rawEntriesIn> {
+    this.#lifecycle.check();
+    this.#checkRange(span.after, span);
+    for (const entry of rawEntriesIn(this.#tree, span)) {
+      yield entry;
+      this.#lifecycle.check();
+    }
   }
 
   /**

@@ -45,6 +45,37 @@ export const keyExamples: Examples = {
     body: { revertTo: versionstamp },
     response: { versionstamp: "0006639c0fb061d50000" },
   },
+  listPastWrites: {
+    url: "/v1/undo/writes?prefix=greeting&after=1m",
+    response: {
+      writes: [{
+        keyBase64: "Z3JlZXRpbmc=",
+        versionstamp,
+        token: "token",
+        written: {
+          versionstamp,
+          valueBase64: "aGVsbG8=",
+          contentType: "text/plain",
+          expiresAt: null,
+          leased: false,
+        },
+      }],
+      drops: [],
+      cursor: null,
+      after: "0006639c0c1cdad50000",
+      time: "2026-12-27T11:43:09.597361Z",
+      versionstamp: "0006639c0fb061d50000",
+    },
+  },
+  listPastTransactions: {
+    url: "/v1/undo/transactions?after=1m",
+    response: { transactions: [{ versionstamp, keyCount: 2 }], cursor: null },
+  },
+  recordUndo: {
+    url: "/v1/undo/events?prefix=greeting",
+    body: { summary: "finished: reverted 1 key, skipped 0" },
+    response: { recorded: true },
+  },
   deleteKey: {
     url: "/v1/kv/greeting",
     response: { deleted: true, versionstamp: "0006639c0fb07b1f0000" },

@@ -30,6 +30,7 @@ export const eventKinds: Readonly<Record<ClusterEvent["kind"], string>> = {
   recovered: "A group that had lost its quorum was recovered by force",
   reconciled: "A repair after a forced recovery, or its result",
   restored: "The cluster was restored from an archive",
+  undo: "`ankylo undo` started, finished or failed",
   standby: "The cluster started or stopped replaying an archive",
   archive_late: "An archive is unreachable",
   archive_back: "Archiving resumed",

@@ -231,6 +231,21 @@ export function* hasWritesIn(
   return false;
 }
 
+/** A range whose first key begins at `startVersion`. */
+export type ResumedSpan = Omit<RangeSpan, "through"> & { readonly startVersion: number };
+
+/** See `Engine.rawEntries`. */
+export function* rawEntriesIn(
+  tree: Pick<Tree, "files" | "memtables">,
+  { start, startVersion, end, after, task }: ResumedSpan,
+): Generator<(FoundEntry & { readonly key: string }) | undefined, void, undefined> {
+  using opened = openCursor(tree, { start, end }, { after });
+  const { inner } = opened;
+  using mover = new CursorMover(inner, task, { start, end });
+  yield* mover.seek(start, startVersion);
+  for (; inner.isValid && inner.key < end; yield* mover.next()) yield inner;
+}
+
 /** See `Engine.versionsInSteps`. */
 export function* versionsInSteps(
   tree: Pick<Tree, "files" | "memtables">,

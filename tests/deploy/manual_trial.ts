@@ -48,20 +48,24 @@ trial("point-in-time recovery, in place and into a new directory", ["bash"], asy
     `ankylo serve ${flags} > ${event}.log 2>&1 & NODE=$!
     until grep -qsE '^${event}|"${event}"' ${event}.log || ! kill -0 $NODE; do sleep 1; done\n`;
   const readAndStop = "ankylo get user/1; echo; kill $NODE; wait $NODE\n";
-  const [find, inPlace, intoDirectory] = blocksOf("backup.md", "Restore to a point in time");
+  const [undo, find] = blocksOf("backup.md", "Undo a mistake");
+  const [inPlace, intoDirectory] = blocksOf("backup.md", "Restore to a point in time");
   const output = await paste(folder, [
     "ARCHIVE=file://$PWD/archive\n",
     serve('--archive "$ARCHIVE"', "protected"),
     "ankylo put user/1 Ada; sleep 2; TARGET=$(date -u +%FT%TZ); sleep 1\n",
     "ankylo del --prefix user/ --yes; sleep 2\n",
     find,
+    "SINCE=$TARGET\n",
+    undo,
+    "ankylo get user/1; echo; ankylo del user/1\n",
     inPlace,
     readAndStop,
     intoDirectory,
     serve("--data-dir restored", "ready"),
     readAndStop,
   ]);
-  equal(output.match(/^Ada/gm)?.length, 2, output);
+  equal(output.match(/^Ada/gm)?.length, 3, output);
 });
 
 trial("a failover to a standby", ["bash"], async ({ folder }) => {

@@ -267,6 +267,7 @@ trial("restore a prefix, and everything", [], async (given) => {
   await run("ankylo restore-point create before-upgrade");
   const found = await run("ankylo archive find --prefix user/ --op delete");
   words['"14:05"'] = /--to (\w+)/.exec(found)?.[1] ?? found;
+  match(await run('ankylo undo --prefix user/ --since "14:05" --op delete --diff'), /1 key to/);
   match(await run('ankylo restore --to "14:05" --prefix user/ --diff'), /user\/1/);
   match(await run('ankylo restore --to "14:05" --prefix user/'), /restored 1 key/);
   await run("ankylo del user/1");

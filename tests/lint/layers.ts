@@ -123,6 +123,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/cli/setup"],
   ["server/cli/cluster"],
   ["server/cli/backup"],
+  ["server/cli/undo"],
   ["server/cli/tools"],
   ["server/cli"],
   ["server/main.ts", "server/threads/data_worker.ts"],

@@ -46,6 +46,13 @@ export const restoreBugs: readonly PlantedBug[] = [
     tests,
   },
   {
+    name: "an undo brings back a key that was created and deleted after its preview",
+    file: "server/cli/undo/reverter.ts",
+    find: "#checksRanges = true;",
+    replace: "#checksRanges = false;",
+    tests: ["tests/server/cli/undo/undo_verb_test.ts"],
+  },
+  {
     name: "a key is brought back over what somebody has written since",
     file: "server/cli/backup/restore_prefix.ts",
     find: "versionstamp: now }));",

@@ -1,5 +1,5 @@
 /**
- * Searches the archived log for the writes to a key range, for `ankylo archive find`.
+ * Searches the archived log for the writes to a key range, for `ankylo archive find` and `ankylo undo`.
  *
  * It takes the route through the log, and reads it backwards, a few segments at a time, until it has found enough.
  *
@@ -16,6 +16,7 @@ import {
   listHistory,
   newestEndOf,
   openScratch,
+  readHistory,
   type Scratch,
   type Segment,
   segmentEnd,
@@ -26,7 +27,9 @@ import {
 } from "../../../storage/mod.ts";
 import {
   decodeTombstone,
+  decodeValue,
   type KeyRange,
+  type StoredEntry,
   treeRange,
   userKeyOf,
   valueWriter,
@@ -55,6 +58,10 @@ export interface WriteSearch {
   readonly pendingLog?: string;
   /** The maximum number of results, at least 1. */
   readonly limit: number;
+  /** The search goes on until it has counted this many; `limit` by default. */
+  readonly countMax?: number;
+  /** Is told of every match, in no order. */
+  onMatch?(write: ArchivedWrite): void;
 }
 
 /** The outcome of a search. */
@@ -63,6 +70,20 @@ export interface FoundWrites {
   readonly writes: readonly ArchivedWrite[];
   /** The ranges (from, to] whose log is missing or corrupt, newest first. */
   readonly gaps: readonly Span[];
+}
+
+/** Takes a write, with its value if it is a put. */
+export type WriteVisitor = (write: ArchivedWrite, value?: Omit<StoredEntry, "key">) => void;
+
+/** The log of a timeline and its ancestors. */
+export interface ArchivedLog {
+  /** Its last version. */
+  readonly end: number;
+  /**
+   * Visits all writes in (from, to] in no order, and those at `from` if the log has them. If a part is missing or
+   * corrupt, it stops and returns that.
+   */
+  read(span: Span, visit: WriteVisitor): Promise<Span | undefined>;
 }
 
 /** The number of segments that are downloaded at once. */
@@ -80,43 +101,93 @@ export async function findWrites(
   reading: ArchiveReadOptions,
   search: WriteSearch,
 ): Promise<FoundWrites> {
-  const { store, folder, disk, scratchDirectory: directory, clock, signal, onProgress } = reading;
-  const { after, through = Infinity, pendingLog } = search;
+  const { store, folder } = reading;
+  const { range, after, through = Infinity, pendingLog, kind, limit, countMax = limit } = search;
   const { segments, sizes } = await listHistory(store, [{ folder, through, pendingLog }], {
     above: after,
   });
   const { steps, gaps } = routeThroughLog(segments.filter(({ job }) => job === undefined), after);
+  let writes: ArchivedWrite[] = [];
+  let count = 0;
+  const keepNewest = (): void => {
+    writes.sort((left, right) => right.version - left.version || (left.key < right.key ? -1 : 1));
+    writes = writes.slice(0, limit);
+  };
+  const visit = (write: ArchivedWrite): void => {
+    const isDrop = kind === "delete" && write.kind === "drop";
+    if (kind !== undefined && write.kind !== kind && !isDrop) return;
+    count++;
+    search.onMatch?.(write);
+    // A batch is in key order, so all its matches must be seen. This bounds the memory that they take.
+    if (writes.push(write) >= 2 * limit + 1_024) keepNewest();
+  };
+  let searchedAfter = steps.at(0)?.to ?? after;
+  for await (const batch of readSteps(reading, { steps, sizes, range, visit })) {
+    gaps.push(...batch.corrupt);
+    searchedAfter = batch.after;
+    if (count >= countMax) break;
+  }
+  keepNewest();
+  const isSearched = ({ to }: Span) => to > searchedAfter;
+  return { writes, gaps: gaps.filter(isSearched).sort((left, right) => right.to - left.to) };
+}
+
+/** Lists the log that leads to the timeline in `folder`. @throws {ArchiveError} */
+export async function openLog(reading: ArchiveReadOptions): Promise<ArchivedLog> {
+  const { store, folder } = reading;
+  const { segments, sizes } = await listHistory(store, await readHistory(store, folder));
+  const log = segments.filter(({ job }) => job === undefined);
+  return {
+    end: newestEndOf(log),
+    async read({ from, to }, visit) {
+      const route = routeThroughLog(log, from - 1);
+      const isNeeded = (gap: Span): boolean => gap.to > from && gap.from < to;
+      if (route.gaps.some(isNeeded)) return route.gaps.findLast(isNeeded);
+      const steps = route.steps.filter(({ after }) => after < to)
+        .map((step) => ({ ...step, to: Math.min(step.to, to) }));
+      for await (const { corrupt } of readSteps(reading, { steps, sizes, range: {}, visit })) {
+        if (corrupt.some(isNeeded)) return corrupt.find(isNeeded);
+      }
+      return undefined;
+    },
+  };
+}
+
+/** Visits the writes of some steps. After each batch of them, it yields how far back it has read. */
+async function* readSteps(
+  reading: ArchiveReadOptions,
+  { steps, sizes, range, visit }: {
+    readonly steps: readonly SearchStep[];
+    readonly sizes: ReadonlyMap<string, number>;
+    readonly range: KeyRange;
+    readonly visit: WriteVisitor;
+  },
+): AsyncGenerator<{ readonly after: number; readonly corrupt: readonly Span[] }> {
+  const { store, disk, scratchDirectory: directory, clock, signal, onProgress } = reading;
   const sizeOf = (some: readonly SearchStep[]): number =>
     some.reduce((total, { segment }) => total + (sizes.get(segmentName(segment)) ?? 0), 0);
   const totalBytes = sizeOf(steps);
   let readBytes = 0;
   const scratch = openScratch({ disk, directory });
-  const writes: ArchivedWrite[] = [];
-  let searchedAfter = steps.at(0)?.to ?? search.after;
   try {
-    for (let start = 0; start < steps.length && writes.length < search.limit;) {
+    for (let start = 0; start < steps.length; start += downloadCountMax) {
       const batch = steps.slice(start, start + downloadCountMax);
-      start += batch.length;
+      const corrupt: Span[] = [];
       const fetched = await Promise.all(batch.map(async (step) => {
         const segment = await ifIntact(fetchSegment(step.segment, { store, scratch, signal }));
-        if (segment === undefined) gaps.push({ from: step.after, to: step.to });
+        if (segment === undefined) corrupt.push({ from: step.after, to: step.to });
         return segment && { ...step, fetched: segment };
       }));
       const intact = fetched.filter((step) => step !== undefined);
-      writes.push(...await writesIn(intact, search, { scratch, clock }));
+      await visitWrites(intact, visit, { keys: range, scratch, clock });
       for (const step of intact) step.fetched.remove();
-      searchedAfter = batch[batch.length - 1].after;
       readBytes += sizeOf(batch);
       onProgress?.({ readBytes, totalBytes });
+      yield { after: batch[batch.length - 1].after, corrupt };
     }
   } finally {
     disk.removeDirectory(directory);
   }
-  const isSearched = ({ to }: Span) => to > searchedAfter;
-  return {
-    writes: writes.slice(0, search.limit),
-    gaps: gaps.filter(isSearched).sort((left, right) => right.to - left.to),
-  };
 }
 
 /** Returns the steps from a version to the end of the log, newest first, and the gaps between them. */
@@ -142,39 +213,33 @@ function routeThroughLog(
   return { steps: steps.reverse(), gaps };
 }
 
-/** Returns the newest matching writes and drops in some segments, newest first. */
-async function writesIn(
+/** Visits the drops and the writes of a range in some segments. */
+async function visitWrites(
   steps: readonly (SearchStep & { readonly fetched: FetchedSegment })[],
-  search: WriteSearch,
-  { scratch, clock }: { readonly scratch: Scratch; readonly clock: Clock },
-): Promise<ArchivedWrite[]> {
-  const { limit, kind: wanted } = search;
-  const range = treeRange(search.range);
-  using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
-  let found: ArchivedWrite[] = (wanted === "put" ? [] : steps)
+  visit: WriteVisitor,
+  { keys, scratch, clock }: {
+    readonly keys: KeyRange;
+    readonly scratch: Scratch;
+    readonly clock: Clock;
+  },
+): Promise<void> {
+  const range = treeRange(keys);
+  const drops = steps
     .flatMap((step) => changesWithin(step.fetched.metadata.changes, step)?.drops ?? [])
-    .filter(({ prefix }) => touchesPrefix(range, prefix))
-    .map(({ prefix, version }) => ({
-      key: userKeyOf(prefix),
-      version,
-      kind: "drop",
-      ...writerNames(""),
-    }));
-  const keepNewest = () => {
-    found.sort((left, right) => right.version - left.version || (left.key < right.key ? -1 : 1));
-    found = found.slice(0, limit);
-  };
+    .filter(({ prefix }) => touchesPrefix(range, prefix));
+  for (const { prefix, version } of drops) {
+    visit({ key: userKeyOf(prefix), version, kind: "drop", ...writerNames("") });
+  }
+  using merge = await SegmentMerge.open(steps, { scratch, clock, keeps: "all", range });
   for (; merge.cursor !== undefined; merge.next()) {
     const { key, version, source, valueStart, valueEnd } = merge.cursor;
     const kind = merge.cursor.kind === EntryKind.tombstone ? "delete" : "put";
-    if (wanted !== undefined && kind !== wanted) continue;
     const writer = kind === "put"
       ? valueWriter(source, valueStart, valueEnd)
       : decodeTombstone(source, valueStart, valueEnd).writer;
-    found.push({ key: userKeyOf(key), version, kind, ...writerNames(writer) });
-    // The merge is in key order, so all matches must be seen. This bounds the memory that they take.
-    if (found.length >= 2 * limit + 1_024) keepNewest();
+    visit(
+      { key: userKeyOf(key), version, kind, ...writerNames(writer) },
+      kind === "put" ? decodeValue(source.subarray(valueStart, valueEnd), version) : undefined,
+    );
   }
-  keepNewest();
-  return found;
 }

@@ -23,7 +23,14 @@ import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { prefixText } from "../support/key_argument.ts";
 import { localTimeText, readMoment } from "../support/moment_argument.ts";
-import { printTable, shellOptions, visible, writerText } from "../support/output.ts";
+import {
+  counted,
+  grouped,
+  printTable,
+  shellOptions,
+  visible,
+  writerText,
+} from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import { diskOf } from "../support/local_disk.ts";
 
@@ -35,6 +42,9 @@ export interface FindOptions extends ArchiveOptions {
   readonly since?: string;
   readonly limit: number;
 }
+
+/** Without `--since`, counting stops here, so that a busy prefix does not take the whole log. */
+const countMaxDefault = 100_000;
 
 export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const { key, prefix, keyBase64, limit, op: kind } = options;
@@ -61,10 +71,16 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const writes: ArchivedWrite[] = [];
   const gaps: FoundWrites["gaps"][number][] = [];
   let timeline = "";
+  const isJson = options.output === "json";
+  const wantedCount = options.since === undefined ? countMaxDefault : Infinity;
+  const countMax = Math.max(limit + 1, isJson ? 0 : wantedCount);
+  let count = 0;
+  /** The matches in the history of the newest one. */
+  const own = { count: 0, earliest: Infinity };
   try {
     for (const period of periodsToSearch(timelines, archive.own)) {
       const { folder, through, pendingLog } = period;
-      if (writes.length >= limit) break;
+      if (count >= countMax) break;
       const { version: after, clockNote }: PlacedTime = options.since === undefined
         ? { version: 0 }
         : await placeTime(archive.store, period, { text: options.since, version: since });
@@ -81,10 +97,16 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
           }; to search it, use${from}\n`,
         );
       }
-      const search = { range, kind, after, through, pendingLog, limit: limit - writes.length };
-      const found = await findWrites({ ...reading, folder }, search);
-      if (writes.length === 0) timeline = period.timeline.folder;
-      writes.push(...found.writes);
+      if (count === 0) timeline = period.timeline.folder;
+      const onMatch = ({ version }: ArchivedWrite): void => {
+        count++;
+        if (period.timeline.folder !== timeline) return;
+        own.count++;
+        own.earliest = Math.min(own.earliest, version);
+      };
+      const search = { range, kind, after, through, pendingLog, limit, countMax: countMax - count };
+      const found = await findWrites({ ...reading, folder }, { ...search, onMatch });
+      writes.push(...found.writes.slice(0, limit - writes.length));
       gaps.push(...found.gaps);
     }
   } finally {
@@ -96,7 +118,8 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
         `${localTimeText(to)}: writes may be missing\n`,
     );
   }
-  if (options.output === "json") {
+  if (isJson) {
+    if (count > limit) io.writeError("more writes match; raise --limit to list them\n");
     for (const { key, version, kind: op, node, token, label } of writes) {
       const rest = {
         versionstamp: versionstampText(version),
@@ -132,17 +155,47 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const given = key ?? prefix ?? "";
   // Control characters do not survive a terminal.
   const isBase64 = keyBase64 === true || visible(given) !== given;
-  const flags = shellOptions({
-    url: options.url,
-    "tls-ca": options.tlsCa,
-    ...source,
-    to: versionstampText(newest.version - 1),
-    [key === undefined ? "prefix" : "key"]: isBase64 ? btoa(named) : given,
-  });
-  await io.write(
-    "to preview undoing the latest write: ankylo " +
-      `restore${keyFileOptions(options)}${flags}${isBase64 ? " --key-base64" : ""} --diff\n`,
-  );
+  const keys =
+    shellOptions({ [key === undefined ? "prefix" : "key"]: isBase64 ? btoa(named) : given }) +
+    (isBase64 ? " --key-base64" : "");
+  const server = keyFileOptions(options) +
+    shellOptions({ url: options.url, "tls-ca": options.tlsCa });
+  const restoreBefore = (version: number): string =>
+    `ankylo restore${server}${
+      shellOptions({ ...source, to: versionstampText(version - 1) })
+    }${keys} --diff`;
+  const shown = count > writes.length ? `; the newest ${grouped(writes.length)} are shown` : "";
+  const lines: string[] = [];
+  if (count >= countMax) {
+    lines.push(
+      `at least ${counted(count, "matching write")}${shown}; add --since to count them all`,
+    );
+  } else {
+    const selection = shellOptions({
+      since: versionstampText(own.earliest - 1),
+      until: versionstampText(newest.version),
+      op: kind,
+      from: options.from,
+      target: options.target,
+    });
+    const others = count > own.count
+      ? `, and ${grouped(count - own.count)} in other timelines`
+      : "";
+    lines.push(
+      `${counted(own.count, "matching write")} since ${
+        localTimeText(own.earliest)
+      }${others}${shown}`,
+      `to preview undoing exactly these: ankylo undo${server}${keys}${selection} --diff`,
+    );
+    if (own.earliest < newest.version) {
+      lines.push(
+        `to preview reverting every write since the first of them: ${restoreBefore(own.earliest)}`,
+      );
+    }
+  }
+  const kept = own.earliest < newest.version ? ", which keeps the earlier ones" : "";
+  lines.push(`to preview the state before the latest one${kept}: ${restoreBefore(newest.version)}`);
+  await io.write(`${lines.join("\n")}\n`);
 }
 
 /** Returns the periods of the cluster's history, newest first, and then those of the other histories. */

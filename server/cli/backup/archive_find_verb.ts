@@ -17,8 +17,8 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
   const command = archive
     .command("find")
     .description(
-      "list archived writes to a key or prefix, newest first. Use it to choose a " +
-        "recovery target",
+      "list archived writes to a key or prefix, newest first. Prints their total, and " +
+        "the commands that revert them",
     )
     .option("-k, --key <key>", "show writes to this key")
     .option("-p, --prefix <prefix>", "show writes to keys with this prefix")
@@ -31,7 +31,12 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
       "--since <time>",
       'show only writes after this time or versionstamp, such as 14:05 or "yesterday 14:05"',
     )
-    .option("-l, --limit <n>", "maximum number of writes", wholeNumber(1, 100_000), limitDefault);
+    .option(
+      "-l, --limit <n>",
+      "maximum number of writes to list",
+      wholeNumber(1, 100_000),
+      limitDefault,
+    );
   withExamples(withArchive(command), [
     "archive find --prefix city/FR/ --op delete",
     'archive find --key user/1 --since "yesterday 08:00" --from file:///backup',

@@ -37,12 +37,15 @@ export function withTarget(command: Command): Command {
 }
 
 /** Adds `--from`, the files with keys, and those of {@linkcode withTarget}. */
-export function withArchive(command: Command): Command {
+export function withArchive(
+  command: Command,
+  fromHelp = "read this archive directly, without a server",
+): Command {
   return withTarget(
     withKeys(command)
       .option(
         "--from <url>",
-        "read this archive directly, without a server: a path, file:///PATH or s3://BUCKET/PREFIX",
+        `${fromHelp}: a path, file:///PATH or s3://BUCKET/PREFIX`,
       )
       .option(
         "--key-file <file>",

@@ -63,6 +63,16 @@ const changeTexts: Readonly<Record<ChangeKind, string>> = {
 /** The numbers of differences, of skipped keys, and of the locks that the restore writes. */
 type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number>;
 
+/** What a restore has done so far. */
+interface Written {
+  writtenCount: number;
+  /** The keys that changed during the restore, as they are shown. */
+  readonly left: string[];
+  /** The keys whose unique value another key has, in base64. */
+  taken: Set<string>;
+  versionstamp: string | null;
+}
+
 const shownCountMax = 50;
 /** A transaction takes 16 MiB, and base64 is longer than bytes. */
 const stepLengthMax = 8 * 1_048_576;
@@ -91,6 +101,12 @@ export async function restorePrefix(
     ...(options.renewTtl === true ? ["expired" as const] : []),
   ]);
   const total = [...wanted].reduce((sum, kind) => sum + counts[kind], 0);
+  if (options.output !== "json" && options.intoPrefix === undefined && changed > 0) {
+    io.writeError(
+      `the restore overwrites ${counted(changed, "key")} that changed since, whoever wrote them; ` +
+        "to revert only some writes, use `ankylo undo`\n",
+    );
+  }
   if (options.diff === true) return;
   if (total === 0) return io.writeError("nothing to restore\n");
   if (
@@ -98,22 +114,38 @@ export async function restorePrefix(
   ) {
     throw new CliError("cancelled", "Restore cancelled");
   }
-  const { writtenCount, left, versionstamp } = await writeBack(io, path, {
-    client,
-    wanted,
-    total,
-    label: `restore to ${timeText(past.version)}`,
-  });
+  const writing = { client, wanted, label: `restore to ${timeText(past.version)}` };
+  const done: Written = { writtenCount: 0, left: [], taken: new Set(), versionstamp: null };
+  await writeBack(io, differencesIn(path), { ...writing, total, done });
+  // A later step may have released a unique value.
+  for (let before = 0; done.taken.size > 0 && done.writtenCount > before;) {
+    const again = differencesIn(path, done.taken);
+    [before, done.taken] = [done.writtenCount, new Set()];
+    await writeBack(io, again, { ...writing, total, done });
+  }
+  const { writtenCount, left, versionstamp } = done;
+  const notUnique = [...done.taken].map((keyBase64) => shownKey({ keyBase64 }));
   if (options.output === "json") {
     const skipped = Object.fromEntries(
       skipReasons.filter((reason) => found[reason] > 0).map((reason) => [reason, found[reason]]),
     );
-    return await printJson(io, { restored: writtenCount, left, versionstamp, ...skipped });
+    const conflicts = notUnique.length > 0 && { notUnique };
+    await printJson(io, { restored: writtenCount, left, versionstamp, ...skipped, ...conflicts });
+  } else {
+    await io.write(`restored ${counted(writtenCount, "key")}\n`);
+    await printSkipped(io, left, "that changed during the restore");
+    await printSkipped(io, notUnique, "whose unique value is taken");
   }
-  await io.write(`restored ${counted(writtenCount, "key")}\n`);
-  if (left.length === 0) return;
-  await io.write(`skipped ${grouped(left.length)} that changed during the restore:\n`);
-  for (const key of left.slice(0, shownCountMax)) await io.write(`  ${visible(key)}\n`);
+  if (notUnique.length === 0) return;
+  const message = `Cannot restore ${
+    counted(notUnique.length, "key")
+  }: another key has the unique value`;
+  throw new CliError("not_unique", message);
+}
+
+async function printSkipped(io: CliIo, keys: readonly string[], reason: string): Promise<void> {
+  if (keys.length > 0) await io.write(`skipped ${grouped(keys.length)} ${reason}:\n`);
+  for (const key of keys) await io.write(`  ${visible(key)}\n`);
 }
 
 /** Reports the keys that a partial restore leaves out. */
@@ -251,19 +283,17 @@ async function showDifferences(
 /** Writes the values of then back, in as few transactions as possible. */
 async function writeBack(
   io: CliIo,
-  path: string,
-  { client, wanted, total, label }: {
+  differences: AsyncIterable<Difference>,
+  { client, wanted, total, label, done }: {
+    readonly done: Written;
     readonly client: ServerCalls;
     readonly wanted: ReadonlySet<ChangeKind>;
     readonly total: number;
     /** Names the commits in the history. */
     readonly label: string;
   },
-): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | null }> {
+): Promise<void> {
   using progress = new Progress(io, { unit: "keys", total });
-  const left: string[] = [];
-  let writtenCount = 0;
-  let versionstamp: string | null = null;
   let step: Difference[] = [];
   let length = 0;
   let checkCount = 0;
@@ -275,18 +305,15 @@ async function writeBack(
     // As long as the last one took.
     if (tookMs > 0) await new Promise((resolve) => setTimeout(resolve, tookMs));
     const startMs = performance.now();
-    const done = await commitStep(client, step, { label, role: stepRole ?? "job" });
+    await commitStep(client, step, { label, role: stepRole ?? "job", done });
     tookMs = performance.now() - startMs;
-    versionstamp = done.versionstamp ?? versionstamp;
-    writtenCount += done.writtenCount;
-    left.push(...done.left);
-    progress.update(writtenCount + left.length);
+    progress.update(done.writtenCount + done.left.length + done.taken.size);
     step = [];
     stepRole = undefined;
     length = checkCount = 0;
   };
   try {
-    for await (const difference of differencesIn(path)) {
+    for await (const difference of differences) {
       if (!wanted.has(difference.kind)) continue;
       const { value, keyBase64, writes } = difference;
       const added = (value?.valueBase64.length ?? 0) + keyBase64.length +
@@ -304,6 +331,7 @@ async function writeBack(
     }
     await commit();
   } catch (error) {
+    const { writtenCount } = done;
     if (writtenCount > 0) {
       io.writeError(
         `${grouped(writtenCount)} keys were restored; run the command again to restore the rest\n`,
@@ -311,16 +339,18 @@ async function writeBack(
     }
     throw error;
   }
-  return { writtenCount, left, versionstamp };
 }
 
-/** Writes some keys in one transaction, without those that have changed since the difference was taken. */
+/**
+ * Writes some keys in one transaction, without those that have changed since the difference was taken. If a unique value
+ * is taken, it halves the step until it has found the key.
+ */
 async function commitStep(
   client: ServerCalls,
   step: readonly Difference[],
-  { label: given, role }: { readonly label: string; readonly role: ItemRole },
-): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | undefined }> {
-  const left: string[] = [];
+  options: { readonly label: string; readonly role: ItemRole; readonly done: Written },
+): Promise<void> {
+  const { label: given, role, done } = options;
   // A node of 0.5.0 takes the role from the label instead.
   let label: string | undefined = role === "job" ? given : `${given}, no jobs`;
   let rest = step;
@@ -347,16 +377,22 @@ async function commitStep(
       continue;
     }
     if (answer.ok === true) {
-      return { writtenCount: rest.length, left, versionstamp: String(answer.versionstamp) };
+      done.writtenCount += rest.length;
+      done.versionstamp = String(answer.versionstamp);
+      return;
+    }
+    if (answer.code === "not_unique") {
+      if (rest.length === 1) return void done.taken.add(rest[0].keyBase64);
+      await commitStep(client, rest.slice(0, rest.length >> 1), options);
+      return await commitStep(client, rest.slice(rest.length >> 1), options);
     }
     const failed = new Set((answer.failedChecks as number[] | undefined)?.map((at) => owners[at]));
     if (failed.size === 0) throw new CliError(String(answer.code), String(answer.detail));
-    left.push(
+    done.left.push(
       ...rest.filter((_, at) => failed.has(at)).map(({ keyBase64 }) => shownKey({ keyBase64 })),
     );
     rest = rest.filter((_, at) => !failed.has(at));
   }
-  return { writtenCount: 0, left, versionstamp: undefined };
 }
 
 function mutationOf({ keyBase64, value, expiresAt }: Difference): object {
@@ -369,6 +405,13 @@ function ttlText(expiresAt: number): string {
   return remainingTtl(Math.max(ttlMsMin, expiresAt / 1_000 - Date.now()));
 }
 
-async function* differencesIn(path: string): AsyncGenerator<Difference, void, undefined> {
-  for await (const line of linesOf(path)) yield JSON.parse(line);
+/** @param keys Selects some, in base64. */
+async function* differencesIn(
+  path: string,
+  keys?: ReadonlySet<string>,
+): AsyncGenerator<Difference, void, undefined> {
+  for await (const line of linesOf(path)) {
+    const difference: Difference = JSON.parse(line);
+    if (keys?.has(difference.keyBase64) ?? true) yield difference;
+  }
 }

@@ -26,8 +26,8 @@ const keyOptions: readonly string[] = [
   "write",
   "admin",
 ];
-/** These work without a server or grant access, so their meaning must not depend on stored keys. */
-const explicitOnly: ReadonlySet<string> = new Set(["restore", "archive", "token", "link"]);
+/** These work without a server, on deleted keys, or grant access, so their meaning must not depend on stored keys. */
+const explicitOnly: ReadonlySet<string> = new Set(["restore", "undo", "archive", "token", "link"]);
 
 /** Extends a command and its subcommands, where they have `--key-base64`. */
 export function addKeyForms(command: Command, io: CliIo): void {

@@ -12,6 +12,8 @@ export const exitCodes = {
   failed: 1,
   /** Wrong usage: the command line or the configuration. */
   usage: 2,
+  /** An undo ran to its end, but skipped some keys. */
+  incomplete: 3,
   /** The server had to give up, for example after a failed sync (`EX_SOFTWARE` of sysexits). */
   fatal: 70,
   /** A later signal cut a stop short. */

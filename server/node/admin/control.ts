@@ -315,6 +315,12 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     return calls.atLeader(call, { deadlineMs, effect: "once" });
   }
 
+  async recordUndo(reason: string, options: Deadline): Promise<void> {
+    const node = this.#parts.identity.nodeName;
+    const event = { kind: "undo", node, groupId: 0, term: 0, reason } as const;
+    await this.propose({ kind: "event", event }, options);
+  }
+
   /** Writes damage of this node's data into the events. */
   noteDamage(reason: string): void {
     this.#events.note("damage", reason);

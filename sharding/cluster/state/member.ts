@@ -297,6 +297,8 @@ export interface ClusterEvent {
     | "clock_skew"
     /** Lost writes of linked keys had to make room for others. */
     | "conflicts_dropped"
+    /** `ankylo undo` has started or ended. */
+    | "undo"
     /** The cluster follows an archive, or does not any more. */
     | "standby"
     /** A split or a merge of shards begins, is done or is given up. */
@@ -458,6 +460,8 @@ export interface ClusterAdmin {
   members(): readonly Member[];
   /** Returns events after a sequence number, oldest first. */
   events(options: { readonly limit: number; readonly after?: number }): readonly ClusterEvent[];
+  /** Adds an `undo` event. @throws {ShardError} `no_leader`, `outcome_unknown`. */
+  recordUndo(reason: string, options: { readonly deadlineMs: number }): Promise<void>;
   /** Returns the members that lack a vote, without asking other nodes. */
   nonVoters(): NonVoters;
   /** Predicts the outcome of a command from what this node knows. Changes nothing. */

@@ -28,6 +28,7 @@ import type { ItemRoles, RoleFlags } from "../model/item_role.ts";
 import type { TotalsState } from "./totals_state.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
 import type { LeasePage, LeaseQuestion, LeaseRequest, LeaseResult } from "./leases.ts";
+import type { CommitsPage, CommitsQuestion, WritesPage, WritesQuestion } from "./past_writes.ts";
 
 export type {
   Command,
@@ -131,6 +132,10 @@ export interface RangeReadTypes {
   conflicts: { request: ConflictQuestion; result: ConflictPage };
   /** A page of the open leases. */
   leases: { request: LeaseQuestion; result: LeasePage };
+  /** A page of the retained writes. */
+  writes: { request: WritesQuestion; result: WritesPage };
+  /** A page of the retained commits. */
+  commits: { request: CommitsQuestion; result: CommitsPage };
 }
 
 /** The name of a range read. */

@@ -84,6 +84,8 @@ export interface ReadStore {
   hasWrites?(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined>;
   /** See `Engine.recentEntries`. Only archiving needs it. */
   recentEntries?: Engine["recentEntries"];
+  /** See `Engine.rawEntries`. A store that merges trees has none; read its `shards`. */
+  rawEntries?: Engine["rawEntries"];
   /** See `Engine.readPolicy`. A store in memory needs none. */
   readonly readPolicy?: Engine["readPolicy"];
   /** The trees that this store merges, in the order of their hash ranges. Absent for a single tree. */

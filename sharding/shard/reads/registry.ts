@@ -14,6 +14,7 @@ import { countRead, scanRead } from "./scan.ts";
 import { sizesCall } from "./sizes.ts";
 import { valuesRead } from "./values.ts";
 import { leasesRead } from "./leases.ts";
+import { commitsRead, writesRead } from "./past_writes.ts";
 
 /** The reads that `Database.read` runs by name. */
 export const rangeReads: {
@@ -21,6 +22,8 @@ export const rangeReads: {
 } = {
   conflicts: conflictsRead,
   leases: leasesRead,
+  writes: writesRead,
+  commits: commitsRead,
 };
 
 /** The reads that have a method of their own. */

@@ -156,6 +156,13 @@ export class MemoryCluster implements ClusterAdmin {
     return this.happened.filter(({ sequence }) => sequence > after).slice(-limit);
   }
 
+  recordUndo(reason: string): Promise<void> {
+    const event = { kind: "undo", node: "", groupId: 0, term: 0, reason } as const;
+    const [sequence, atMicros] = [this.happened.length + 1, this.nowMicros()];
+    this.happened = [...this.happened, { ...event, sequence, atMicros }];
+    return Promise.resolve();
+  }
+
   run(command: AdminCommand): Promise<AdminOutcome> {
     if (this.failure !== undefined) return Promise.reject(this.failure);
     this.commands.push(command);

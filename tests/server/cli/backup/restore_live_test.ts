@@ -225,3 +225,22 @@ Deno.test("a live restore neither replaces nor deletes a held lock", async () =>
     match(stderr, /skipped 2 locks[^]*nothing to restore/);
   });
 });
+
+Deno.test("a live restore skips and lists only the keys whose unique value is taken", async () => {
+  await withNode(async (run) => {
+    const put = (name: string, email: number) =>
+      json(run, "put", `user/${name}`, JSON.stringify({ email }), "-t", "application/json");
+    await json(run, "index", "create", "user/", "email", "--unique");
+    for (const email of [0, 1, 2]) await put(`${email}`, email);
+    const [{ versionstamp }] = await put("3", 3);
+    await json(run, "del", "--prefix", "user/", "--yes");
+    await put("again", 1);
+    // The restore itself releases this value.
+    await put("3", 0);
+    const done = await run(["restore", "--to", versionstamp, "--prefix", "user/"]);
+    equal(done.exitCode, 1);
+    match(done.stdout, /restored 3 keys\nskipped 1 .*unique.*\n {2}user\/1\n$/);
+    match(done.stderr, /not_unique/);
+    equal((await valuesOf(run, "user/")).length, 4);
+  });
+});

@@ -1,0 +1,237 @@
+/**
+ * The history that an undo has read, and its plan, in bounded memory. SQLite moves them to a temporary file that no crash
+ * leaves behind. Keys are stored in hex, which keeps their order.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { createHash } from "node:crypto";
+import { DatabaseSync, type SQLInputValue, type StatementSync } from "node:sqlite";
+import { isCompanion } from "../../queues/formats/job_copy.ts";
+import { isItemKey } from "../../queues/formats/queue_item.ts";
+import type { ExactEntry } from "../backup/exact_entries.ts";
+import { isLockEntry } from "../support/lock_entry.ts";
+import { type KeyEvent, KeyReplay, type Outcome, type ValueSummary } from "./key_replay.ts";
+import { parseLabel, type Selection, type Write } from "./selection.ts";
+import { WriteTally } from "./tally.ts";
+
+/** A value from the retained history or the archive. */
+export type PastValue = Omit<ExactEntry, "key" | "versionstamp"> & { readonly version: number };
+
+/** A key with a selected write. */
+export interface PlannedKey {
+  readonly key: string;
+  readonly outcome: Outcome;
+  /** The version of its last selected write. */
+  readonly commit: number;
+  readonly current: Pick<ValueSummary, "version" | "expiresAt"> | undefined;
+  /** The value to write back; undefined to delete the key. */
+  readonly target:
+    | (Pick<PastValue, "valueBase64" | "contentType"> & Pick<ValueSummary, "version" | "expiresAt">)
+    | undefined;
+}
+
+type VersionRow = Omit<ValueSummary, "digest"> & Pick<KeyEvent, "role"> & {
+  readonly key: string;
+  readonly digest: string | null;
+};
+
+type PlanRow = NonNullable<PlannedKey["target"]> & {
+  readonly key: string;
+  readonly outcome: Outcome;
+  readonly last: number;
+  readonly current: number | null;
+  readonly currentExpiresAt: number | null;
+  readonly target: number | null;
+};
+
+const schema = `PRAGMA temp_store = FILE; PRAGMA temp.cache_size = -16384; BEGIN;
+  CREATE TEMP TABLE versions (key TEXT, version REAL, role TEXT, digest TEXT, expiresAt REAL,
+    owner TEXT, contentType TEXT, valueBase64 TEXT, UNIQUE (key, version));
+  CREATE TEMP TABLE commits (version INTEGER PRIMARY KEY, keyCount INTEGER);
+  CREATE TEMP TABLE plan (key TEXT PRIMARY KEY, outcome TEXT, last REAL, current REAL,
+    currentExpiresAt REAL, target REAL) WITHOUT ROWID`;
+
+const selectPlan = `SELECT plan.*, version, expiresAt, contentType, valueBase64 FROM plan
+  LEFT JOIN versions ON versions.key = plan.key AND version = target`;
+
+export class Ledger {
+  readonly selection: Selection;
+  readonly tally: WriteTally;
+  readonly #database = new DatabaseSync(":memory:");
+  readonly #statements = new Map<string, StatementSync>();
+  readonly #drops: (KeyEvent & { readonly prefix: string })[] = [];
+
+  constructor(selection: Selection) {
+    this.selection = selection;
+    this.tally = new WriteTally(selection);
+    this.#database.exec(schema);
+  }
+
+  /** Adds a write once, in any order. The key of a drop is its prefix. */
+  addWrite(key: string, write: Write, value?: PastValue): void {
+    const { version, op, label } = write;
+    const role = this.selection.has(write) ? "selected" : parseLabel(label) ? "undo" : "other";
+    this.tally.add(write);
+    if (op === "drop") this.#drops.push({ prefix: key, version, role, value: undefined });
+    else this.#insert(key, { version, role }, value);
+  }
+
+  /** Adds the value that a key had at the start of the period. */
+  addBase(key: string, value: PastValue): void {
+    this.#insert(key, { version: value.version, role: "other" }, value);
+  }
+
+  /** The prefixes of the selected drops. */
+  get droppedPrefixes(): readonly string[] {
+    return this.#drops.filter(({ role }) => role === "selected").map(({ prefix }) => prefix);
+  }
+
+  hasWrites(key: string): boolean {
+    return this.#sql("SELECT 1 FROM versions WHERE key = ? LIMIT 1").get(hexOf(key)) !== undefined;
+  }
+
+  /** Adds to the number of keys that a commit wrote, inside the range or not. */
+  countKeys(version: number, keyCount: number): void {
+    this.#sql(`INSERT INTO commits VALUES (?, ?)
+      ON CONFLICT DO UPDATE SET keyCount = keyCount + excluded.keyCount`).run(version, keyCount);
+  }
+
+  /** Decides about every key, once the history is complete. */
+  decide(now: number, onKey: () => void): void {
+    const newestFirst = this.#drops.toSorted((left, right) => right.version - left.version);
+    const rows = this.#rows<VersionRow>(
+      "SELECT key, version, role, digest, expiresAt, owner FROM versions ORDER BY key, version",
+    );
+    for (let row = rows.next().value; row !== undefined; onKey()) {
+      const hex: string = row.key;
+      const key = keyOf(hex);
+      const replay = new KeyReplay();
+      const drops = newestFirst.filter(({ prefix }) => key.startsWith(prefix));
+      const dropBefore = (version: number): void => {
+        while ((drops.at(-1)?.version ?? Infinity) < version) replay.add(drops.pop() as KeyEvent);
+      };
+      for (; row !== undefined && row.key === hex; row = rows.next().value) {
+        const { version, role, digest, expiresAt, owner } = row;
+        const value = digest === null ? undefined : { version, digest, expiresAt, owner };
+        dropBefore(version);
+        replay.add({ version, role, value });
+      }
+      dropBefore(Infinity);
+      const verdict = replay.verdict(now);
+      if (verdict === undefined) continue;
+      const { outcome, commit, current, target } = verdict;
+      const numbers = [commit, current?.version, current?.expiresAt, target?.version];
+      this.#sql("INSERT INTO plan VALUES (?, ?, ?, ?, ?, ?)")
+        .run(hex, outcome, ...numbers.map((number) => number ?? null));
+    }
+  }
+
+  /** Returns the number of keys by outcome. */
+  counts(): Partial<Record<Outcome, number>> {
+    const rows = this.#sql("SELECT outcome, count(*) AS count FROM plan GROUP BY outcome").all();
+    return Object.fromEntries(rows.map(({ outcome, count }) => [outcome, count]));
+  }
+
+  /** Returns the number of pending keys that will be deleted. */
+  deletionCount(): number {
+    const text = "SELECT count(*) AS count FROM plan WHERE outcome = 'pending' AND target IS NULL";
+    return Number(this.#sql(text).get()?.count);
+  }
+
+  /** Yields the keys with some outcomes, in order. */
+  *keys(outcomes: readonly Outcome[]): Generator<PlannedKey, undefined> {
+    const text = `${selectPlan} WHERE outcome IN (${outcomes.map(() => "?")}) ORDER BY plan.key`;
+    for (const row of this.#rows<PlanRow>(text, ...outcomes)) yield plannedKeyOf(row);
+  }
+
+  /** Yields the pending keys in order, except that the others of a commit follow its first one. */
+  *pendingByCommit(): Generator<PlannedKey, undefined> {
+    const text = `SELECT key FROM plan WHERE outcome = 'pending'
+      ORDER BY min(key) OVER (PARTITION BY last), key`;
+    for (const { key } of this.#rows<{ key: string }>(text)) {
+      const planned = this.pending(keyOf(key));
+      if (planned !== undefined) yield planned;
+    }
+  }
+
+  /** Returns a key if it has yet to be written. */
+  pending(key: string): PlannedKey | undefined {
+    const text = `${selectPlan} WHERE plan.key = ? AND outcome = 'pending'`;
+    const row = this.#sql(text).get(hexOf(key));
+    return row && plannedKeyOf(row as unknown as PlanRow);
+  }
+
+  settle(key: string, outcome: Outcome): void {
+    this.#sql("UPDATE plan SET outcome = ? WHERE key = ?").run(outcome, hexOf(key));
+  }
+
+  /** Counts the commits of which some writes are reverted while others stay, and names a reverted key of one. */
+  partialCommits(): { readonly count: number; readonly key: string } {
+    const row = this.#sql(`SELECT count(*) AS count, min(reverted) AS key FROM (
+        SELECT version, count(*) AS total,
+          min(iif(role = 'selected' AND outcome IN ('pending', 'reverted'), key, NULL)) AS reverted,
+          total(role = 'selected' AND outcome IN ('pending', 'reverted', 'unchanged', 'expired')) AS gone
+        FROM versions LEFT JOIN plan USING (key) WHERE version > ? GROUP BY version
+      ) LEFT JOIN commits USING (version)
+      WHERE reverted IS NOT NULL AND gone < max(total, coalesce(keyCount, 0))`)
+      .get(this.selection.since);
+    return { count: Number(row?.count), key: keyOf(String(row?.key ?? "")) };
+  }
+
+  [Symbol.dispose](): void {
+    this.#database.close();
+  }
+
+  #insert(key: string, { version, role }: Omit<KeyEvent, "value">, value?: PastValue): void {
+    this.#sql("INSERT OR IGNORE INTO versions VALUES (?, ?, ?, ?, ?, ?, ?, ?)").run(
+      hexOf(key),
+      version,
+      role,
+      value === undefined ? null : digestOf(value),
+      value?.expiresAt ?? null,
+      value === undefined ? null : ownerOf(key, value),
+      value?.contentType ?? null,
+      // No later value can be a target.
+      value !== undefined && version <= this.selection.until ? value.valueBase64 : null,
+    );
+  }
+
+  #sql(text: string): StatementSync {
+    return this.#statements.getOrInsertComputed(text, () => this.#database.prepare(text));
+  }
+
+  *#rows<Row>(text: string, ...parameters: SQLInputValue[]): Generator<Row, undefined> {
+    for (const row of this.#sql(text).iterate(...parameters)) yield row as Row;
+  }
+}
+
+function plannedKeyOf(row: PlanRow): PlannedKey {
+  const { outcome, current, version, expiresAt, contentType, valueBase64 } = row;
+  return {
+    key: keyOf(row.key),
+    outcome,
+    commit: row.last,
+    current: current === null ? undefined : { version: current, expiresAt: row.currentExpiresAt },
+    target: row.target === null ? undefined : { version, expiresAt, contentType, valueBase64 },
+  };
+}
+
+/** Any key with the name of a job may be delivered, and its acknowledgement looks like any other delete. */
+function ownerOf(key: string, value: PastValue): ValueSummary["owner"] {
+  if (isItemKey(key) || isCompanion(key, value.contentType)) return "job";
+  if (value.isLeased) return "leased";
+  return isLockEntry(value) ? "lock" : null;
+}
+
+function digestOf({ contentType, valueBase64 }: PastValue): string {
+  return createHash("sha256").update(`${contentType}\n${valueBase64}`).digest("base64");
+}
+
+function hexOf(key: string): string {
+  return Buffer.from(key, "latin1").toString("hex");
+}
+
+function keyOf(hex: string): string {
+  return Buffer.from(hex, "hex").toString("latin1");
+}

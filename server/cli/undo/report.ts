@@ -1,0 +1,148 @@
+/**
+ * Prints the preview and the result of an undo.
+ *
+ * @module
+ */
+import { keyDetails } from "../../wire/keys.ts";
+import { versionstampText } from "../../wire/times.ts";
+import type { CliIo } from "../cli_io.ts";
+import { CliError } from "../support/cli_error.ts";
+import { shownKey, shownValue } from "../support/entry_text.ts";
+import { localTimeText } from "../support/moment_argument.ts";
+import { counted, grouped, printJson, printTable, visible } from "../support/output.ts";
+import type { Outcome, SkipReason } from "./key_replay.ts";
+import type { Ledger, PlannedKey } from "./ledger.ts";
+import type { UndoPlan } from "./plan.ts";
+import type { WriteGroup } from "./tally.ts";
+
+const skipTexts: Readonly<Record<SkipReason, string>> = {
+  changed: "has another write since",
+  not_unique: "its unique value is taken",
+  job: "belongs to a job",
+  leased: "attached to a lease",
+  lock: "is a lock",
+  refused: "refused by the server",
+};
+const skipReasons = Object.keys(skipTexts) as SkipReason[];
+const shownCountMax = 20;
+
+/** Returns the number of keys that are skipped. */
+export function skippedCount(counts: Partial<Record<Outcome, number>>): number {
+  return skipReasons.reduce((sum, reason) => sum + (counts[reason] ?? 0), 0);
+}
+
+/** Prints the selected writes, the first keys and the totals. */
+export async function printPreview(io: CliIo, { ledger, source }: UndoPlan): Promise<void> {
+  const { selectedCount, first, last, groups } = ledger.tally;
+  await io.write(
+    `selected ${counted(selectedCount, "write")} from ${localTimeText(first)} to ` +
+      `${localTimeText(last)}, in the ${source === "archive" ? "archive" : "retained history"}: ` +
+      `${groupsText(groups.filter(({ isSelected }) => isSelected))}\n`,
+  );
+  const others = groups.filter(({ isSelected }) => !isSelected);
+  if (others.length > 0) await io.write(`not selected: ${groupsText(others)}\n`);
+  const rows = [["pending"] as const, skipReasons].flatMap((outcomes) =>
+    ledger.keys(outcomes).take(shownCountMax).map((planned) => {
+      const { key, outcome, target } = planned;
+      const detail = outcome === "pending"
+        ? target === undefined ? "" : shownValue(target)
+        : skipTexts[outcome as SkipReason];
+      return [actionOf(planned), shownKey({ keyBase64: btoa(key) }), detail];
+    }).toArray()
+  );
+  if (rows.length > 0) await printTable(io, ["action", "key", "value or reason"], rows);
+  const counts = ledger.counts();
+  const { pending = 0, unchanged = 0, expired = 0 } = counts;
+  const [deletionCount, skipped] = [ledger.deletionCount(), skippedCount(counts)];
+  const totals = [
+    `${counted(pending - deletionCount, "key")} to restore`,
+    `${grouped(deletionCount)} to delete`,
+    `${grouped(skipped)} to skip`,
+    ...unchanged > 0 ? [`${grouped(unchanged)} already as before`] : [],
+    ...expired > 0 ? [`${grouped(expired)} expired since`] : [],
+  ];
+  const rest = pending + skipped > rows.length ? "; --diff --output json lists them all" : "";
+  await io.write(`${totals.join(", ")}${rest}\n`);
+}
+
+/** Lists every skipped key. */
+export async function printSkipped(io: CliIo, ledger: Ledger): Promise<void> {
+  for (const { key, outcome } of ledger.keys(skipReasons)) {
+    await io.write(`skipped ${keyText(key)}: ${skipTexts[outcome as SkipReason]}\n`);
+  }
+}
+
+/** Prints a line for each key that is pending or skipped, and then the totals. */
+export async function printJsonReport(
+  io: CliIo,
+  { ledger, source }: UndoPlan,
+  more: { readonly partialTransactions: number; readonly undoCommand?: string },
+): Promise<void> {
+  for (const planned of ledger.keys(["pending", ...skipReasons])) {
+    const { key, outcome, target, current } = planned;
+    const [then, now] = [target, current].map((one) => one ? versionstampText(one.version) : null);
+    const details = outcome === "pending" ? { then, now } : { reason: outcome };
+    await printJson(io, { action: actionOf(planned), ...keyDetails(key), ...details });
+  }
+  const counts = ledger.counts();
+  const { pending = 0, reverted = 0, unchanged = 0, expired = 0 } = counts;
+  const totals = { pending, reverted, skipped: skippedCount(counts), unchanged, expired };
+  await printJson(io, { source, writes: ledger.tally.selectedCount, ...totals, ...more });
+}
+
+/** Returns the ways in which the selection may differ from what the user means. */
+export function warningsOf(ledger: Ledger): string[] {
+  const { tally, selection: { since, request: { op, by } } } = ledger;
+  const has = (kind: WriteGroup["op"], isSelected: boolean): boolean =>
+    tally.groups.some((group) => group.op === kind && group.isSelected === isSelected);
+  return [
+    tally.hasWriteAtStart &&
+    `the write at exactly --since is not selected; to include it, use --since ${
+      versionstampText(since - 1)
+    }`,
+    tally.earlierSince < since &&
+    `an earlier run of this command began further back; to continue it, use --since ${
+      versionstampText(tally.earlierSince)
+    }`,
+    op !== "undo" && has("undo", true) && "this reverts the writes of an earlier undo",
+    has("drop", true) &&
+    "a partition that is older than the --keep of its rule will be dropped again",
+    by !== undefined && has("drop", false) &&
+    "a dropped partition has no token, so --by does not select it; use --op drop alone",
+    ledger.counts().job !== undefined &&
+    "jobs are left as they are; `ankylo restore --prefix` brings deleted jobs back, and they run again",
+  ].filter((warning) => warning !== false);
+}
+
+export function partialText({ count, key }: ReturnType<Ledger["partialCommits"]>): string {
+  return `this reverts only part of ${counted(count, "transaction")}, such as one that wrote ` +
+    `${keyText(key)}; the other writes are not selected, or are skipped`;
+}
+
+/** It does not repeat `--by`, which may be a secret that was given instead of its name. */
+export function noMatchError({ tally: { groups }, selection }: Ledger): CliError {
+  const found = groups.length === 0
+    ? "these keys have no writes in that period; check the prefix and the time"
+    : `the writes in that period are ${groupsText(groups)}; check --op and --by, ` +
+      "which takes a token's name or ID (only the ID once it is revoked), never its secret";
+  const since = localTimeText(selection.since);
+  return new CliError("no_match", `No write after ${since} matches: ${found}`);
+}
+
+function groupsText(groups: readonly WriteGroup[]): string {
+  const texts = groups.slice(0, shownCountMax).map(({ op, token, tokenName, count }) =>
+    counted(count, op === "undo" ? "undo write" : op) +
+    (token === "" ? " without a token" : ` by ${visible(tokenName)}`) +
+    (tokenName === token ? "" : ` (${token})`)
+  );
+  return texts.join(", ") + (groups.length > texts.length ? " and others" : "");
+}
+
+function actionOf({ outcome, target }: PlannedKey): string {
+  if (outcome !== "pending") return "skip";
+  return target === undefined ? "delete" : "restore";
+}
+
+function keyText(key: string): string {
+  return visible(shownKey({ keyBase64: btoa(key) }));
+}

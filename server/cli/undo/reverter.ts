@@ -1,0 +1,223 @@
+/**
+ * Writes the plan of an undo, in transactions that never overwrite a write which the plan does not know.
+ *
+ * A key that exists is guarded by its versionstamp. An absent one may have been created and deleted again, which only a
+ * range check notices. A transaction that is refused as a whole is halved until the cause is found, between the original
+ * commits where possible, so that those are reverted atomically.
+ *
+ * @module
+ */
+import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
+import { versionstampText } from "../../wire/times.ts";
+import { remainingTtl } from "../import/import_line.ts";
+import { CliError } from "../support/cli_error.ts";
+import { prefixText } from "../support/key_argument.ts";
+import type { UndoContext } from "./context.ts";
+import { liveAt, type Outcome } from "./key_replay.ts";
+import type { PlannedKey } from "./ledger.ts";
+import type { UndoPlan } from "./plan.ts";
+import { isVacuumed, versionOf, writesPage } from "./retained_history.ts";
+
+type Step = readonly PlannedKey[];
+
+/** The fields of a refusal that are used here. */
+interface Refusal {
+  readonly failedChecks?: readonly number[];
+  readonly key?: string;
+  readonly keyBase64?: string;
+}
+
+const rangeCheckCountMax = 100;
+const stepCountMax = transactionCheckCountMax - rangeCheckCountMax;
+const stepLengthMax = 2 * 1_048_576;
+const pauseMsMax = 1_000;
+/** The errors that single keys or the size of a step can cause. Any other ends the undo. */
+const refusalCodes: ReadonlySet<string> = new Set([
+  "check_failed",
+  "not_unique",
+  "invalid_request",
+  "request_too_large",
+  "value_too_large",
+]);
+
+export class Reverter {
+  revertedCount = 0;
+  /** The versions of its first and its last commit. */
+  first = Infinity;
+  last = 0;
+  readonly #context: UndoContext;
+  readonly #plan: UndoPlan;
+  readonly #total: number;
+  #settledCount = 0;
+  /** The cluster's time minus the monotonic clock, so that TTLs do not depend on this machine's time. */
+  #offsetMicros = 0;
+  #checksRanges = true;
+  #hasWarnedOfRefusal = false;
+  /** Set once a key has been written ahead of its step. */
+  #hasReordered = false;
+
+  constructor(context: UndoContext, plan: UndoPlan) {
+    this.#context = context;
+    this.#plan = plan;
+    this.#total = plan.ledger.counts().pending ?? 0;
+  }
+
+  /** Reverts or skips every pending key. @throws {CliError} */
+  async run(): Promise<void> {
+    const { clock } = this.#context;
+    const { ledger } = this.#plan;
+    const { time } = await writesPage(this.#context, ledger.selection.request.range);
+    this.#offsetMicros = versionOf(time) - clock.monotonicMs() * 1_000;
+    let tookMs = 0;
+    for (const step of stepsOf(ledger.pendingByCommit())) {
+      // Leaves half of the time to the application.
+      if (tookMs > 0) await clock.sleep(Math.min(tookMs, pauseMsMax));
+      const startMs = clock.monotonicMs();
+      await this.#revert(step);
+      tookMs = clock.monotonicMs() - startMs;
+    }
+  }
+
+  async #revert(given: Step): Promise<void> {
+    const step = this.#hasReordered ? this.#stillPending(given) : given;
+    const error = await this.#commit(step);
+    if (error === undefined) return;
+    const rest = this.#stillPending(step);
+    if (rest.length > 1) {
+      for (const half of halvesOf(rest)) await this.#revert(half);
+    } else if (error.code === "not_unique") {
+      await this.#revertWithHolders(rest[0], error);
+    } else {
+      if (!this.#hasWarnedOfRefusal) this.#context.warn(`${error.code}: ${error.message}`);
+      this.#hasWarnedOfRefusal = true;
+      this.#settle(rest, "refused");
+    }
+  }
+
+  /** The key that has taken a unique value may be reverted too, as after a swap. They are then written together. */
+  async #revertWithHolders(planned: PlannedKey, conflict: CliError): Promise<void> {
+    const step = [planned];
+    let error: CliError | undefined = conflict;
+    while (error?.code === "not_unique" && step.length < rangeCheckCountMax) {
+      const { key, keyBase64 } = error.cause as Refusal;
+      const holder = this.#plan.ledger.pending(prefixText(key ?? keyBase64, key === undefined));
+      if (holder === undefined || step.some((one) => one.key === holder.key)) break;
+      step.push(holder);
+      this.#hasReordered = true;
+      error = await this.#commit(this.#stillPending(step));
+    }
+    this.#settle(this.#stillPending([planned]), "not_unique");
+  }
+
+  /** Commits a step without the keys that have changed. Returns the error if the rest is refused. */
+  async #commit(given: Step): Promise<CliError | undefined> {
+    const { client, clock } = this.#context;
+    const { ledger, version } = this.#plan;
+    for (let step = given; step.length > 0; step = this.#stillPending(step)) {
+      const now = this.#offsetMicros + clock.monotonicMs() * 1_000;
+      const absent = step.filter(({ current }) => this.#checksRanges && current === undefined);
+      const json = {
+        checks: [...step.map((one) => checkOf(one, now)), ...rangeChecksOf(absent, version)],
+        mutations: step.map((one) => mutationOf(one, now)),
+        label: ledger.selection.label(ledger.tally.last),
+      };
+      try {
+        const { versionstamp } = await client.json("/v1/txn", { method: "POST", json });
+        this.last = versionOf(String(versionstamp));
+        this.first = Math.min(this.first, this.last);
+        this.revertedCount += step.length;
+        this.#settle(step, "reverted");
+        return undefined;
+      } catch (error) {
+        if (!(error instanceof CliError) || !refusalCodes.has(error.code)) throw error;
+        const { failedChecks = [] } = error.cause as Refusal;
+        const changed = failedChecks.flatMap((at) => step.at(at) ?? []);
+        this.#settle(changed, "changed");
+        if (changed.length > 0) continue;
+        if (failedChecks.length === 0 || absent.length > rangeCheckCountMax) return error;
+        for (const at of failedChecks) await this.#confirmChange(absent[at - step.length]);
+      }
+    }
+    return undefined;
+  }
+
+  /** A range check also fails once the plan is older than the retention period. */
+  async #confirmChange(planned: PlannedKey): Promise<void> {
+    const range = { start: planned.key, end: `${planned.key}\0` };
+    const query = { after: versionstampText(this.#plan.version), limit: "1" };
+    try {
+      const { writes, drops } = await writesPage(this.#context, range, query);
+      if (writes.length + drops.length > 0) return this.#settle([planned], "changed");
+    } catch (error) {
+      if (!isVacuumed(error)) throw error;
+    }
+    if (!this.#checksRanges) return;
+    this.#checksRanges = false;
+    this.#context.warn(
+      "the preview is older than the retention period: a key that was both created and deleted " +
+        "since then counts as unchanged",
+    );
+  }
+
+  #stillPending(step: Step): Step {
+    return step.filter(({ key }) => this.#plan.ledger.pending(key) !== undefined);
+  }
+
+  #settle(step: Step, outcome: Outcome): void {
+    for (const { key } of step) this.#plan.ledger.settle(key, outcome);
+    this.#context.progress("keys", this.#settledCount += step.length, this.#total);
+  }
+}
+
+/** Divides the keys into transactions. A commit is divided only if it does not fit into one. */
+function* stepsOf(keys: Iterable<PlannedKey>): Generator<Step> {
+  const lengthOf = ({ key, target }: PlannedKey): number =>
+    3 * key.length + (target?.valueBase64.length ?? 0);
+  const step: PlannedKey[] = [];
+  let length = 0;
+  for (const planned of keys) {
+    length += lengthOf(planned);
+    while (step.length >= stepCountMax || (step.length > 0 && length > stepLengthMax)) {
+      const start = step.findIndex(({ commit }) => commit === planned.commit);
+      const full = step.splice(0, start > 0 ? start : step.length);
+      for (const one of full) length -= lengthOf(one);
+      yield full;
+    }
+    step.push(planned);
+  }
+  yield step;
+}
+
+function halvesOf(step: Step): readonly Step[] {
+  const starts = [...step.keys()].filter((at) => at > 0 && step[at].commit !== step[at - 1].commit);
+  const middle = starts.at(starts.length >> 1) ?? step.length >> 1;
+  return [step.slice(0, middle), step.slice(middle)];
+}
+
+function checkOf({ key, current }: PlannedKey, now: number): object {
+  const live = liveAt(current, now);
+  return { keyBase64: btoa(key), versionstamp: live ? versionstampText(live.version) : null };
+}
+
+/** Returns a check for each key or, if those are too many, one that spans them all. */
+function rangeChecksOf(step: Step, version: number): object[] {
+  const check = (first: string, last: string): object => ({
+    startBase64: btoa(first),
+    endBase64: btoa(`${last}\0`),
+    unchangedSince: versionstampText(version),
+  });
+  const keys = step.map(({ key }) => key);
+  if (keys.length <= rangeCheckCountMax) return keys.map((key) => check(key, key));
+  keys.sort();
+  return [check(keys[0], keys[keys.length - 1])];
+}
+
+function mutationOf({ key, target }: PlannedKey, now: number): object {
+  const live = liveAt(target, now);
+  if (live === undefined) return { op: "delete", keyBase64: btoa(key) };
+  const { valueBase64, contentType, expiresAt } = live;
+  const ttl = expiresAt === null
+    ? undefined
+    : remainingTtl(Math.max(ttlMsMin, (expiresAt - now) / 1_000));
+  return { op: "set", keyBase64: btoa(key), valueBase64, contentType, ttl };
+}

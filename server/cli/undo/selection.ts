@@ -1,0 +1,105 @@
+/**
+ * Which writes an undo selects, and the label by which a later undo recognizes its transactions.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
+
+export const operations = ["put", "delete", "drop", "undo"] as const;
+
+const hashLength = 6;
+
+/** What the user asked for. Keys have one character per byte. */
+export interface UndoRequest {
+  /** Every key of the range begins with `start`. */
+  readonly range: { readonly start: string; readonly end: string | undefined };
+  /** As typed. */
+  readonly since: string;
+  readonly until?: string;
+  readonly by?: string;
+  readonly op?: typeof operations[number];
+}
+
+/** A write, or the drop of a partition. */
+export interface Write {
+  readonly version: number;
+  readonly op: "put" | "delete" | "drop";
+  readonly token: string;
+  readonly label?: string;
+}
+
+/** The label of an undo: the hash of its request, and the versions (since, through] of the writes that it selected. */
+export interface UndoLabel {
+  readonly id: string;
+  readonly since: number;
+  readonly through: number;
+}
+
+/** A request whose times have been resolved to the versions (since, until]. */
+export class Selection {
+  readonly #id: string;
+
+  /** @param tokenNames The names of API-issued tokens by ID. A write records only the ID. */
+  constructor(
+    readonly request: UndoRequest,
+    readonly since: number,
+    readonly until: number,
+    readonly tokenNames: ReadonlyMap<string, string> = new Map(),
+  ) {
+    const { range, by, op } = request;
+    this.#id = hashOf([range.start, range.end, by, op]) + hashOf([request.since, request.until]);
+  }
+
+  has(write: Write): boolean {
+    return this.isInPeriod(write) && this.matches(write);
+  }
+
+  isInPeriod({ version }: Write): boolean {
+    return this.since < version && version <= this.until;
+  }
+
+  /**
+   * Applies the filters. A repeat must not revert its earlier run, so the writes of an undo match only if it had another
+   * request (a relative time moves), and if all that it reverted precedes the period, or `op` asks for them.
+   */
+  matches(write: Write): boolean {
+    const { by, op } = this.request;
+    if (by !== undefined && write.token !== by && this.tokenNames.get(write.token) !== by) {
+      return false;
+    }
+    const undo = parseLabel(write.label);
+    if (undo !== undefined && this.isRepeatOf(undo)) return false;
+    if (op === "undo") return undo !== undefined;
+    if (undo !== undefined && undo.through > this.since) return false;
+    return op === undefined || op === write.op || (op === "delete" && write.op === "drop");
+  }
+
+  isRepeatOf({ id }: UndoLabel): boolean {
+    return id === this.#id;
+  }
+
+  /** Tells whether another undo had the same keys, filters and start, however its times were typed. */
+  continues({ id, since }: UndoLabel): boolean {
+    return id === this.#id ||
+      (since === this.since && this.#id.startsWith(id.slice(0, hashLength)));
+  }
+
+  /** The format is stored in histories and archives: never change it. */
+  label(through: number): string {
+    return `undo ${this.#id} of ${versionstampText(this.since)}..${versionstampText(through)}`;
+  }
+}
+
+/** Returns undefined unless an undo wrote the label. */
+export function parseLabel(label = ""): UndoLabel | undefined {
+  const match = /^undo (\w{12}) of (\w{20})\.\.(\w{20})$/.exec(label);
+  if (match === null) return undefined;
+  const [since, through] = [parseVersionstamp(match[2]), parseVersionstamp(match[3])];
+  if (since === undefined || through === undefined) return undefined;
+  return { id: match[1], since, through };
+}
+
+function hashOf(parts: readonly (string | undefined)[]): string {
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, hashLength);
+}

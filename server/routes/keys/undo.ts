@@ -1,0 +1,236 @@
+/**
+ * `/v1/undo/`: the history that `ankylo undo` reads, and its entries in the cluster's events. The command reverts
+ * keys with ordinary transactions.
+ *
+ * @module
+ */
+import { sumBy } from "../../../storage/env/mod.ts";
+import { cutRange, readsOf } from "../../access/cut.ts";
+import { answerInSlices, jsonAnswer } from "../../middleware/large_messages.ts";
+import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import type { StoredValue } from "../../node/mod.ts";
+import {
+  integerText,
+  moment,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+} from "../../wire/fields.ts";
+import { keyShown } from "../../wire/keys.ts";
+import { rangeQuery, readRange } from "../../wire/parameters.ts";
+import type { TypeOf } from "../../wire/schema_types.ts";
+import {
+  described,
+  expiresAt,
+  listSchema,
+  nullable,
+  objectSchema,
+  time,
+  versionstamp,
+} from "../../wire/schemas.ts";
+import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+
+const writeCountMax = 2_000;
+const pageSizeBytesMax = 4 * 1_048_576;
+const examinedChangeCountMax = 10_000;
+/** The cluster keeps 1,000 events, which an application's token must not be able to displace. */
+const limitedEventsPerDayMax = 100;
+const dayMicros = 86_400_000_000;
+
+const valueSchema = objectSchema("PastValue", {
+  versionstamp,
+  valueBase64: "string",
+  contentType: "string",
+  expiresAt,
+  leased: "boolean",
+});
+
+export const pastWritesSchema = objectSchema("PastWrites", {
+  writes: listSchema(objectSchema("PastWrite", {
+    keyBase64: "string",
+    versionstamp,
+    token: described("string", "ID of the access token; empty without one"),
+    "label?": "string",
+    "written?": valueSchema,
+    "base?": valueSchema,
+  })),
+  drops: listSchema(objectSchema("PastDrop", { prefixBase64: "string", versionstamp })),
+  cursor: described("string|null", "Cursor of the next page; null on the last page"),
+  after: described(versionstamp, "The parameter after, as a version"),
+  time: described(time, "The cluster's current time"),
+  versionstamp,
+});
+
+export const pastTransactionsSchema = objectSchema("PastTransactions", {
+  transactions: listSchema(objectSchema("PastTransaction", { versionstamp, keyCount: "integer" })),
+  cursor: described(nullable(versionstamp), "after for the next page; null on the last page"),
+});
+
+const summaryPattern = /^[\x20-\x7e]{1,500}$/;
+const eventFields = {
+  summary: required(textField(
+    "1 to 500 printable ASCII characters",
+    (given) => summaryPattern.test(given) ? given : undefined,
+  )),
+};
+
+/** Routes for `ankylo undo`. */
+export const undoRoutes = tagged("Backup", [
+  route({
+    method: "GET",
+    path: "/v1/undo/writes",
+    operation: "listPastWrites",
+    traits: traits.dataRead,
+    workload: "scan",
+    access: "token",
+    summary: "List the retained writes of a range, by key and then newest first",
+    parameters: { after: "List the writes after this version or time; none by default" },
+    query: {
+      ...rangeQuery,
+      after: moment,
+      limit: integerText(1, writeCountMax),
+      cursor: textField("the cursor of the previous page", parseCursor),
+    },
+    forms: ["json"],
+    answer: pastWritesSchema,
+    problems: [...readProblems, "key_too_large", "upgrading"],
+    async handle(exchange, query) {
+      const { resources, deadlineMs, caller, context: { database } } = exchange;
+      const range = readRange(query);
+      // A filtered list would make an undo incomplete.
+      caller.rights.checkRange("read", range);
+      const at = query.cursor?.at ?? await database.fresh({ deadlineMs });
+      const now = Math.max(at, database.versionNow);
+      const { after = now, limit = writeCountMax } = query;
+      const request = { range, after, from: query.cursor?.from, limit };
+      const { writes, drops, next } = await resources.memory.read({
+        sizeBytesMax: Math.min(pageSizeBytesMax, resources.pageSizeBytesMax),
+        read: (sizeBytesMax: number) =>
+          readsOf(exchange).read("writes", { ...request, sizeBytesMax }, { deadlineMs, at }),
+        isCut: (page) => page.next !== undefined && page.writes.length < limit,
+        sizeOf: (page) => sumBy(page.writes, sizeOf),
+      });
+      const rest = {
+        drops: drops.map(({ prefix, version }) => ({
+          prefixBase64: btoa(prefix),
+          versionstamp: versionstampText(version),
+        })),
+        cursor: next === undefined ? null : cursorText({ at, from: next }),
+        after: versionstampText(after),
+        time: timeText(now),
+        versionstamp: versionstampText(at),
+      };
+      const texts = writes.values().map(({ key, version, token, label, value, base }) =>
+        JSON.stringify({
+          keyBase64: btoa(key),
+          versionstamp: versionstampText(version),
+          token,
+          label,
+          written: value && valueObject(value),
+          base: base && valueObject(base),
+        })
+      );
+      return answerInSlices(exchange, {
+        items: writes,
+        sizeOf,
+        build: () => jsonAnswer(exchange, { writes: [], ...rest }, { list: "writes", texts }),
+      });
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/v1/undo/transactions",
+    operation: "listPastTransactions",
+    traits: traits.dataRead,
+    workload: "scan",
+    access: "token",
+    summary: "List the retained commits that wrote several keys, oldest first",
+    parameters: { after: "List the commits after this version or time; none by default" },
+    responseHeaders: ["Ankylo-Cut"],
+    query: { after: moment },
+    forms: ["json"],
+    answer: pastTransactionsSchema,
+    problems: [...readProblems, "upgrading"],
+    async handle(exchange, query) {
+      const { deadlineMs, context: { database } } = exchange;
+      const range = cutRange(exchange, {});
+      const at = await database.fresh({ deadlineMs });
+      const request = { range, after: query.after ?? at, limit: examinedChangeCountMax };
+      const page = await readsOf(exchange).read("commits", request, { deadlineMs, at });
+      return exchange.answerObject({
+        transactions: page.commits.filter(([, keyCount]) => keyCount > 1)
+          .map(([version, keyCount]) => ({ versionstamp: versionstampText(version), keyCount })),
+        cursor: page.through < at ? versionstampText(page.through) : null,
+      });
+    },
+  }),
+  route({
+    method: "POST",
+    path: "/v1/undo/events",
+    operation: "recordUndo",
+    traits: traits.localAdmin,
+    access: "token",
+    summary: "Record the start or the end of an undo as a cluster event",
+    query: rangeQuery,
+    body: { title: "UndoEvent", ...schemaOf(eventFields) },
+    forms: ["json"],
+    answer: objectSchema("UndoRecorded", {
+      recorded: described("boolean", "False if the daily limit for such events was reached"),
+    }),
+    problems: [...writeProblems, "key_too_large"],
+    async handle(exchange, query) {
+      const { deadlineMs, caller, context: { cluster } } = exchange;
+      const range = readRange(query);
+      caller.rights.checkRange("write", range);
+      const { summary } = readFields(eventFields, (await exchange.readMessage()).value);
+      const dayAgo = cluster.nowMicros() - dayMicros;
+      const recent = cluster.events({ limit: Infinity })
+        .filter(({ kind, atMicros }) => kind === "undo" && atMicros > dayAgo);
+      const recorded = caller.rights.isAll || recent.length < limitedEventsPerDayMax;
+      const by = caller.id === "" ? "" : ` with token ${caller.made?.name ?? caller.id}`;
+      const reason = `undo of ${keyShown((range.start ?? "").slice(0, 200))}${by} ${summary}`;
+      if (recorded) await cluster.recordUndo(reason, { deadlineMs });
+      return exchange.answerObject({ recorded });
+    },
+  }),
+]);
+
+/** The snapshot of a list of writes, and the position of its next page. */
+interface Cursor {
+  readonly at: number;
+  readonly from: { readonly key: string; readonly version: number };
+}
+
+function cursorText({ at, from }: Cursor): string {
+  const key = btoa(from.key).replaceAll("=", "").replaceAll("+", "-");
+  return `${versionstampText(at)}.${versionstampText(from.version)}.${key}`;
+}
+
+function parseCursor(text: string): Cursor | undefined {
+  const [, first = "", second = "", key = ""] = /^(\w+)\.(\w+)\.([A-Za-z\d/-]+)$/.exec(text) ?? [];
+  const [at, version] = [parseVersionstamp(first), parseVersionstamp(second)];
+  if (at === undefined || version === undefined || key.length % 4 === 1) return undefined;
+  return { at, from: { key: atob(key.replaceAll("-", "+")), version } };
+}
+
+function sizeOf(
+  { key, value, base }: {
+    readonly key: string;
+    readonly value?: StoredValue;
+    readonly base?: StoredValue;
+  },
+): number {
+  return key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
+}
+
+function valueObject(value: StoredValue): TypeOf<typeof valueSchema> {
+  return {
+    versionstamp: versionstampText(value.version),
+    valueBase64: value.bytes.toBase64(),
+    contentType: value.contentType,
+    expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
+    leased: value.lease !== undefined,
+  };
+}

@@ -1,0 +1,191 @@
+/**
+ * Lists the retained writes of a range, and the sizes of commits, for `ankylo undo`.
+ *
+ * Writes come from the versions of the keys, because a retention rule keeps those longer than the change records.
+ * Tables without a recent version are skipped. Both reads fail rather than omit something that was vacuumed.
+ *
+ * @module
+ */
+import { Slices } from "../../../storage/env/mod.ts";
+import {
+  dropsOf,
+  EntryKind,
+  horizonOver,
+  ReadTask,
+  userSpace,
+  versionMax,
+} from "../../../storage/mod.ts";
+import type {
+  CommitsPage,
+  CommitsQuestion,
+  PastWrite,
+  WritePosition,
+  WritesPage,
+  WritesQuestion,
+} from "../api/past_writes.ts";
+import { contains, oldestRecorded } from "../commands/range_check.ts";
+import { ChangeKind, changesOf } from "../model/change_record.ts";
+import { ShardError } from "../model/errors.ts";
+import { checkDeadline } from "../model/failures.ts";
+import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
+import { waitForDisk } from "./cold_reads.ts";
+import type { ReadContext } from "./dispatcher.ts";
+import { type RangeAt, type RangeRead, rangeRead } from "./range_read.ts";
+
+type WritesRequest = WritesQuestion & RangeAt;
+
+const entriesPerPause = 64;
+/** Ends a page that passes many older entries. */
+const examinedPerWriteMax = 100;
+const writeOverheadBytes = 256;
+
+/** Lists the writes of a key range. */
+export const writesRead: RangeRead<WritesRequest, WritesPage> = rangeRead({
+  name: "past_writes",
+  async read(request, context) {
+    const { range, after, at } = request;
+    const { replica } = context;
+    const { start, end } = treeRange(range);
+    using task = openTask(context, after, () => horizonOver(replica.horizons, start, end));
+    const drops = dropsOf(replica.horizons)
+      .filter(({ prefix, version }) => prefix[0] === userSpace && after < version && version <= at)
+      .map(({ prefix, version }) => ({ prefix: userKeyOf(prefix), version }))
+      .filter(({ prefix }) => commonRange(range, prefixRange(prefix)) !== undefined);
+    const pages: WritesPage[] = [{ writes: [], drops, version: at }];
+    const trees = after < at ? replica.store.shards ?? [replica.store] : [];
+    for (const tree of trees) {
+      pages.push(await readTree(tree, splitWrites(request, trees.length), task));
+      await task.pause();
+    }
+    return mergeWrites(pages, request);
+  },
+  split: splitWrites,
+  merge: mergeWrites,
+});
+
+/** Counts the keys of a range that each commit wrote. */
+export const commitsRead: RangeRead<CommitsQuestion & RangeAt, CommitsPage> = rangeRead({
+  name: "past_commits",
+  async read({ range, after, at, limit }, context): Promise<CommitsPage> {
+    const { replica } = context;
+    using task = openTask(context, after, () => oldestRecorded(replica.horizons));
+    const commits: [number, number][] = [];
+    let [examinedCount, stepCount] = [0, 0];
+    for (const commit of changesOf(replica.store, { after, through: at }, task)) {
+      if (commit === undefined || ++stepCount % entriesPerPause === 0) await task.pause();
+      if (commit === undefined || commit.version <= after) continue;
+      const written = commit.changes.filter(({ key, kind }) =>
+        (kind === ChangeKind.set || kind === ChangeKind.delete) && contains(range, key)
+      );
+      if (written.length > 0) commits.push([commit.version, written.length]);
+      examinedCount += commit.changes.length;
+      if (examinedCount >= limit) return { commits, through: commit.version };
+    }
+    return { commits, through: at };
+  },
+  split: (request, partCount) => ({ ...request, limit: Math.ceil(request.limit / partCount) }),
+  merge(pages, { at }): CommitsPage {
+    const through = Math.min(at, ...pages.map((page) => page.through));
+    const counts = new Map<number, number>();
+    for (const [version, keyCount] of pages.flatMap(({ commits }) => commits)) {
+      if (version <= through) counts.set(version, (counts.get(version) ?? 0) + keyCount);
+    }
+    return { commits: [...counts].sort(([left], [right]) => left - right), through };
+  },
+});
+
+/** Returns a task that fails, now or after a pause, once the horizon has passed a version. */
+function openTask(
+  { clock, deadlineMs, onStep }: ReadContext,
+  version: number,
+  horizon: () => number,
+): ReadTask {
+  const check = (): void => {
+    checkDeadline(clock.monotonicMs(), deadlineMs);
+    onStep?.(0);
+    const oldestVersion = horizon();
+    if (version >= oldestVersion) return;
+    const message = "Cannot list the writes: some may have been vacuumed";
+    throw new ShardError("version_vacuumed", message, { oldestVersion });
+  };
+  check();
+  const limitWait = (wait: Promise<unknown>) => waitForDisk(wait, { clock, deadlineMs });
+  return new ReadTask({ slices: new Slices(clock), limitWait, check });
+}
+
+async function readTree(
+  tree: ReadStore,
+  { range, from, after, at, limit, sizeBytesMax }: WritesRequest,
+  task: ReadTask,
+): Promise<WritesPage> {
+  const writes: PastWrite[] = [];
+  const page = { writes, drops: [], version: at };
+  const { start, end } = treeRange(range);
+  const first = from !== undefined && treeKeyOf(from.key) >= start
+    ? { start: treeKeyOf(from.key), startVersion: from.version }
+    : { start, startVersion: versionMax };
+  if (first.start >= end) return page;
+  if (tree.rawEntries === undefined) {
+    throw new ShardError("no_shard", "Cannot list the writes: this node stores no data");
+  }
+  let [examinedCount, sizeBytes] = [0, 0];
+  for (const entry of tree.rawEntries({ ...first, end, after, task })) {
+    if (entry === undefined || ++examinedCount % entriesPerPause === 0) await task.pause();
+    if (entry === undefined) continue;
+    const { key: treeKey, version, kind, source, valueStart, valueEnd } = entry;
+    const key = userKeyOf(treeKey);
+    const isFull = writes.length >= limit || sizeBytes > sizeBytesMax ||
+      examinedCount > limit * examinedPerWriteMax;
+    if (isFull) return { ...page, next: { key, version } };
+    if (version <= after || version > at) continue;
+    const tombstone = kind === EntryKind.tombstone
+      ? decodeTombstone(source, valueStart, valueEnd)
+      : undefined;
+    // Early releases wrote a tombstone for an expiry.
+    if (tombstone?.isExpired) continue;
+    const writer = writerNames(tombstone?.writer ?? valueWriter(source, valueStart, valueEnd));
+    const value = tombstone ? undefined : decodeValue(source.slice(valueStart, valueEnd), version);
+    const base = writes.at(-1)?.key === key ? undefined : await task.lookup(() => {
+      const found = tree.get(treeKey, after);
+      return found && decodeValue(found.bytes.slice(), found.version);
+    });
+    writes.push({ key, version, ...writer, ...value && { value }, ...base && { base } });
+    sizeBytes += writeOverheadBytes + key.length + (value?.bytes.length ?? 0) +
+      (base?.bytes.length ?? 0);
+  }
+  return page;
+}
+
+function splitWrites(request: WritesRequest, partCount: number): WritesRequest {
+  const { limit, sizeBytesMax } = request;
+  return {
+    ...request,
+    limit: Math.ceil(limit / partCount),
+    sizeBytesMax: sizeBytesMax / partCount,
+  };
+}
+
+/** The merged page ends where the first of the parts ends. */
+function mergeWrites(pages: readonly WritesPage[], { at, limit }: WritesRequest): WritesPage {
+  const end = pages.flatMap(({ next }) => next ?? []).sort(comparePositions).at(0);
+  const writes = pages.flatMap((page) => page.writes)
+    .filter((write) => end === undefined || comparePositions(write, end) < 0)
+    .sort(comparePositions);
+  const next = writes.at(limit) ?? end;
+  const drops = new Map(
+    pages.flatMap((page) => page.drops).map((drop) => [`${drop.version} ${drop.prefix}`, drop]),
+  );
+  return {
+    writes: writes.slice(0, limit),
+    drops: [...drops.values()],
+    ...next && { next: { key: next.key, version: next.version } },
+    version: at,
+  };
+}
+
+function comparePositions(left: WritePosition, right: WritePosition): number {
+  if (left.key === right.key) return right.version - left.version;
+  return left.key < right.key ? -1 : 1;
+}
