@@ -2,6 +2,7 @@ import { equal, ok } from "node:assert/strict";
 import { explore, type Model } from "../shards/explore.ts";
 import { expiry, type Mistake as ExpiryMistake, mistakes as expiryMistakes } from "./expiry.ts";
 import { fencing, type Mistake, mistakes } from "./fencing.ts";
+import { type Mistake as LinkMistake, mistakes as linkMistakes, succession } from "./succession.ts";
 
 function assertFinds<State>(model: Model<State>, expected: string | undefined): void {
   const { violation, trace, stateCount } = explore(model);
@@ -24,5 +25,13 @@ Deno.test("the model of timeline expiry holds", () => {
 for (const [mistake, expected] of Object.entries(expiryMistakes)) {
   Deno.test(`the model of timeline expiry detects ${mistake}`, () => {
     assertFinds(expiry(mistake === "ignores_window" ? 3 : 0, mistake as ExpiryMistake), expected);
+  });
+}
+
+Deno.test("the model of succession holds", () => assertFinds(succession(), undefined));
+
+for (const [mistake, expected] of Object.entries(linkMistakes)) {
+  Deno.test(`the model of succession detects ${mistake}`, () => {
+    assertFinds(succession(mistake as LinkMistake), expected);
   });
 }
