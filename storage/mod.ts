@@ -71,7 +71,7 @@ export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
-export { predecessorOf } from "./archive/ended_timelines.ts";
+export { Lineage, predecessorOf } from "./archive/lineage.ts";
 export { verifyArchive, verifySegment } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";

@@ -178,6 +178,8 @@ export const protocolSince = {
   wholeValues: 19,
   /** A cross-shard transaction reports its first failing mutation (`sharding/shard/commands/part.ts`). */
   failurePositions: 19,
+  /** `recover-quorum` keeps the archives, and a promotion from any earlier timeline of a cluster fences it. */
+  timelineLinks: 19,
 } as const;
 
 /** The name of a protocol feature. */

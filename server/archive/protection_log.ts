@@ -5,13 +5,8 @@
  *
  * @module
  */
-import {
-  type ArchiveAdmin,
-  type ArchiveStatus,
-  listTimelineRecords,
-  type TimelineRecord,
-} from "../node/mod.ts";
-import { type Clock, errorText, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
+import type { ArchiveAdmin, ArchiveStatus } from "../node/mod.ts";
+import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 
 const pollMs = 1_000;
 /** Phases in which the node does not know yet what the archive has. */
@@ -21,7 +16,7 @@ const paceMsMin = 3_000;
 
 /** Parts of a {@linkcode ProtectionLog}. */
 export interface ProtectionLogConfig {
-  readonly archives: Pick<ArchiveAdmin, "states" | "status" | "store">;
+  readonly archives: Pick<ArchiveAdmin, "states" | "status">;
   readonly clock: Clock;
   readonly logger: Logger;
   /** True if the archives are encrypted. */
@@ -69,9 +64,11 @@ export class ProtectionLog extends PeriodicTask {
       if (before === "protected" || dependsOnParent) return;
       logger.log("info", "protected", { archive });
       this.#lastEvents.set(archive, "protected");
-      this.#warnOfEarlierCluster(archive, state.past).catch((error) =>
-        logger.log("debug", "archive_unchecked", { archive, reason: errorText(error) })
-      );
+      const timeline = state.otherCluster?.timeline;
+      if (timeline === undefined) return;
+      const advice = "this cluster does not continue that timeline, and leaves it intact; if you " +
+        `expected its data, restore with --from ARCHIVE/${timeline}`;
+      logger.log("warn", "archive_has_other_cluster", { archive, timeline, advice });
       return;
     }
     if (before === undefined || before === "protected") {
@@ -86,28 +83,5 @@ export class ProtectionLog extends PeriodicTask {
     const leftSeconds = Math.round(tookMs / 1_000 * (job.totalBytes / job.doneBytes - 1));
     logger.log("info", "first_backup", { archive, totalBytes: job.totalBytes, leftSeconds });
     this.#lastEvents.set(archive, "first_backup");
-  }
-
-  /** A cluster that began empty beside another's timeline may have replaced that cluster by accident. */
-  async #warnOfEarlierCluster(archive: string, timeline: string): Promise<void> {
-    const store = this.#config.archives.store(archive);
-    if (store === undefined) return;
-    const all: readonly Partial<TimelineRecord>[] = await listTimelineRecords(store, {
-      isLenient: true,
-    });
-    const own = all.find(({ name }) => name === timeline);
-    // Records from before release 0.4.0 may lack their descent.
-    if (!own?.answersPromotions || (own.origin ?? own.source ?? own.parent) !== undefined) return;
-    const earlier = all.slice(all.indexOf(own)).find(({ clusterId }) =>
-      clusterId !== own.clusterId
-    );
-    if (earlier === undefined) return;
-    const advice = "this cluster does not continue that timeline, and leaves it intact; if you " +
-      `expected its data, restore with --from ARCHIVE/${earlier.name}`;
-    this.#config.logger.log("warn", "archive_has_other_cluster", {
-      archive,
-      timeline: earlier.name,
-      advice,
-    });
   }
 }

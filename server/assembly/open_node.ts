@@ -7,6 +7,7 @@ import { SeededRandom, seedFromHost } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor, WorkerCompactionExecutor } from "../../storage/mod.ts";
 import { openStore } from "../archive/open_store.ts";
 import { readArchiveSettings } from "../config/archive_settings.ts";
+import { replacedIds } from "../config/bootstrap_settings.ts";
 import { memoryPlan } from "../config/memory_plan.ts";
 import { memoryLimitOf } from "../config/memory_settings.ts";
 import { HttpLinkCaller } from "../link_caller.ts";
@@ -108,6 +109,7 @@ function nodeConfig(
     replicaCount: config.number("replicas"),
     openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
     follow: followedArchive(config),
+    replacedIds: replacedIds(config),
     hasRootToken: credentials.tokens.length > 0,
     isExplicit: (setting) => config.source(setting) !== "default",
     cluster: clusterConfig(options, peers, archives),

@@ -23,6 +23,11 @@ export function bootstrapChecks(
     waitMs: isShort ? loopbackWaitMs : config.number("bootstrapWait"),
     // A standby may share its primary's archive, and accepts no writes.
     archives: config.text("follow") === undefined ? archives : [],
-    replacedIds: config.text("replaceCluster")?.split(","),
+    replacedIds: replacedIds(config),
   };
+}
+
+/** Returns the clusters that the operator has given up. */
+export function replacedIds(config: ServerConfig): readonly string[] | undefined {
+  return config.text("replaceCluster")?.split(",");
 }

@@ -15,6 +15,7 @@ export interface BackgroundJob {
   readonly stallMs?: number;
   /** Replaces the problem codes `job_failing` and `job_stalled`. */
   readonly problem?:
+    | "archive_has_other_cluster"
     | "archive_late"
     | "archive_unprotected"
     | "certificate_rejected"
@@ -80,6 +81,7 @@ const table = {
   standby_replay: { title: "Archive replay", stallMs: 10 * minuteMs, problem: "standby_stalled" },
   standby_registration: { title: "Registering the standby in its archive" },
   fencing: { title: "Fencing" },
+  archive_ownership: { title: "The ownership check", problem: "archive_has_other_cluster" },
   promotion_readiness: { title: "The check of the permissions for a promotion" },
   link_copy: { title: "The full copy of a link", stallMs: 10 * minuteMs },
   link_upkeep: { title: "Link maintenance", stallMs: 5 * minuteMs },

@@ -90,6 +90,12 @@ function* clusterJobs(parts: NodeParts): Iterable<JobSample> {
   yield ["announcement", control.jobs.announcement];
   yield ["removal_record", control.jobs.removal];
   yield ["fencing", parts.fencing.job];
+  for (const { target, timeline } of parts.fencing.succession.otherClusters) {
+    if (parts.archives.status(target) === undefined) continue;
+    const failure = `this cluster began without the data of timeline ${timeline}. Restore that ` +
+      "timeline, or run `ankylo fencing dismiss` if this is intended";
+    yield ["archive_ownership", { failure, needsOperator: true }, target];
+  }
   yield ["promotion_readiness", parts.readiness.job];
   yield ["replica_setup", parts.shardSet];
   yield ["resharding", reshardingState(parts)];

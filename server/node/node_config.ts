@@ -41,6 +41,8 @@ export interface NodeClusterConfig {
 export interface NodeConfig extends StoresConfig {
   /** Archives that this node may work for. */
   readonly archives?: readonly ArchiveTarget[];
+  /** Clusters whose timelines in those archives are no problem; `any` stands for all. */
+  readonly replacedIds?: readonly string[];
   /** The settings for an archive that the cluster adopts when it is promoted. */
   readonly archiveSettings?: ArchiveSettings;
   /** Without it the node calls no other cluster, and has the default limits. */

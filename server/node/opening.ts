@@ -146,6 +146,7 @@ export async function openParts(
     ownsTimeline: () => role().ownsTimeline,
     segmentSizeBytesMax: options.resultSizeBytesMax / 6,
     guardUploads: (target, store) => fencing.guard(target, store),
+    confirmUnfenced: (target) => fencing.confirmUnfenced(target),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     consolidatedSizeBytesMax: options.resultSizeBytesMax / 4,

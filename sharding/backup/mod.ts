@@ -37,6 +37,7 @@ export interface DurableClusterState extends ClusterState {
 
 export {
   applyMeta,
+  clusterIdsOf,
   type EventText,
   memberOfId,
   type MetaCommand,
@@ -49,9 +50,11 @@ export {
   archiveOf,
   type ArchiveState,
   type BackupPolicy,
+  continuing,
   type PolicyField,
   type PolicyHandover,
   type StoredPolicy,
+  timelinesOf,
 } from "../cluster/state/archive_state.ts";
 export * from "../cluster/state/cluster_role.ts";
 export {

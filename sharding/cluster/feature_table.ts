@@ -266,6 +266,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which cannot follow this cluster's changes of role and timeline"),
     message: (reason) => `Following a new timeline needs peer protocol 17, and ${reason}`,
   },
+  // The command `recover_archived` also records the feature.
+  timelineLinks: {
+    policy: "all_then_none",
+    ...recorded("which cannot follow this cluster's timelines across a forced recovery"),
+  },
   retryScopes: {
     policy: "all_then_none",
     ...recorded("which cannot import idempotency records"),

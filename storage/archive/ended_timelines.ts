@@ -7,9 +7,11 @@
  *  1. The records show that it is a predecessor of the current timeline, or an earlier branch of one.
  *  2. Its writer has stopped.
  *  3. No other running cluster continues it. That cluster has its own recovery window.
+ *  4. No restore or clone lies between it and the current timeline. A copy cannot know whether its source will return.
  *
  * @module
  */
+import { Lineage, predecessorOf } from "./lineage.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { promotionsOf } from "./promotion_records.ts";
 import { silenceMicrosMax } from "./standby_positions.ts";
@@ -36,15 +38,22 @@ export interface TimelineFamily {
 
 const hourMicros = 3_600_000_000;
 const dayMicros = 24 * hourMicros;
+const sourceOfCopy =
+  "this cluster began as a copy of its history; to delete it, use --drop-timeline";
 
 /** Returns the predecessors of the current timeline and their earlier branches, newest first. @throws {ArchiveError} */
 export async function earlierTimelines(family: TimelineFamily): Promise<RelatedTimeline[]> {
   const { current, records } = family;
   const predecessors = predecessorsOf(current, records);
   const lineage = new Set([current, ...predecessors].map(({ name }) => name));
+  // Either of two clones may have been the production cluster.
+  const isCloned = (other: ListedTimeline): boolean =>
+    [other, ...predecessorsOf(other, records)].some(({ name, reason }) =>
+      reason === "cloned" && !lineage.has(name)
+    );
   const isRelated = (other: ListedTimeline): boolean =>
-    predecessorsOf(other, records).some(({ name }) => lineage.has(name)) ||
-    // After `archive forget`, a cluster begins a timeline that names no predecessor.
+    (!isCloned(other) && predecessorsOf(other, records).some(({ name }) => lineage.has(name))) ||
+    // After `archive forget`, a release before 0.6.0 began a timeline that names no predecessor.
     (current.reason === "new" && other.clusterId === current.clusterId);
   const branches = records
     .filter((other) => !lineage.has(other.name) && startOf(other) < startOf(current))
@@ -60,14 +69,18 @@ export async function earlierTimelines(family: TimelineFamily): Promise<RelatedT
     const claim = claims.get(predecessorOf(branch) ?? "");
     if (claim !== undefined) claims.set(branch.name, claim);
   }
-  return earlier.map((one) => ({ ...one, whyInUse: one.whyInUse ?? claims.get(one.name) }));
+  return earlier.map((one, at) => {
+    const isKept = one.objects.length > 0 && isBeyondCopy(related[at], family);
+    return { ...one, whyInUse: isKept ? sourceOfCopy : one.whyInUse ?? claims.get(one.name) };
+  });
 }
 
-/** Returns the timeline whose data a timeline continues. A clone has none: its origin belongs to the other clone. */
-export function predecessorOf(
-  { reason, origin, parent, source }: ListedTimeline,
-): string | undefined {
-  return reason === "cloned" ? undefined : origin ?? parent?.timeline ?? source;
+/** Tells whether a related timeline belongs to the cluster from which the current one was restored or cloned. */
+function isBeyondCopy(other: ListedTimeline, { current, records }: TimelineFamily): boolean {
+  const lineage = new Lineage(records);
+  const ours = lineage.sinceCopy(current);
+  if (lineage.chain(other).some(({ name }) => ours.has(name))) return false;
+  return current.reason !== "new" || other.clusterId !== current.clusterId;
 }
 
 /** Lists a timeline, and determines whether its writer has stopped. */
@@ -117,9 +130,10 @@ async function findClaims(
 ): Promise<Map<string, string>> {
   const { current, records, nowMicros } = family;
   const claims = new Map<string, string>();
-  const ours = namesSinceRestore(current, records);
+  const lineage = new Lineage(records);
+  const ours = lineage.sinceCopy(current);
   for (const other of records.filter(({ name }) => name !== current.name)) {
-    const theirs = namesSinceRestore(other, records);
+    const theirs = lineage.sinceCopy(other);
     // A restored copy of this cluster has no claim on this cluster's timelines.
     const claimed = predecessorsOf(other, records).map(({ name }) => name)
       .filter((name) => theirs.has(name) || !ours.has(name));
@@ -140,21 +154,5 @@ function predecessorsOf(
   last: ListedTimeline,
   records: readonly ListedTimeline[],
 ): ListedTimeline[] {
-  const chain = new Map([[last.name, last]]);
-  for (let name = predecessorOf(last); name !== undefined && !chain.has(name);) {
-    const record = records.find((one) => one.name === name) ?? { name, beganAt: 0 };
-    chain.set(name, record);
-    name = predecessorOf(record);
-  }
-  return [...chain.values()].slice(1);
-}
-
-/** Returns the names of a timeline and its predecessors, back to the last one that began with a restore. */
-function namesSinceRestore(last: ListedTimeline, records: readonly ListedTimeline[]): Set<string> {
-  const names = new Set<string>();
-  for (const { name, origin, parent } of [last, ...predecessorsOf(last, records)]) {
-    names.add(name);
-    if (origin === undefined && parent === undefined) break;
-  }
-  return names;
+  return new Lineage(records).chain(last).slice(1);
 }

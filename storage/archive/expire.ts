@@ -14,9 +14,10 @@
  */
 import type { Clock } from "../env/mod.ts";
 import { configurationsIn } from "./configuration_objects.ts";
-import { earlierTimelines, predecessorOf, type RelatedTimeline } from "./ended_timelines.ts";
+import { earlierTimelines, type RelatedTimeline } from "./ended_timelines.ts";
 import { fetchManifest } from "./fetched_segment.ts";
 import { type History, listHistory, readHistory, segmentsOfHistory } from "./history.ts";
+import { predecessorOf } from "./lineage.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { pendingLogsIn } from "./pending_log.ts";
 import {

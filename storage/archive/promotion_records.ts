@@ -67,14 +67,18 @@ export async function promotionsOf(
  * Adds a record, unless the same successor has one already. Two standbys may choose the same number at once, and one
  * then overwrites the other. The caller therefore repeats the call later.
  *
+ * @param formerIds The IDs that the successor had before forced recoveries.
  * @returns The records of other successors. @throws {ArchiveError}
  */
 export async function putPromotion(
   store: ObjectStore,
   record: PromotionRecord,
+  formerIds: readonly string[] = [],
 ): Promise<readonly PromotionRecord[]> {
   const records = await promotionsOf(store, record.timeline);
-  const others = records.filter(({ successorId }) => successorId !== record.successorId);
+  const others = records.filter(({ successorId }) =>
+    successorId !== record.successorId && !formerIds.includes(successorId)
+  );
   if (others.length === records.length) {
     await putMetadata(store, nameOf(record.timeline, records.length + 1), record);
   }

@@ -21,7 +21,7 @@ export interface TimelineRecord {
   readonly clusterId: string;
   /** Why the timeline began: `new`, `commits_lost` or `cloned`. */
   readonly reason: string;
-  /** The previous timeline of the same cluster. */
+  /** The previous timeline of the same disks. A forced recovery changes the cluster's ID. */
   readonly origin?: string;
   /** The timeline from which the cluster was restored, or which it followed. */
   readonly source?: string;

@@ -63,8 +63,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a recovered cluster goes on in the archive of the one that was lost",
     file: "sharding/cluster/state/meta_state.ts",
-    find: "    archives: [],\n    ...shards",
-    replace: "    ...shards",
+    find: "    archives: [],\n    ...kind",
+    replace: "    ...kind",
     tests: ["tests/sharding/cluster/state/meta_state_test.ts"],
   },
   {

@@ -64,6 +64,7 @@ import { queueBugs } from "./queue_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
+import { successionBugs } from "./succession_bugs.ts";
 import { swarmBugs } from "./swarm_bugs.ts";
 import { failedCallBugs } from "./failed_call_bugs.ts";
 import { pluralBugs } from "./plural_bugs.ts";
@@ -676,6 +677,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,
+  ...successionBugs,
   ...switchoverBugs,
   ...upgradeBugs,
   ...failedCallBugs,

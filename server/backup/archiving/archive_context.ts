@@ -94,6 +94,8 @@ export interface ClusterNode extends HostedFolder, Pick<ArchivedData, "replica">
 export interface ArchivingNode extends ClusterNode, ArchivedData {
   /** The archives of `--archive`. */
   readonly targets: readonly ArchiveTarget[];
+  /** The clusters of `--replace-cluster`. */
+  readonly replacedIds?: readonly string[];
   /** This node's settings for an adopted archive. */
   readonly archiveSettings?: ArchiveSettings;
   /** Opens a store without contacting it. Absent on a node that holds no data. */
@@ -113,6 +115,8 @@ export interface ArchivingNode extends ClusterNode, ArchivedData {
   ownsTimeline(): boolean;
   /** Returns a store that refuses uploads once the timeline has a successor. */
   guardUploads(target: string, store: ObjectStore): ObjectStore;
+  /** Checks afresh that no standby has replaced the cluster. @throws {ArchiveError} @throws {ShardError} */
+  confirmUnfenced(target: string): Promise<void>;
 }
 
 /** The context of an archiver's work on one timeline. */

@@ -36,6 +36,7 @@ import {
   missingArchives,
   readInheritedPolicy,
   storedHandover,
+  withArchivedRetention,
 } from "../policy/inheritance.ts";
 
 /** A policy as operators see it. */
@@ -100,12 +101,16 @@ export class ArchivePolicy {
   /** Applies this node's flags to the stored or inherited policy. @throws {ArchiveError} @throws {ShardError} */
   async load(store: ObjectStore): Promise<void> {
     const { machine, logger } = this.#node;
-    const { policy, knownPast, began } = this.#claim.state;
+    const { policy, past, knownPast, began } = this.#claim.state;
     // A timeline that was written without a policy comes from an older release, which used flags and defaults.
     const isUpgraded = knownPast !== undefined && knownPast !== began.parent?.timeline &&
       knownPast !== sourceTimeline(machine.state);
     this.#policy = policy ??
       (isUpgraded ? initialPolicy : await readInheritedPolicy(store, machine.state));
+    // The lost commits may include a change of the policy.
+    if (began.reason === "commits_lost" && knownPast !== undefined && knownPast !== past) {
+      this.#policy = await withArchivedRetention(this.#policy, { store, timeline: knownPast });
+    }
     if (JSON.stringify(this.#resolve(noChange)) !== JSON.stringify(policy)) await this.confirm();
     this.#isLoaded = true;
 

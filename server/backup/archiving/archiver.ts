@@ -199,6 +199,9 @@ export class Archiver {
       policy,
       isNew,
       machine: node.machine,
+      replacedIds: node.replacedIds,
+      confirmUnfenced: () =>
+        unlessAborted(claim.signal, () => node.confirmUnfenced(archive.target)),
       onVerified: () => {
         const jobContext = withLogProgress(context, shipping);
         work.jobs = new ArchiveJobs(jobContext, policy, node.consolidatedSizeBytesMax);

@@ -228,7 +228,7 @@ export class Archives {
     const { policy, shipping } = await this.#withPolicy(target, options);
     await policy.change(change);
     shipping.observeConfiguration();
-    // Keep a copy in the settings, because a forced recovery or a new --archive discards the archive's state.
+    // Keep a copy in the settings, because a new --archive begins without a policy.
     await this.#set({ policyHandover: JSON.stringify(policy.handover) }, options);
   }
 

@@ -26,6 +26,7 @@ import {
   hasTimelineRecord,
   listHistory,
   listLogAfter,
+  listTimelineRecords,
   putTimelineRecord,
   readHistory,
   restorableSpansOf,
@@ -35,9 +36,11 @@ import {
 import {
   type ArchiveState,
   type ClusterState,
+  continuing,
   isEmptyPart,
   pause,
   ShardError,
+  timelinesOf,
 } from "../../../sharding/backup/mod.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import { eventOf, timeOf } from "../archive_event.ts";
@@ -64,6 +67,7 @@ import {
   readPart,
 } from "./segment_source.ts";
 import { isRetryable, ShippingFailures } from "./shipping_failures.ts";
+import { findLink } from "./timeline_link.ts";
 
 /** Dependencies of {@linkcode LogShipping}. */
 export interface ShippingConfig extends BacklogConfig {
@@ -75,6 +79,10 @@ export interface ShippingConfig extends BacklogConfig {
   readonly isNew: boolean;
   /** No higher version was issued before this node started. */
   readonly startupVersionMax: number;
+  /** The clusters of `--replace-cluster`. */
+  readonly replacedIds?: readonly string[];
+  /** Rejects if a standby may have replaced the cluster. */
+  confirmUnfenced(): Promise<void>;
   /** Called when the timeline is known to be this cluster's, so that backups may begin. */
   onVerified(): void;
 }
@@ -266,7 +274,9 @@ export class LogShipping {
     const { claim, policy } = this.#config;
     // A comparison could miss these commits, because they may lie below the position.
     if (claim.state.isAhead === true) {
-      return this.#commitsLost("may have commits that were lost with the majority of a shard");
+      // A new timeline would release the writes that a fenced cluster must keep for their export.
+      await this.#config.confirmUnfenced();
+      return this.#commitsLost("may have commits that were lost in a forced recovery");
     }
     if (!policy.isLoaded) {
       await policy.load(this.#context.store);
@@ -321,17 +331,25 @@ export class LogShipping {
   /** Writes the timeline's record if it is missing, and finds out what can be restored. */
   async #openTimeline(): Promise<Next> {
     const { claim, onVerified } = this.#config;
-    const { store, source, cluster: { clusterId } } = this.#context;
-    const { past: name, began: { at: beganAt, reason, origin, parent }, knownPast } = claim.state;
-    if (!await hasTimelineRecord(store, name)) {
-      const record = { name, beganAt, clusterId, reason, origin, parent, source };
-      await putTimelineRecord(store, { ...record, answersPromotions: true });
-    }
+    const { past: name, knownPast } = claim.state;
+    if (!await hasTimelineRecord(this.#context.store, name)) await this.#writeRecord();
     if (knownPast !== name) await claim.commit({ knownPast: name });
     await this.#listCoverage();
     this.#phase = "shipping";
     onVerified();
     return { pauseMs: 0 };
+  }
+
+  async #writeRecord(): Promise<void> {
+    const { claim, machine: { state }, replacedIds } = this.#config;
+    const { store, cluster: { clusterId } } = this.#context;
+    const records = await listTimelineRecords(store, { isLenient: true });
+    const { origin, source, found } = findLink(claim.state, { state, records, replacedIds });
+    if (found !== undefined) await claim.commit(found);
+    if (origin !== undefined) await this.#config.confirmUnfenced();
+    const { past: name, began: { at: beganAt, reason, parent } } = claim.state;
+    const record = { name, beganAt, clusterId, reason, origin, parent, source };
+    await putTimelineRecord(store, { ...record, answersPromotions: true });
   }
 
   async #listCoverage(): Promise<void> {
@@ -468,7 +486,8 @@ export class LogShipping {
         `${text}. Timeline ${past} starts at ${timeOf(at)} with a full backup; the previous ` +
           `timeline was ${origin}, up to ${timeOf(this.#position)}`,
       );
-      const set = { past, began: { at, reason: cause, origin }, position: at, isCompared: true };
+      const began = { at, reason: cause, ...continuing(timelinesOf(claim.state)) };
+      const set = { past, began, position: at, isCompared: true };
       await claim.commit({ ...set, ...isAhead && { isAhead: false } }, event);
       return true;
     };

@@ -30,6 +30,7 @@ import {
   type LogReadOptions,
   readLog,
   type StoredEntry,
+  timelinesOf,
   treeRange,
   userKeyOf,
 } from "../../../sharding/backup/mod.ts";
@@ -59,6 +60,8 @@ export interface DivergedPage {
 export interface DivergedSources extends LogReadOptions {
   readonly store: ObjectStore;
   readonly timeline: string;
+  /** The timelines with which the cluster has continued that one. */
+  readonly laterTimelines?: readonly string[];
   /** The archive position. */
   readonly position: number;
   scratch(): Scratch;
@@ -82,9 +85,12 @@ export class DivergedExport {
   page({ target, timeline }: Failover, span: ChangeSpan): Promise<DivergedPage> {
     const { machine, disk, clock, dataDirectory, storeOf } = this.#node;
     const directory = `${dataDirectory}/archives/export`;
+    const archive = archiveOf(machine.state.archives, target);
+    const own = archive === undefined ? [] : timelinesOf(archive);
     const sources = {
       ...{ ...this.#node, owner: "fencing export", store: storeOf(target), timeline },
-      position: archiveOf(machine.state.archives, target)?.position ?? 0,
+      laterTimelines: own.slice(0, Math.max(0, own.indexOf(timeline))),
+      position: archive?.position ?? 0,
       scratch: () => openScratch({ disk, directory }),
     };
     const page = this.idle.then(() => runScratchJob(() => readDiverged(sources, span)))
@@ -103,9 +109,12 @@ export async function readDiverged(
   if (after >= through) return pageOf({ writes: [], through }, span);
   const local = await readLog(sources, span);
   if (local !== undefined) return pageOf(local, span);
-  const { store, timeline, position } = sources;
-  const { segments } = await listSegments(store, `${timeline}/`, { above: after });
-  const log = segments.filter(({ job }) => job === undefined);
+  const { store, timeline, laterTimelines = [], position } = sources;
+  let log: readonly Segment[] = [];
+  for (const name of [...laterTimelines, timeline]) {
+    const { segments } = await listSegments(store, `${name}/`, { above: after });
+    log = log.concat(segments.filter(({ job }) => job === undefined));
+  }
   for (const segment of log.filter(({ from }) => from <= after)) {
     const part = await ifIntact(readSegment(sources, { segment, after }));
     if (part !== undefined) return pageOf(part, span);

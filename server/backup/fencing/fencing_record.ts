@@ -63,7 +63,7 @@ export class FencingRecord {
 
   /** Makes a change, and waits until this node has applied it. @throws {ShardError} */
   async change(change: FencingChange, options: Deadline): Promise<void> {
-    if (this.#isSupported && !this.isLocal) return await this.#commit(change, options);
+    if (this.#isSupported(change) && !this.isLocal) return await this.#commit(change, options);
     this.#uncommitted = [...this.#uncommitted, change];
     this.#view = undefined;
   }
@@ -71,7 +71,7 @@ export class FencingRecord {
   /** Commits this node's changes, and sets or lifts the fences, as far as either is due. @throws {ShardError} */
   async settle(options: Deadline): Promise<void> {
     const { machine, leaders, clock } = this.#config;
-    if (this.isLocal && this.#isSupported) {
+    if (this.isLocal && this.#uncommitted.every((change) => this.#isSupported(change))) {
       const changes = this.#uncommitted;
       for (const change of changes) await this.#commit(change, options);
       this.#uncommitted = this.#uncommitted.filter((change) => !changes.includes(change));
@@ -87,13 +87,22 @@ export class FencingRecord {
     await this.#commit({ step: "settle", fenceId, outcome }, options);
   }
 
-  get #isSupported(): boolean {
-    return this.#config.control.features.isAvailable("timelines");
+  #isSupported(change: FencingChange): boolean {
+    return this.#featuresOf(change).every((one) => this.#config.control.features.isAvailable(one));
+  }
+
+  /** Before protocol 19, a member ignores a decision about any timeline but the last two. */
+  #featuresOf(change: FencingChange): readonly ("timelines" | "timelineLinks")[] {
+    const isEarlier = change.step === "decide" &&
+      this.state.archives.some(({ began }) => began.earlier?.includes(change.promotion.timeline));
+    return isEarlier ? ["timelines", "timelineLinks"] : ["timelines"];
   }
 
   async #commit(change: FencingChange, options: Deadline): Promise<void> {
     const { control } = this.#config;
-    await control.features.enable("timelines", options.deadlineMs);
+    for (const feature of this.#featuresOf(change)) {
+      await control.features.enable(feature, options.deadlineMs);
+    }
     await control.propose({ kind: "fencing", change }, options);
     await control.refreshAccess(options);
   }

@@ -20,6 +20,7 @@ import {
   type ArchiveState,
   type FoundPromotion,
   pause,
+  timelinesOf,
 } from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { abortableStore } from "../abortable_store.ts";
@@ -57,7 +58,9 @@ export class PromotionWatch {
   readonly target: string;
   readonly #store: ObjectStore;
   readonly #node: WatchingNode;
-  readonly #history: WatchHistory;
+  #history: WatchHistory;
+  /** The timelines of the last check. */
+  #watched: readonly string[] = [];
   /** The version at which this process began to watch. */
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
@@ -122,11 +125,7 @@ export class PromotionWatch {
     guarded.put = async (name, bytes): Promise<void> => {
       if (this.#node.wasSuspended()) this.noteOutage();
       if (this.ageMs > freshMs) await this.check();
-      // Credentials that cannot read the records must not stop archiving. The job `fencing` reports them.
-      if (this.#failure?.code === "store_unavailable") throw this.#failure;
-      if (this.isFencePending || !this.#ownsTimeline) {
-        throw new ArchiveError("store_unavailable", "The timeline may have a successor");
-      }
+      this.requireNoSuccessor();
       try {
         await store.put(name, bytes);
         this.#noteResponse();
@@ -136,6 +135,15 @@ export class PromotionWatch {
       }
     };
     return guarded;
+  }
+
+  /** @throws {ArchiveError} Unless the last check allows the cluster to go on archiving. */
+  requireNoSuccessor(): void {
+    // Credentials that cannot read the records must not stop archiving. The job `fencing` reports them.
+    if (this.#failure?.code === "store_unavailable") throw this.#failure;
+    if (this.isFencePending || !this.#ownsTimeline) {
+      throw new ArchiveError("store_unavailable", "The timeline may have a successor");
+    }
   }
 
   get #archive(): ArchiveState | undefined {
@@ -214,7 +222,13 @@ export class PromotionWatch {
     if (archive === undefined || !this.#ownsTimeline || this.finding !== undefined) return;
     const { target, knownPast } = archive;
     const elapsedMs = stopwatch(clock);
-    for (const timeline of timelinesOf(archive)) {
+    const timelines = timelinesOf(archive);
+    // Earlier checks prove nothing about a predecessor that the cluster has only just found in the archive.
+    if (!this.#history.isEmpty && timelines.slice(1).some((one) => !this.#watched.includes(one))) {
+      this.#history = new WatchHistory(clock.monotonicMs(), clock.wallMicros() / 1_000);
+    }
+    this.#watched = timelines;
+    for (const timeline of timelines) {
       const number = this.#decidedCount(timeline) + 1;
       const record = await getPromotion(store, { timeline, number });
       if (record !== undefined) return await this.#investigate({ ...record, target, number });
@@ -258,11 +272,6 @@ export class PromotionWatch {
       onFinding();
     }
   }
-}
-
-/** Returns the timelines that standbys may follow. They stay on the old one if the cluster has lost commits. */
-export function timelinesOf({ past, began: { reason, origin } }: ArchiveState): readonly string[] {
-  return reason === "commits_lost" && origin !== undefined ? [past, origin] : [past];
 }
 
 /** Returns a function that tells the milliseconds since this call. Only the wall clock counts a suspension. */

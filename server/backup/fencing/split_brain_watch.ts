@@ -1,78 +1,114 @@
 /**
- * Finds other primaries after a promotion. The clusters share only the archive, so a cluster counts as a running primary
- * while its timeline grows. The candidates are the timeline that has branched and all its descendants.
+ * Finds other primaries that continue the same history as this cluster. The clusters share only the archive, so one
+ * counts as a running primary while its timeline grows. `Lineage.rivalsOf` chooses the candidates.
  *
  * @module
  */
 import {
-  listTimelineRecords,
+  creationSecondOf,
+  getTimelineRecord,
+  Lineage,
+  type ListedTimeline,
   type ObjectStore,
+  startOf,
+  timelineNames,
   type TimelineParent,
 } from "../../../storage/mod.ts";
 import { laterEnd } from "../standby/timeline_end.ts";
-import { timelinesOf } from "./promotion_watch.ts";
 import type { FencingContext } from "./fencing_record.ts";
 
 /** Another cluster that accepts writes. */
 export interface OtherPrimary {
+  /** For a cluster on copies of this one's disks, which has the same ID, its timeline. */
   readonly clusterId: string;
   /** The cluster's URL if that is known, and otherwise its timeline. */
   readonly name: string;
 }
 
-/** A timeline with a promotion, in which this cluster was the standby or the primary. */
-export type BranchPoint = Pick<TimelineParent, "timeline" | "promotedAt">;
-
 /** The cluster that writes a timeline. */
 export interface TimelineWriter extends OtherPrimary {
-  /** True if the cluster has archived since the promotion, and recently. */
+  /** True if the cluster has archived since this one's timeline began, and recently. */
   readonly isLive: boolean;
 }
 
 /** An idle primary archives once a minute, and a listing may be a minute old. */
 const silenceMsMax = 150_000;
+/** A cluster's last uploads to its previous timeline may end this long after the start of the next. */
+const overlapMicrosMax = 30_000_000;
 
-/** Remembers when each timeline last grew. */
+/** Remembers the timelines of one archive, and when each last grew. */
 export class SplitBrainWatch {
+  /** The result of the last successful survey. */
+  writers: readonly TimelineWriter[] = [];
   readonly #config: FencingContext;
+  readonly #store: ObjectStore;
+  /** Newest first. Records never change, so each is read once. */
+  #records: readonly ListedTimeline[] = [];
   readonly #ends = new Map<string, { readonly end: number; readonly grownAtMs: number }>();
 
-  constructor(config: FencingContext) {
+  constructor(config: FencingContext, store: ObjectStore) {
     this.#config = config;
+    this.#store = store;
   }
 
-  /** Returns the other clusters that write a timeline or its descendants. @throws {ArchiveError} */
-  async survey(
-    store: ObjectStore,
-    { timeline, promotedAt }: BranchPoint,
-  ): Promise<readonly TimelineWriter[]> {
-    // A record that cannot be read has only its name.
-    const all = await listTimelineRecords(store, { since: timeline, isLenient: true });
-    const family = new Set([timeline]);
-    const writers: TimelineWriter[] = [];
-    const own = this.#config.record.state.archives.flatMap(timelinesOf);
-    // Oldest first, so that a parent joins the family before its children are considered.
-    for (const { name, clusterId = name, parent, origin } of all.toReversed()) {
-      if (name !== timeline && !family.has(origin ?? parent?.timeline ?? "")) continue;
-      family.add(name);
-      if (own.includes(name)) continue;
-      const isLive = await this.#isLive(store, { timeline: name, promotedAt });
-      writers.push({ clusterId, name: `the cluster of timeline ${name}`, isLive });
+  /** Tells whether the archive has been listed, and did not have a timeline. */
+  lacks(timeline: string): boolean {
+    return this.#records.length > 0 && !this.#records.some(({ name }) => name === timeline);
+  }
+
+  /** Updates {@linkcode writers}. @param parent The promotion of this cluster, if any. @throws {ArchiveError} */
+  async survey(parent: TimelineParent | undefined): Promise<void> {
+    const { identity, machine: { state: { archives, recoveredVersion = 0 } } } = this.#config;
+    await this.#readRecords();
+    // A promoted cluster need not write to the archive that it followed.
+    const own = this.#records.find(({ name }) => archives.some(({ past }) => past === name)) ??
+      (parent && { name: "", beganAt: 0, parent });
+    if (own === undefined) return;
+    const ownStart = Math.max(firstUseOf(own), recoveredVersion);
+    const writers = new Map<string, TimelineWriter>();
+    for (const other of new Lineage(this.#records).rivalsOf(own)) {
+      const { name } = other;
+      const hasOwnId = other.clusterId === identity.clusterId;
+      if (hasOwnId && (own.name === "" || startOf(other) < (parent?.promotedAt ?? 0))) continue;
+      const clusterId = hasOwnId ? name : other.clusterId ?? name;
+      // A cluster writes only to its newest timeline.
+      if (writers.has(clusterId)) continue;
+      const since = Math.max(ownStart, startOf(other)) + (hasOwnId ? overlapMicrosMax : 0);
+      const isLive = await this.#isLive(name, since);
+      writers.set(clusterId, { clusterId, name: `the cluster of timeline ${name}`, isLive });
     }
-    return writers;
+    this.writers = [...writers.values()];
   }
 
-  async #isLive(store: ObjectStore, { timeline, promotedAt }: BranchPoint): Promise<boolean> {
+  async #readRecords(): Promise<void> {
+    const records: ListedTimeline[] = [];
+    for (const name of await timelineNames(this.#store)) {
+      // A record that cannot be read has only its name.
+      const record = this.#records.find((one) =>
+        one.name === name && one.clusterId !== undefined
+      ) ??
+        await getTimelineRecord(this.#store, name);
+      if (record !== undefined) records.push(record);
+    }
+    this.#records = records.sort((left, right) => startOf(right) - startOf(left));
+  }
+
+  async #isLive(timeline: string, since: number): Promise<boolean> {
     const { clock, replica } = this.#config;
     let known = this.#ends.get(timeline);
-    const position = Math.max(promotedAt, known?.end ?? 0);
-    const end = await laterEnd(store, { past: timeline, position });
+    const position = Math.max(since, known?.end ?? 0);
+    const end = await laterEnd(this.#store, { past: timeline, position });
     if (end !== undefined || known === undefined) {
       // The first survey must estimate the age from the other cluster's clock. Later ones observe the growth.
       const ageMs = known === undefined ? Math.max(0, replica.versionNow - (end ?? 0)) / 1_000 : 0;
       known = { end: end ?? position, grownAtMs: clock.monotonicMs() - ageMs };
       this.#ends.set(timeline, known);
     }
-    return known.end > promotedAt && clock.monotonicMs() - known.grownAtMs < silenceMsMax;
+    return known.end > since && clock.monotonicMs() - known.grownAtMs < silenceMsMax;
   }
+}
+
+/** The log of an idle cluster may begin at its last write, long before the timeline was created. */
+function firstUseOf(record: ListedTimeline): number {
+  return Math.max(startOf(record), creationSecondOf(record.name) || 0);
 }

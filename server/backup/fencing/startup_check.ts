@@ -6,10 +6,10 @@
  */
 import { peerSupports } from "../../../consensus/mod.ts";
 import { withTimeLimit } from "../../../storage/env/mod.ts";
-import { jsonKind, pause, untilStopped } from "../../../sharding/backup/mod.ts";
+import { jsonKind, pause, timelinesOf, untilStopped } from "../../../sharding/backup/mod.ts";
 import type { FencingContext } from "./fencing_record.ts";
 import type { ArchiveWatches } from "./archive_watches.ts";
-import { checkMsMax, type PromotionWatch, timelinesOf } from "./promotion_watch.ts";
+import { checkMsMax, type PromotionWatch } from "./promotion_watch.ts";
 
 /** Dependencies of a {@linkcode StartupCheck}. */
 export interface StartupCheckConfig extends FencingContext {

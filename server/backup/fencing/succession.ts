@@ -1,9 +1,10 @@
 /**
- * A data node's work after a promotion:
+ * A data node's dealings with the other clusters in its archives:
  *
- *  - On the promoted cluster, it writes the promotion record that fences the old primary, and retries until the
+ *  - On a promoted cluster, it writes the promotion record that fences the old primary, and retries until the
  *    archive has it.
- *  - On either cluster, it reports the other one for as long as both accept writes.
+ *  - It reports another cluster that continues the same history, for as long as both accept writes.
+ *  - It reports the backups of a cluster that this one may have replaced by accident.
  *
  * @module
  */
@@ -15,19 +16,19 @@ import {
   putPromotion,
   type TimelineParent,
 } from "../../../storage/mod.ts";
-import { type Failover, memberOfId } from "../../../sharding/backup/mod.ts";
+import {
+  type Failover,
+  memberOfId,
+  sourceTimeline,
+  timelinesOf,
+} from "../../../sharding/backup/mod.ts";
 import { requireArchive } from "../archiving/mount_check.ts";
 import { withCallTimeout } from "../abortable_store.ts";
 import type { FencingContext } from "./fencing_record.ts";
-import { checkMsMax, timelinesOf } from "./promotion_watch.ts";
-import {
-  type BranchPoint,
-  type OtherPrimary,
-  SplitBrainWatch,
-  type TimelineWriter,
-} from "./split_brain_watch.ts";
+import { checkMsMax } from "./promotion_watch.ts";
+import { type OtherPrimary, SplitBrainWatch } from "./split_brain_watch.ts";
 
-/** An old primary is most likely to show itself soon after the promotion, so polls are more frequent then. */
+/** An old primary is most likely to show itself soon after it was replaced, so polls are more frequent then. */
 const recentMicros = 300_000_000;
 const recentPeriodMs = 2_000;
 const periodMs = 30_000;
@@ -35,21 +36,19 @@ const periodMs = 30_000;
 /** Records a promotion, and looks for other primaries. */
 export class Succession {
   readonly #config: FencingContext;
-  readonly #watch: SplitBrainWatch;
   /** The promotion that this node carried out. A cluster with an older member has no replicated record of it. */
   #announced: TimelineParent | undefined;
   /** This node's last attempt to record the promotion from a timeline. */
   #recording: { readonly timeline: string; readonly failure?: string } | undefined;
   #polling: Promise<void> | undefined;
   #polledAtMs = -Infinity;
-  /** The other clusters that the last survey has found, by the timeline from which they branched. */
-  readonly #writers = new Map<string, readonly TimelineWriter[]>();
+  /** The watches by URL. They are valid for as long as the cluster writes the same timelines. */
+  #watching = { timelines: "", watches: new Map<string, SplitBrainWatch>() };
   /** The names in the last `split_brain` log line. */
   #reported = "";
 
   constructor(config: FencingContext) {
     this.#config = config;
-    this.#watch = new SplitBrainWatch(config);
   }
 
   /** A failure while the archive lacks the record of this cluster's failover. */
@@ -63,8 +62,7 @@ export class Succession {
   /** The other primaries that no operator has dismissed. */
   get rivals(): readonly OtherPrimary[] {
     const failover = this.#failover;
-    const writers = [this.#parent, failover]
-      .flatMap((branching) => this.#writers.get(branching?.timeline ?? "") ?? []);
+    const writers = [...this.#watches.values()].flatMap(({ writers }) => writers);
     const names = new Map(
       writers.filter(({ isLive }) => isLive).map(({ clusterId, name }) => [clusterId, name]),
     );
@@ -79,6 +77,15 @@ export class Succession {
     for (const id of this.#dismissedIds) names.delete(id);
     names.delete(this.#config.identity.clusterId);
     return [...names].map(([clusterId, name]) => ({ clusterId, name }));
+  }
+
+  /** The unrelated timelines beside which this cluster began, until they are dismissed or deleted. */
+  get otherClusters(): readonly { target: string; clusterId: string; timeline: string }[] {
+    return this.#config.record.state.archives
+      .flatMap(({ target, otherCluster }) => otherCluster ? { target, ...otherCluster } : [])
+      .filter(({ target, clusterId, timeline }) =>
+        !this.#dismissedIds.includes(clusterId) && !this.#watches.get(target)?.lacks(timeline)
+      );
   }
 
   /** Records a promotion before the cluster accepts writes. Returns warnings. */
@@ -105,20 +112,37 @@ export class Succession {
 
   /** Starts a poll of the archives if one is due. */
   tick(): void {
-    const { clock, replica } = this.#config;
-    const [parent, failover] = [this.#parent, this.#failover];
-    if (parent === undefined && failover === undefined) return;
-    const promotedAt = Math.max(parent?.promotedAt ?? 0, failover?.promotedAt ?? 0);
-    const isRecent = replica.versionNow - promotedAt < recentMicros;
+    const { clock, replica, record } = this.#config;
+    if (!record.role.ownsTimeline) return;
+    const isRecent = replica.versionNow - this.#lastSuccessionAt < recentMicros;
     if (clock.monotonicMs() < this.#polledAtMs + (isRecent ? recentPeriodMs : periodMs)) return;
     this.#polling ??= this.#poll({ mayRecord: this.#isRecorder })
       .finally(() => this.#polling = undefined);
   }
 
-  /** Returns what an operator can dismiss: the IDs of other primaries, and a timeline whose primary is not fenced. */
+  /** Returns what an operator can dismiss: the IDs of other clusters, and a timeline whose primary is not fenced. */
   async reportedIds(): Promise<readonly string[]> {
     if (this.rivals.length === 0) await this.#poll({ mayRecord: true });
-    return this.rivals.map(({ clusterId }) => clusterId).concat(this.#unrecordedTimeline ?? []);
+    return [...this.rivals, ...this.otherClusters].map(({ clusterId }) => clusterId).concat(
+      this.#unrecordedTimeline ?? [],
+    );
+  }
+
+  get #watches(): Map<string, SplitBrainWatch> {
+    const { state: { archives }, role } = this.#config.record;
+    const names = [this.#parent?.timeline, ...archives.map(({ past }) => past).sort()];
+    const timelines = role.ownsTimeline ? names.join() : "";
+    if (timelines !== this.#watching.timelines) this.#watching = { timelines, watches: new Map() };
+    return this.#watching.watches;
+  }
+
+  /** The time at which this cluster last continued a timeline, or its standby was promoted; 0 for never. */
+  get #lastSuccessionAt(): number {
+    const { state } = this.#config.machine;
+    const starts = state.archives.map(({ began }) =>
+      (began.origin ?? sourceTimeline(state)) ? began.at : 0
+    );
+    return Math.max(this.#parent?.promotedAt ?? 0, this.#failover?.promotedAt ?? 0, ...starts);
   }
 
   /** The leader of the first shard writes the record. */
@@ -146,7 +170,7 @@ export class Succession {
   /** Writes a missing record, and looks for other primaries. Never rejects. */
   async #poll({ mayRecord }: { readonly mayRecord: boolean }): Promise<void> {
     const { clock, logger } = this.#config;
-    const [parent, failover] = [this.#parent, this.#failover];
+    const parent = this.#parent;
     this.#polledAtMs = clock.monotonicMs();
     if (parent !== undefined) {
       const { timeline } = parent;
@@ -155,9 +179,8 @@ export class Succession {
         const failure = await this.#record(parent).then(() => undefined, errorText);
         this.#recording = { timeline, failure };
       }
-      await this.#survey(this.#followedUrl, parent);
     }
-    if (failover !== undefined) await this.#survey(failover.target, failover);
+    await this.#survey();
     const others = this.rivals.map(({ name }) => name).join(", ");
     if (others !== this.#reported && others !== "") logger.log("warn", "split_brain", { others });
     this.#reported = others;
@@ -195,16 +218,24 @@ export class Succession {
       successor: memberOfId(machine.state, identity.nodeId)?.apiUrl || identity.nodeName,
       recordedAt: replica.versionNow,
       ...cause === "switchover" && { switchoverId },
-    });
+    }, machine.state.formerClusterIds);
   }
 
-  async #survey(url: string, branch: BranchPoint): Promise<void> {
-    const { storeOf, clock } = this.#config;
-    try {
-      const store = withCallTimeout(storeOf(url), clock);
-      this.#writers.set(branch.timeline, await this.#watch.survey(store, branch));
-    } catch {
-      // While the archive cannot be read, the last result stands.
+  async #survey(): Promise<void> {
+    const { storeOf, clock, archives, record, metaGroup } = this.#config;
+    // A node without a leader may not know the current timeline.
+    if (!record.role.ownsTimeline || metaGroup.leaderId === undefined) return;
+    const [parent, failover, watches] = [this.#parent, this.#failover, this.#watches];
+    const urls = new Set(archives.targets().map(({ target }) => target));
+    if (parent !== undefined && !urls.has(this.#followedUrl.split("?")[0])) {
+      urls.add(this.#followedUrl);
     }
+    if (failover !== undefined) urls.add(failover.target);
+    await Promise.all([...urls].map((url) => {
+      const create = (): SplitBrainWatch =>
+        new SplitBrainWatch(this.#config, withCallTimeout(storeOf(url), clock));
+      // While an archive cannot be read, its last result stands.
+      return watches.getOrInsertComputed(url, create).survey(parent).catch(() => {});
+    }));
   }
 }

@@ -20,6 +20,7 @@ import {
 } from "../../../storage/mod.ts";
 import {
   type ArchiveState,
+  clusterIdsOf,
   type ClusterSettings,
   type Configuration,
   type MetaState,
@@ -91,7 +92,8 @@ export async function readInheritedPolicy(
   let inherited = handover?.policy ?? fallback;
   let others: StoredPolicy[] = [];
   for (const record of (await listTimelineRecords(store, { isLenient: true })).toReversed()) {
-    const isPredecessor = predecessors.has(record.name) || record.clusterId === state.clusterId;
+    const isPredecessor = predecessors.has(record.name) ||
+      clusterIdsOf(state).some((id) => id === record.clusterId);
     if (!isPredecessor && !related.has(predecessorOf(record) ?? "")) continue;
     related.add(record.name);
     // A pending log holds a change of flags for the first minute after the restart.
@@ -106,8 +108,18 @@ export async function readInheritedPolicy(
   return others.reduce(withLongerRetention, inherited);
 }
 
+/** Returns a policy that keeps at least as much as the last one in a timeline. @throws {ArchiveError} */
+export async function withArchivedRetention(
+  policy: StoredPolicy,
+  { store, timeline }: { readonly store: ObjectStore; readonly timeline: string },
+): Promise<StoredPolicy> {
+  const last = (await lastSnapshots(store, timeline)).at(-1);
+  const snapshot = last && await ifReadable(getMetadata<Configuration>(store, last.name));
+  return withLongerRetention(policy, snapshot?.backupPolicy?.policy ?? policy);
+}
+
 /**
- * Adds the retention of another cluster that has continued the predecessor, and whose timeline this cluster will
+ * Adds the retention of another cluster that has continued the predecessor, and whose timeline this cluster may
  * expire. That may have been the primary, or a copy that was only tried out, so it never shortens anything.
  */
 function withLongerRetention(policy: StoredPolicy, other: StoredPolicy): StoredPolicy {

@@ -40,7 +40,7 @@ export function defineFencing(command: Command, io: CliIo): void {
   const changes = {
     override: "make a fenced cluster accept writes again. Stop its successor first",
     dismiss:
-      "stop reporting split_brain for the other primaries that are known now, and a failover that cannot be recorded",
+      "stop reporting split_brain and archive_has_other_cluster for the clusters that are known now, and a failover that cannot be recorded",
   };
   for (const step of ["override", "dismiss"] as const) {
     const change = command.command(step).description(changes[step]);

@@ -36,7 +36,10 @@ export async function writeMembersTable(parts: ClusterParts, options: Deadline):
     const version = isConfirmed(parts, nodeId, "rangeChecks")
       ? firstVersion(parts, copies)
       : undefined;
-    const command = { kind: "recover", clusterId, nodeId, shards, stale, version } as const;
+    const keepsArchives = machine.state.archives.length > 0 &&
+      isConfirmed(parts, nodeId, "timelineLinks");
+    const kind = keepsArchives ? "recover_archived" : "recover";
+    const command = { kind, clusterId, nodeId, shards, stale, version } as const;
     await proposeMeta(parts, command, options);
     // An idle shard without an oracle would go on serving reads at a version from before the recovery.
     if (version !== undefined && copies.length === 1) await parts.reach?.(version, options);

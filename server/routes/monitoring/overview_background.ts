@@ -111,7 +111,7 @@ export function fencingProblems({ told }: BackgroundFacts): BackgroundProblem[] 
   }
   const others = new Set(told.values().flatMap(({ otherPrimaries = [] }) => otherPrimaries));
   if (others.size === 0) return [];
-  const detail = `After a promotion, writes are accepted both here and by ${
+  const detail = `Two clusters continue one history: writes are accepted both here and by ${
     [...others].join(" and ")
   }`;
   return [{ code: "split_brain", nodes: [], detail }];

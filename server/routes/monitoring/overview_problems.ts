@@ -45,6 +45,7 @@ export const problemCodes = [
   "standby_late",
   "archive_late",
   "archive_unprotected",
+  "archive_has_other_cluster",
   "drill_failed",
   "job_failing",
   "job_stalled",

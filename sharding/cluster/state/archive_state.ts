@@ -25,7 +25,7 @@ export interface ArchiveState {
   readonly position: number;
   /** False from a full restart until the archiver has ruled out a clone, compared the log and uploaded a segment. */
   readonly isCompared: boolean;
-  /** Set if a shard has lost its majority during this timeline, which may then have commits that the cluster lacks. */
+  /** Set by a forced recovery, after which the timeline may have commits that the cluster lacks. */
   readonly isAhead?: boolean;
   /** The node that writes to the archive. */
   readonly archiverId: NodeId;
@@ -35,6 +35,8 @@ export interface ArchiveState {
   readonly atMicros: number;
   /** Absent until a node of release 0.5.0 or later has been the archiver. */
   readonly policy?: StoredPolicy;
+  /** Set if the cluster began with data of its own beside the backups of another. Known since release 0.6.0. */
+  readonly otherCluster?: { readonly clusterId: string; readonly timeline: string };
 }
 
 /** How long an archive keeps backups, and when it takes them. */
@@ -77,6 +79,8 @@ export interface PastBeginning {
   readonly reason: "new" | "commits_lost" | "cloned";
   /** The cluster's previous timeline, if it had one. */
   readonly origin?: string;
+  /** The timelines before `origin` that it continues too, newest first. Known since release 0.6.0. */
+  readonly earlier?: readonly string[];
   /** Set if it began with a promotion. Known since version 17. */
   readonly parent?: TimelineParent;
 }
@@ -89,6 +93,28 @@ export interface ArchiveChange {
   readonly past: string;
   /** The fields that change. Without them the archive is forgotten. */
   readonly set?: Partial<Omit<ArchiveState, "target" | "atMicros">>;
+}
+
+/** Every check for promotions costs one request per timeline. */
+const earlierCountMax = 7;
+
+/** Returns the current timeline and those that it continues, newest first. Standbys may still follow any of them. */
+export function timelinesOf(
+  { past, began: { reason, origin, earlier = [] } }: ArchiveState,
+): readonly string[] {
+  return reason === "cloned" || origin === undefined ? [past] : [past, origin, ...earlier];
+}
+
+/** Returns the fields with which a new timeline continues the given ones. */
+export function continuing(
+  [origin, ...earlier]: readonly string[],
+): Pick<PastBeginning, "origin" | "earlier"> {
+  return { origin, ...earlier.length > 0 && { earlier: earlier.slice(0, earlierCountMax) } };
+}
+
+/** Returns the archives after a forced recovery. Each claim ends, and the next archiver begins a new timeline. */
+export function afterForcedRecovery(archives: readonly ArchiveState[]): readonly ArchiveState[] {
+  return archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
 }
 
 /** Returns the archives after a change; undefined if it was made for another state. */

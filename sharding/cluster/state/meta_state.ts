@@ -13,7 +13,7 @@
 import { type NodeId, protocolVersionMax } from "../../../consensus/mod.ts";
 import { CodedError, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
-import { type ArchiveChange, withArchive } from "./archive_state.ts";
+import { afterForcedRecovery, type ArchiveChange, withArchive } from "./archive_state.ts";
 import {
   type Configuration,
   type ConfigurationImport,
@@ -61,6 +61,8 @@ import type { RetryScope } from "./retry_scope.ts";
 export interface MetaState extends RoleState {
   /** Empty until the cluster is created. */
   readonly clusterId: string;
+  /** Its last IDs before forced recoveries. Releases before 0.6.0 add none, so no command may depend on them. */
+  readonly formerClusterIds?: readonly string[];
   readonly nextNodeId: NodeId;
   /** In order of `nodeId`. */
   readonly members: readonly Member[];
@@ -215,7 +217,8 @@ export type MetaCommand =
   }
   /** Makes a new cluster with one member, after the majority was lost. */
   | {
-    readonly kind: "recover";
+    /** `recover` forgets the archives. `recover_archived` keeps them, and is known since version 19. */
+    readonly kind: "recover" | "recover_archived";
     readonly stale?: readonly StaleShard[];
     readonly clusterId: string;
     readonly nodeId: NodeId;
@@ -228,6 +231,7 @@ export type MetaCommand =
 const eventCountMax = 1_000;
 const removedCountMax = 10_000;
 const leavingCountMax = 16;
+const formerIdCountMax = 16;
 const leavingThreadCountMax = 256;
 
 /** The state before the first entry. */
@@ -270,6 +274,11 @@ export function restoredMetaState(
 /** Tells whether the cluster began with an offline restore. */
 export function wasRestored({ isRestored, events }: MetaState): boolean {
   return isRestored === true || events[0]?.kind === "restored";
+}
+
+/** Returns the IDs under which the cluster may have archived, oldest first. */
+export function clusterIdsOf({ formerClusterIds = [], clusterId }: MetaState): readonly string[] {
+  return [...formerClusterIds, clusterId];
 }
 
 /** Returns the timeline that the cluster last followed, or from which it was restored, if that is still known. */
@@ -413,6 +422,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(withEvent({ ...state, leaderChoice }, text("settings", "", reason), atMicros));
     }
     case "recover":
+    case "recover_archived":
       return recover(state, command, atMicros);
     case "give_up":
       return giveUp(state, command, atMicros);
@@ -678,7 +688,10 @@ function replace(
 
 function recover(
   state: MetaState,
-  { clusterId, nodeId, shards, stale, version }: Extract<MetaCommand, { kind: "recover" }>,
+  { kind, clusterId, nodeId, shards, stale, version }: Extract<
+    MetaCommand,
+    { kind: "recover" | "recover_archived" }
+  >,
   atMicros: number,
 ): MetaApplied {
   if (state.clusterId === clusterId) return done(state);
@@ -693,8 +706,12 @@ function recover(
       .slice(-removedCountMax),
     // The survivor may have missed a finalization.
     offeredProtocol: protocolVersionMax,
-    // They may have commits that are lost here: other pasts begin.
+    formerClusterIds: clusterIdsOf(state).slice(-formerIdCountMax),
     archives: [],
+    ...kind === "recover_archived" && {
+      archives: afterForcedRecovery(state.archives).map((one) => ({ ...one, archiverId: nodeId })),
+      features: [...new Set(state.features).add("timelineLinks")],
+    },
     ...shards && { shards },
     // An unfinished one may name shards that this member does not have.
     ...state.reconciliation && { reconciliation: { ...state.reconciliation, phase: "done" } },
@@ -735,7 +752,7 @@ function giveUp(
   };
   if (groupIds.length === 0) return done(state);
   state = withRecoveredVersion(state, version);
-  const archives = state.archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
+  const archives = afterForcedRecovery(state.archives);
   const reason = `shards without a majority are recovered: ${groupIds.map(shardIdOf).join(", ")}`;
   return done(withEvent({ ...state, archives }, text("recovered", "", reason), atMicros));
 }

@@ -181,7 +181,9 @@ function changeFencing(
   if (change.step === "decide") {
     const { timeline } = change.promotion;
     // The record may be that of this cluster's own switchover.
-    const isOwn = state.archives.some(({ past, began }) => [past, began.origin].includes(timeline));
+    const isOwn = state.archives.some(({ past, began }) =>
+      [past, began.origin, ...began.earlier ?? []].includes(timeline)
+    );
     if (!ownsTimeline || !isOwn) return { set: {} };
   }
   const nextFenceId = Math.max(Math.floor(atMicros), lastSwitchoverId(state) + 1);

@@ -4,7 +4,7 @@ import { recoverQuorum } from "../../../server/node/lifecycle.ts";
 import type { Command, JobName } from "../../../server/node/mod.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { ArchiveError } from "../../../storage/mod.ts";
+import { ArchiveError, deleteTimelineRecord, putTimelineRecord } from "../../../storage/mod.ts";
 import { KeyRing, latin1Decode, secureRandom, SeededRandom } from "../../../storage/env/mod.ts";
 import type { FaultRule } from "../../sim/disk/disk_faults.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
@@ -683,6 +683,14 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
         : get(name);
     const repair = () => archive.get = get;
     match(await expectProblem(primary, "fencing", { repair }), /would not notice a failover/);
+  },
+
+  async archive_ownership() {
+    const [archive, name] = [new RefusingStore(), "19700101T000001-00000000"];
+    await putTimelineRecord(archive, { name, beganAt: 1, clusterId: "other", reason: "new" });
+    await using empty = await openNodes("a", { isArchiving: true, store: archive });
+    const repair = () => deleteTimelineRecord(archive, name);
+    match(await expectProblem(empty, "archive_ownership", { repair }), new RegExp(name));
   },
 
   async link_copy() {

@@ -3,6 +3,7 @@
  *
  * A seed draws both clusters, the workloads, the faults and up to three changes of primary (`plan.ts`). Each change is
  * a switchover (`operator.ts`) or a failover (`failover.ts`), after which the old primary is rebuilt as a standby.
+ * Half of the seeds then go on with forced recoveries and restores (`disasters.ts`).
  *
  * Checks: those of `switchover_clients.ts`, `late_retries.ts` and `role_probes.ts`. The last primary has its indexes
  * and the leased key. The other cluster accepts no write, also after a restart of all its nodes; as a standby, it has
@@ -17,6 +18,7 @@ import { createIndex, putJson, putText } from "../../support/sharding/entry_buil
 import { withRarities } from "../cluster/rarities.ts";
 import { drawOne } from "../configuration/configuration.ts";
 import { SortedStore } from "../week/sorted_store.ts";
+import { disasterNames, playDisasters } from "./disasters.ts";
 import { documentPrefix } from "./documents.ts";
 import { failOver, failoverNames, rebuildStandby } from "./failover.ts";
 import { Faults } from "./faults.ts";
@@ -47,7 +49,9 @@ export async function simulateSwitchover(
   const store = new SortedStore();
   const sites = new Sites(seed, store);
   const plan = drawPlan(sites.random.fork("plan"));
-  const counts = new Map([...strikeNames, ...failoverNames].map((name) => [name, 0]));
+  const counts = new Map(
+    [...strikeNames, ...failoverNames, ...disasterNames].map((name) => [name, 0]),
+  );
   const trace = (line: string): void => tell?.(`${Math.round(sites.clock.monotonicMs())} ${line}`);
   const count = (what: string, by = 1): void => void counts.set(what, (counts.get(what) ?? 0) + by);
   const note = (what: string, detail = ""): void => {
@@ -72,6 +76,7 @@ export async function simulateSwitchover(
     await Promise.race([play(stage, lease, new Restores(stage, store)), clients.failure]);
     const members = [...stage.primary.members, ...stage.standby.members];
     await judgeLeaks(members.map(([name, { node }]) => ({ name, node })), sites.scheduler);
+    await playDisasters(stage, keepMs);
   });
   count("simulated seconds", Math.round(sites.clock.monotonicMs() / 1_000));
   return counts;

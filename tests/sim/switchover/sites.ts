@@ -35,12 +35,15 @@ export const archiveUrl = "s3://backup";
 /** The shape of a cluster. */
 export interface SiteOptions {
   readonly nodeCount?: number;
+  /** The only node, and its disk, for a cluster that does not begin empty. */
+  readonly lone?: { readonly name: string; readonly image: DiskImage };
   /** Gives each node a second data thread. */
   readonly hasThreads?: boolean;
   readonly shardCount?: number;
   readonly replicaCount?: number;
   readonly segmentSizeBytes?: number;
   readonly protocolVersion?: number;
+  readonly isPinned?: boolean;
   readonly clockAheadMs?: number;
   /** The delay between its nodes; a millisecond by default. */
   readonly peerDelayMs?: number;
@@ -156,8 +159,11 @@ export class Site {
 
   constructor(sites: Sites, name: string, options: SiteOptions) {
     this.name = name;
-    this.names = Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`)
-      .flatMap((node) => options.hasThreads ? [node, `${node}.2`] : [node]);
+    if (options.lone) this.#images.set(options.lone.name, options.lone.image);
+    this.names = options.lone
+      ? [options.lone.name]
+      : Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`)
+        .flatMap((node) => options.hasThreads ? [node, `${node}.2`] : [node]);
     this.hub = new MemoryHub(sites.clock, { delayMs: options.peerDelayMs ?? 1 });
     this.#sites = sites;
     this.#options = options;
@@ -173,6 +179,7 @@ export class Site {
     const { world, trace } = this.#sites;
     const {
       nodeCount: _,
+      lone,
       hasThreads: _hasThreads,
       peerDelayMs: _peerDelayMs,
       drawn,
@@ -202,7 +209,7 @@ export class Site {
       ...drawn && this.#drawProcess(drawn),
       logger: trace &&
         { log: (_, event, fields) => trace(`  ${name} ${event} ${JSON.stringify(fields)}`) },
-      ...machine === name ? { founders } : { machine, join: machine },
+      ...machine === name ? { founders: lone ? undefined : founders } : { machine, join: machine },
       segmentSizeBytes: options.segmentSizeBytes ?? 262_144,
       archives: isArchiving ? [archive].concat(secondArchive ?? []) : [],
       standby: {
@@ -273,6 +280,13 @@ export class Site {
     this.#images.set(name, damage ? crashed(member.disk.image, { damage, random }) : image);
     for (const notify of this.onKill) notify(member);
     if (fatal.length > 0) throw fatal[0];
+  }
+
+  /** Returns a copy of the disk of a node that is down. */
+  diskOf(name: string): DiskImage {
+    const image = this.#images.get(name);
+    ok(image !== undefined && !this.members.has(name));
+    return image.fork();
   }
 
   /** Kills all nodes and empties their disks. */

@@ -130,7 +130,7 @@ Deno.test("no history loses a time within the window, whichever successors lack 
   await fc.assert(property, { numRuns: 60 });
 });
 
-Deno.test("restores, lost commits and abandoned branches expire, and kept backups stay", async () => {
+Deno.test("abandoned copies and lost commits expire, and kept backups stay", async () => {
   const archive = new Archive();
   const source = await archive.add([10, 20]);
   await putPieces(archive.store, [{
@@ -140,7 +140,7 @@ Deno.test("restores, lost commits and abandoned branches expire, and kept backup
     job: "a",
   }]);
   await archive.add([21, 30], { source });
-  const origin = await archive.add([31, 40], { source });
+  const origin = await archive.add([31, 40], { reason: "commits_lost", origin: source });
   await archive.add([41, 50], { reason: "commits_lost", origin });
   equal((await archive.expire(1, { isSingleTimeline: true })).deletedCount, 0);
   await archive.expire(1);
@@ -180,12 +180,21 @@ Deno.test("a restored copy leaves the earlier timelines of a running cluster to 
   }
 });
 
+// Guarantee: BAK-12
+Deno.test("the successors of a copy expire their own past, and nothing of its source", async () => {
+  const archive = new Archive();
+  const [, source] = await archive.addChain();
+  await archive.promote(await archive.add([400, 420], { source }), [420, 450]);
+  match((await archive.expire(1)).retained.join(), /copy.*--drop-timeline/);
+  equal(await archive.restorableSpans(), "10-40 40-70 70-100 440-450");
+});
+
 Deno.test("the timeline before two clusters stays until one has been silent for a week", async () => {
   for (const [end, expected] of [[100, /^10-40 /], [300, /^41-90 /]] as const) {
     const archive = new Archive();
     const source = await archive.add([10, 40]);
-    await archive.add([41, 90], { source });
-    await archive.add([50, end], { source });
+    await archive.promote(source, [41, 90]);
+    await archive.promote(source, [50, end]);
     await archive.expire(1);
     match(await archive.restorableSpans(), expected);
   }

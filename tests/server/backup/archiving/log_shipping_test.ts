@@ -404,6 +404,7 @@ function shippingAlone({ backlogBytes = () => 0, isFull = () => false }: {
   }, state);
   const end = { abort: (reason?: Error) => claim.end(reason) };
   const shipping = new LogShipping({
+    confirmUnfenced: () => Promise.resolve(),
     archive: { everyMs: 1_000, backlogBytesMax: 1_000 },
     context: {
       target,

@@ -44,6 +44,11 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["compareChecks", /contended etcd/, (parts) => withState(parts, { features: ["compareChecks"] })],
   ["timelines", /role and timeline/, (parts) => withState(parts, { features: ["timelines"] })],
   [
+    "timelineLinks",
+    /timelines across/,
+    (parts) => withState(parts, { features: ["timelineLinks"] }),
+  ],
+  [
     "standbyHistory",
     /history and indexes/,
     (parts) => withState(parts, { features: ["standbyHistory"] }),

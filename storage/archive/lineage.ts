@@ -1,0 +1,76 @@
+/**
+ * The link from a timeline to the one whose data it continues. Fencing, the report of a split brain, the inheritance
+ * of the backup policy and expiry all follow it. `tests/models/fencing/succession.ts` has the model.
+ *
+ * | Link | Made by | Fields of the record |
+ * | --- | --- | --- |
+ * | `continuation` | A forced recovery, a rollback of the disks, a return to a forgotten archive | `origin` |
+ * | `promotion` | A switchover or a failover | `parent`, `source` |
+ * | `copy` | A restore, or cloned disks | Only `source`, or `origin` and the reason `cloned` |
+ *
+ * A copy may be a mere trial, so it has no effect on the cluster from which it was made.
+ *
+ * @module
+ */
+import { type ListedTimeline, startOf } from "./timeline.ts";
+
+/** How a timeline got its data. */
+export type LinkKind = "continuation" | "promotion" | "copy";
+
+/** Returns the timeline whose data a timeline continues. `source` differs from a parent that is in another archive. */
+export function predecessorOf({ origin, parent, source }: ListedTimeline): string | undefined {
+  return origin ?? source ?? parent?.timeline;
+}
+
+/** Returns undefined for a timeline without a predecessor. */
+export function linkKindOf(
+  { reason, origin, parent, source }: ListedTimeline,
+): LinkKind | undefined {
+  if (origin !== undefined) return reason === "cloned" ? "copy" : "continuation";
+  if (parent !== undefined) return "promotion";
+  return source === undefined ? undefined : "copy";
+}
+
+/** The timelines of an archive, and their links. */
+export class Lineage {
+  readonly #records: ReadonlyMap<string, ListedTimeline>;
+
+  constructor(records: readonly ListedTimeline[]) {
+    this.#records = new Map(records.map((record) => [record.name, record]));
+  }
+
+  /** Returns a timeline, its predecessor and so on, optionally only along some kinds of link. The last may have no record. */
+  chain(last: ListedTimeline, kinds?: readonly LinkKind[]): ListedTimeline[] {
+    const chain = new Map([[last.name, last]]);
+    for (let record = last;;) {
+      const name = predecessorOf(record);
+      const isFollowed = kinds?.some((kind) => kind === linkKindOf(record)) ?? true;
+      if (name === undefined || !isFollowed || chain.has(name)) return [...chain.values()];
+      record = this.#records.get(name) ?? { name, beganAt: 0 };
+      chain.set(name, record);
+    }
+  }
+
+  /** Returns the names of a timeline and its predecessors, back to the last one that began as a copy. */
+  sinceCopy(last: ListedTimeline): ReadonlySet<string> {
+    return new Set(this.chain(last, ["continuation", "promotion"]).map(({ name }) => name));
+  }
+
+  /**
+   * Returns the timelines that must not be written at the same time as this one: all that have a predecessor in common
+   * with it, except for later copies. Of two related timelines, at least one is therefore a rival of the other.
+   */
+  rivalsOf(own: ListedTimeline): ListedTimeline[] {
+    const ours = this.chain(own);
+    return [...this.#records.values()].filter((other) => {
+      const theirs = this.chain(other);
+      return other.name !== own.name && theirs.at(-1)?.name === ours.at(-1)?.name &&
+        copiedAt(theirs) <= copiedAt(ours);
+    });
+  }
+}
+
+/** Returns the time of the last copy in a chain; 0 if it has none. */
+function copiedAt(chain: readonly ListedTimeline[]): number {
+  return Math.max(0, ...chain.filter((one) => linkKindOf(one) === "copy").map(startOf));
+}

@@ -1,0 +1,83 @@
+/**
+ * Planted bugs of the links between timelines.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./mutant_runner.ts";
+
+const tests = ["tests/server/backup/fencing/succession_test.ts"];
+
+export const successionBugs: readonly PlantedBug[] = [
+  {
+    name: "lineage: recover-quorum forgets the archives",
+    file: "server/node/admin/bootstrap.ts",
+    find: 'keepsArchives ? "recover_archived" : "recover"',
+    replace: '"recover"',
+    tests,
+    filter: "reaches the archive late",
+  },
+  {
+    name: "lineage: only the last two timelines can fence",
+    file: "sharding/cluster/state/archive_state.ts",
+    find: "[past, origin, ...earlier]",
+    replace: "[past, origin]",
+    tests,
+    filter: "repeated recoveries keep",
+  },
+  {
+    name: "lineage: a survivor releases its lost writes before the check",
+    file: "server/backup/archiving/log_shipping.ts",
+    find: "await this.#config.confirmUnfenced();\n      return",
+    replace: "return",
+    tests,
+    filter: "reaches the archive late",
+  },
+  {
+    name: "lineage: a survivor keeps an outdated window",
+    file: "server/backup/archiving/archive_policy.ts",
+    find: 'began.reason === "commits_lost"',
+    replace: "false",
+    tests,
+    filter: "longer window",
+  },
+  {
+    name: "lineage: a recovered successor records its promotion again",
+    file: "storage/archive/promotion_records.ts",
+    find: "!formerIds.includes(successorId)",
+    replace: "true",
+    tests,
+    filter: "recovered successor",
+  },
+  {
+    name: "lineage: a forgotten archive is not continued",
+    file: "server/backup/archiving/timeline_link.ts",
+    find: "previous !== undefined",
+    replace: "false",
+    tests,
+    filter: "forgotten archive",
+  },
+  {
+    name: "lineage: production reports a trial copy",
+    file: "storage/archive/lineage.ts",
+    find: "copiedAt(theirs) <= copiedAt(ours)",
+    replace: "true",
+    tests,
+    filter: "trial copy",
+  },
+  {
+    name: "lineage: a copy does not report its source",
+    file: "storage/archive/lineage.ts",
+    find: "copiedAt(theirs) <= copiedAt(ours)",
+    replace: "copiedAt(theirs) === copiedAt(ours)",
+    tests,
+    filter: "trial copy",
+  },
+  {
+    name: "lineage: a copy expires its source",
+    file: "storage/archive/ended_timelines.ts",
+    find: "isBeyondCopy(related[at], family)",
+    replace: "false",
+    tests,
+    filter: "leaves its source alone",
+  },
+];

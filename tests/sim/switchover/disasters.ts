@@ -1,0 +1,151 @@
+/**
+ * A random chain of forced recoveries, restores and failovers, which continues the history of a run.
+ *
+ * Each new primary must have the data and the recovery window, and must report no cluster that has stopped. A cluster
+ * that returns is fenced if its standby was promoted, and is otherwise reported. No cluster reports its copy.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { exported, isFenced, promote } from "../../server/backup/fencing/failover.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { drawOne } from "../configuration/configuration.ts";
+import { canRecover, recover, restore, settledTimeline, stop } from "./offline_tools.ts";
+import { onArchiver, policyOf } from "./policy.ts";
+import { archiveUrl, type Site } from "./sites.ts";
+import type { Stage } from "./stage.ts";
+
+/** Takes the primary's timeline, and returns the next primary. */
+type Disaster = (stage: Stage, timeline: string) => Promise<Site>;
+
+const disasters: Readonly<Record<string, Disaster>> = {
+  "forced recovery": async (stage, timeline) => {
+    const { sites, primary } = stage;
+    const survivor = await recoverAny(stage, primary);
+    if (survivor === undefined) return await restoreLost(stage, timeline);
+    const next = await checkSuccessor(stage, survivor);
+    if (primary.names.length < 3 || sites.random.below(2) === 0) return survivor;
+    stage.note("return of a majority");
+    await primary.restart(0, primary.names.filter((name) => !survivor.names.includes(name)));
+    await sites.until(() => reports(survivor, timeline) && reports(primary, next));
+    stop(primary);
+    return survivor;
+  },
+
+  "restore of a lost primary": restoreLost,
+
+  "trial restore": async (stage, timeline) => {
+    const copy = await restore(stage.sites, timeline);
+    await checkCopy(stage, copy, timeline);
+    stop(copy);
+    return stage.primary;
+  },
+
+  "failover and forced recoveries": async (stage, timeline) => {
+    const { sites } = stage;
+    const options = { delayMs: 0, follow: `${archiveUrl}/${timeline}`, backupFlags: {} };
+    const standby = await sites.open(`standby${sites.all.length}-`, options);
+    await sites.until(() => standby.hasReplayed());
+    // The standby stays on its timeline.
+    let old = stage.primary;
+    for (let left = sites.random.below(3); left > 0; left--) {
+      const survivor = await recoverAny(stage, old);
+      if (survivor === undefined) break;
+      old = survivor;
+      await sites.clock.sleep(sites.random.below(drawOne(sites.random, [30, 3_000])));
+    }
+    if (old !== stage.primary) await put(old, "diverged");
+    stop(old);
+    await sites.clock.sleep(1_000);
+    await promote(standby, { force: true });
+    const returned = await recoverAny(stage, old) ?? await old.restart(0).then(() => old);
+    await sites.until(() => isFenced(returned), 30_000);
+    ok(old === stage.primary || (await exported(returned)).includes("diverged="));
+    await checkSuccessor(stage, standby);
+    stop(returned);
+    return standby;
+  },
+};
+
+/** The names under which disasters are counted. */
+export const disasterNames: readonly string[] = Object.keys(disasters);
+
+/** Runs up to three disasters. The clients must have finished. */
+export async function playDisasters(stage: Stage, keepMs: number): Promise<void> {
+  const { sites } = stage;
+  const keys: string[] = [];
+  stop(stage.standby);
+  for (let left = drawOne(sites.random, [0, 0, 0, 1, 2, 3]); left > 0; left--) {
+    const timeline = await settledTimeline(sites, stage.primary);
+    keys.push(`disaster/${left}`);
+    await put(stage.primary, `disaster/${left}`);
+    await onArchiver(stage.primary, (archives, options) => archives.archived(archiveUrl, options));
+    // Every node may become the survivor, so all need the key.
+    await sites.clock.sleep(2_000);
+    const name = drawOne(sites.random, disasterNames);
+    stage.note(name);
+    stage.primary = await disasters[name](stage, timeline);
+    const contents = await stage.primary.contents();
+    deepEqual(keys.filter((key) => !contents.has(key)), []);
+    equal((await policyOf(stage.primary)).values.keepMs, keepMs, "The policy is inherited");
+  }
+}
+
+async function restoreLost(stage: Stage, timeline: string): Promise<Site> {
+  const { sites, primary } = stage;
+  stop(primary);
+  await sites.clock.sleep(1_000);
+  const restored = await restore(sites, timeline);
+  await checkSuccessor(stage, restored);
+  if (sites.random.below(2) === 0) return restored;
+  stage.note("return of a restored primary");
+  await primary.restart(0);
+  await checkCopy(stage, restored, timeline);
+  stop(primary);
+  return restored;
+}
+
+/** Stops a cluster, and recovers a random node. Returns undefined if that one lacks shards. */
+async function recoverAny({ sites }: Stage, lost: Site): Promise<Site | undefined> {
+  const survivor = drawOne(sites.random, lost.names);
+  stop(lost);
+  return await canRecover(sites, lost.diskOf(survivor))
+    ? await recover(sites, lost, { survivor })
+    : undefined;
+}
+
+/** Checks that the only running primary reports no other. Returns its timeline. */
+async function checkSuccessor({ sites }: Stage, site: Site): Promise<string> {
+  const timeline = await settledTimeline(sites, site);
+  await sites.clock.sleep(4_000);
+  for (const { node: { fencing: { succession } } } of site.members.values()) {
+    deepEqual([...succession.rivals, ...succession.otherClusters], []);
+  }
+  return timeline;
+}
+
+/** Checks that a copy reports the running primary, which is not affected. */
+async function checkCopy({ sites, primary }: Stage, copy: Site, source: string): Promise<void> {
+  const timeline = await settledTimeline(sites, copy);
+  await sites.until(async () => {
+    await sites.clock.sleep(2_000);
+    await put(primary, "beside a copy");
+    return reports(copy, source);
+  });
+  // This makes the node survey the archive now.
+  const ids = await primary.insist(({ fencing }) => fencing.succession.reportedIds());
+  ok(!reports(primary, timeline), `The primary reports its copy among ${ids}`);
+}
+
+function reports({ members }: Site, timeline: string): boolean {
+  return members.values().some(({ node }) =>
+    node.fencing.view.rivals.some(({ name }) => name.includes(timeline))
+  );
+}
+
+async function put(site: Site, key: string): Promise<void> {
+  const { outcome } = await site.insist(({ database }, options) =>
+    database.run(putText(key, ""), options)
+  );
+  equal(outcome, "committed");
+}

@@ -1,0 +1,78 @@
+/**
+ * `recover-quorum` and `restore --data-dir` for simulated clusters. Each starts a new cluster of one node.
+ *
+ * @module
+ */
+import { readConfiguration } from "../../../server/backup/restore/archived_configuration.ts";
+import { RecoveryTargets } from "../../../server/backup/restore/recovery_target.ts";
+import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
+import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
+import { silentLogger } from "../../../storage/env/mod.ts";
+import { withSelectedLogs } from "../../../storage/mod.ts";
+import { DiskImage } from "../disk/disk_image.ts";
+import { SimDisk } from "../disk/sim_disk.ts";
+import { dataDirectory } from "../node/single_node.ts";
+import type { Site, SiteOptions, Sites } from "./sites.ts";
+
+/** Cuts the power of all nodes. */
+export function stop(site: Site): void {
+  for (const name of site.names) site.kill(name);
+}
+
+/** Stops a cluster, and recovers a copy of one node's disk. The old cluster can therefore return. */
+export async function recover(
+  sites: Sites,
+  lost: Site,
+  { survivor = lost.names[0], ...options }: SiteOptions & { readonly survivor?: string } = {},
+): Promise<Site> {
+  stop(lost);
+  const host = hostOf(sites, lost.diskOf(survivor));
+  await sites.clock.sleep(1_000);
+  await recoverQuorum({ ...host, isConfirmed: true });
+  const lone = { name: survivor, image: host.disk.image };
+  return await sites.open(`recovered${sites.all.length}`, { backupFlags: {}, ...options, lone });
+}
+
+/** Tells whether a disk has all shards. */
+export async function canRecover(sites: Sites, image: DiskImage): Promise<boolean> {
+  const report = await recoverQuorum({ ...hostOf(sites, image), isConfirmed: false });
+  return report.lackingGroupIds.length + report.newGroupIds.length === 0;
+}
+
+/** Restores the end of a timeline. */
+export async function restore(
+  sites: Sites,
+  past: string,
+  options: SiteOptions = {},
+): Promise<Site> {
+  const store = await withSelectedLogs(sites.store);
+  const { version: to } = await (await RecoveryTargets.read({ store, past })).latest();
+  const target = { store, folder: `${past}/`, to };
+  const configuration = await readConfiguration({ ...target, nowMicros: sites.clock.wallMicros() });
+  const [host, name] = [hostOf(sites, new DiskImage()), `restored${sites.all.length}`];
+  await restoreFolder({ ...host, ...target, configuration, nodeName: name });
+  return await sites.open(name, {
+    backupFlags: {},
+    ...options,
+    lone: { name, image: host.disk.image },
+  });
+}
+
+/** Waits until a cluster ships its log into a timeline that can be restored, and returns that timeline. */
+export async function settledTimeline(sites: Sites, site: Site): Promise<string> {
+  await sites.until(() =>
+    site.archiveStatus?.phase === "shipping" && site.archiveStatus.isProtected
+  );
+  return site.archiveStatus?.state.past ?? "";
+}
+
+function hostOf({ clock, random, all }: Sites, image: DiskImage) {
+  const disk = new SimDisk(image, { clock, latencyMs: () => 0.2 });
+  return {
+    disk,
+    clock,
+    dataDirectory,
+    logger: silentLogger,
+    random: random.fork(`tool ${all.length}`),
+  };
+}
