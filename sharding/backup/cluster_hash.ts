@@ -21,11 +21,9 @@ import {
   dispatch,
   type PlacedExecutor,
   type ReadContext,
-  type ServingShard,
   type ShardCall,
   type ShardRead,
 } from "../shard/reads/dispatcher.ts";
-import { readLocalShards } from "../shard/reads/local_shards.ts";
 import { unlessAborted } from "../shard/model/pause.ts";
 import { dataGroupIds, groupDirectory } from "../cluster/directory/data_folder.ts";
 import type { ShardLayout } from "../cluster/state/shard_layout.ts";
@@ -55,7 +53,7 @@ const hashCall: ShardCall<number, StateHash> = {
   async answer(version, { shard, clock, deadlineMs }) {
     const { replica } = shard;
     await reachHere(shard, version, { deadlineMs });
-    return await hashTree(version, {
+    return await hashLocal(version, {
       replica,
       clock,
       deadlineMs,
@@ -72,22 +70,7 @@ export const hashRead: ShardRead<
 > = {
   call: hashCall,
   hasOwnRetries: true,
-  async read(version, context): Promise<StateHash> {
-    const { placed, clock } = context;
-    if (placed === undefined) return await hashTree(version, context);
-    const { release } = pin(version, context);
-    try {
-      const hashes = await readLocalShards(
-        (shard) => hashLocalShard(shard, version, context),
-        { range: {}, placed, clock, concurrency: 1 },
-      );
-      return hashes === undefined
-        ? await dispatch(hashRead, version, context)
-        : sumOfHashes(hashes);
-    } finally {
-      release();
-    }
-  },
+  read: hashLocal,
   gather(version, placed, context) {
     const { release } = pin(version, context);
     return unlessAborted(context.signal, () => hashPlaced(version, placed, context)).finally(
@@ -100,23 +83,10 @@ function pin(version: number, { replica }: HashContext): SnapshotHold {
   return replica.hold({ kind: "backup", owner: "drill" }, { version });
 }
 
-function hashTree(version: number, context: HashContext): Promise<StateHash> {
+function hashLocal(version: number, context: HashContext): Promise<StateHash> {
   const { replica: { store }, clock, deadlineMs, isWanted } = context;
   const hold = () => pin(version, context);
   return hashState({ store, clock, version, deadlineMs, pauseMs: hashPauseMs, isWanted, hold });
-}
-
-async function hashLocalShard(
-  shard: ServingShard,
-  version: number,
-  context: HashContext,
-): Promise<StateHash> {
-  const { replica } = shard;
-  // A repair may have replaced the tree with an older one while other shards were hashed.
-  if (version > replica.closedVersion) {
-    await reachHere(shard, version, { deadlineMs: context.clock.monotonicMs() + retryMsMax });
-  }
-  return await hashTree(version, { ...context, replica });
 }
 
 async function hashPlaced(

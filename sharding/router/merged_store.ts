@@ -3,7 +3,7 @@
  *
  * A key is in the tree of its shard. A range is walked over all trees at once, in the order of tree keys.
  * Change records and the index of expiries have the version in their keys, so the same walk tells the changes
- * of all shards in the order of versions.
+ * of all shards in the order of versions. An unordered walk goes shard by shard instead, and compares no keys.
  *
  * @module
  */
@@ -18,7 +18,7 @@ import {
   sumOfSizes,
   userSpace,
 } from "../../storage/mod.ts";
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, type Steps } from "../../storage/env/mod.ts";
 import { locateIn } from "../shard/model/cursor_entries.ts";
 import { Heap } from "../shard/model/heap.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
@@ -116,6 +116,19 @@ export class MergedStore implements ReadStore {
     return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
   }
 
+  *hasWrites(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined> {
+    const only = this.#onlyStoreOf(span);
+    const stores = only === undefined ? this.#stores : [only];
+    const before = this.#stores;
+    for (const store of stores) {
+      // A split has replaced the trees during a pause.
+      if (this.#stores !== before || store.hasWrites === undefined) return undefined;
+      const found = yield* store.hasWrites(span);
+      if (found !== false) return found;
+    }
+    return false;
+  }
+
   *recentEntries(
     span: Parameters<Engine["recentEntries"]>[0],
   ): ReturnType<Engine["recentEntries"]> {
@@ -172,7 +185,14 @@ function descends(left: Source, right: Source): boolean {
     : left.cursor.key > right.cursor.key;
 }
 
-/** Cursors over several trees as one, in the order of keys. */
+function byShard(left: Source, right: Source): boolean {
+  return left.shard < right.shard;
+}
+
+/**
+ * Cursors over several trees as one, in the order of keys or shard by shard. Either way it opens all at once, so that
+ * their first blocks load in parallel, and a split does not affect it.
+ */
 class MergedCursor implements StoreCursor {
   isValid = false;
   isPaused = false;
@@ -182,12 +202,13 @@ class MergedCursor implements StoreCursor {
   valueStart = 0;
   valueEnd = 0;
   readonly #cursors: StoreCursor[] = [];
-  readonly #isReverse: boolean;
+  readonly #precedes: (left: Source, right: Source) => boolean;
   /** Undefined until every cursor has found its first key. After that only the first one moves, or pauses. */
   #heap: Heap<Source> | undefined;
 
   constructor(stores: readonly ReadStore[], range: StoreRange) {
-    this.#isReverse = range.reverse === true;
+    const byKey = range.reverse === true ? descends : ascends;
+    this.#precedes = range.isUnordered === true ? byShard : byKey;
     try {
       for (const store of stores) this.#cursors.push(store.cursor(range));
     } catch (error) {
@@ -225,7 +246,7 @@ class MergedCursor implements StoreCursor {
         if (cursor.isPaused) return false;
         if (cursor.isValid) sources.push({ cursor, shard: sources.length });
       }
-      this.#heap = new Heap(sources, this.#isReverse ? descends : ascends);
+      this.#heap = new Heap(sources, this.#precedes);
       return true;
     }
     const moved = this.#heap.first?.cursor;

@@ -22,8 +22,8 @@ export interface PlacedReadsConfig {
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
   isPlaced(): boolean;
-  /** Returns the shards that may have keys of a range, until they are placed. */
-  localShardsOf(range: KeyRange): readonly RoutedShard[];
+  /** Returns the shards that serve on this node, in order. */
+  locals(): readonly RoutedShard[];
   shardOf(key: string): PlacedShard;
   /** Returns the shards that may have keys of a range. */
   shardsOf(range: KeyRange): readonly PlacedShard[];
@@ -68,10 +68,6 @@ export class PlacedReads implements PlacedExecutor {
     return this.#config.shardsOf(range);
   }
 
-  localShardsOf(range: KeyRange): readonly RoutedShard[] {
-    return this.#config.localShardsOf(range);
-  }
-
   getNow(key: string): GetResult | undefined {
     return this.shardOf(key).local?.reads.getNow(key);
   }
@@ -86,14 +82,14 @@ export class PlacedReads implements PlacedExecutor {
     { deadlineMs }: ReadLimits,
     merge: (shards: readonly AskShard[]) => Promise<Result>,
   ): Promise<Result> {
-    const { clock } = this.#config;
+    const { clock, locals } = this.#config;
     const local = (shard: RoutedShard): AskShard => async (call, payload) =>
       await call.answer(payload, { shard, clock, deadlineMs });
     const remote = (shard: PlacedShard): AskShard => (call, payload) =>
       shard.ask(call, payload, { deadlineMs });
     const read = {
       hasOwnRetries: true,
-      read: () => merge(this.localShardsOf({}).map(local)),
+      read: () => merge(locals().map(local)),
       gather: () => merge(this.shardsOf(range).map(remote)),
     };
     const context = { placed: this, deadlineMs };

@@ -77,8 +77,6 @@ export class PlacedShards {
   readonly #shardConfig: PlacedShardConfig;
   readonly #inquiry: PeriodicTask;
   #map: ShardMap | undefined;
-  /** The map of `#locals` until the shards are placed. */
-  #unplacedMap: ShardMap | undefined;
   #isTelling = false;
   #shards: readonly PlacedShard[] = [];
   /** The shards that serve on this node, placed or not. */
@@ -117,7 +115,7 @@ export class PlacedShards {
       shardOf,
       shardsOf,
       isPlaced: () => this.#map !== undefined,
-      localShardsOf: (range) => this.#localShardsOf(range),
+      locals: () => this.#locals,
     });
     for (const kind of [...this.reads.calls, versionKind, reachKind, changesKind]) {
       this.holders.serve<never, unknown>(kind);
@@ -149,12 +147,6 @@ export class PlacedShards {
   /** The oldest version that is held on any node, outside its trees; `Infinity` if none is. */
   get heldVersion(): number {
     return Math.min(this.holds.heldVersion, this.neighbours.heldVersion);
-  }
-
-  /** As `hold`, while this node has all shards. */
-  useUnplaced(map: ShardMap, shards: readonly RoutedShard[]): void {
-    this.#unplacedMap = map;
-    this.hold(shards);
   }
 
   /** Answers other nodes for some shards from now on. */
@@ -283,11 +275,6 @@ export class PlacedShards {
   #shardsOf(range: KeyRange): readonly PlacedShard[] {
     const only = this.#map?.onlyShardOf(range);
     return only === undefined ? this.#shards : [this.#shards[only]];
-  }
-
-  #localShardsOf(range: KeyRange): readonly RoutedShard[] {
-    const only = this.#unplacedMap?.onlyShardOf(range);
-    return only === undefined ? this.#locals : [this.#locals[only]];
   }
 
   #readable(groupId: number): RoutedShard | undefined {

@@ -6,8 +6,8 @@
  * | `leader`       | sends a command to the leader of its shard                     | `merged_leader.ts`  |
  * | `transactions` | coordinates commands that span shards                          | `transactions.ts`   |
  * | `gate`         | selects a read version that all shards of the read have closed | `merged_gate.ts`    |
- * | `replica`      | pins snapshots, and merges the local trees for ordered reads   | `merged_replica.ts` |
- * | `placed`       | calls shards one by one, on this node or on others             | `placed_shards.ts`  |
+ * | `replica`      | pins snapshots, and reads the local trees                      | `merged_replica.ts` |
+ * | `placed`       | calls the replicas of placed shards, on any node               | `placed_shards.ts`  |
  * | `watches`      | delivers the changes of all shards in version order            | `layout.ts`         |
  *
  * Callers may keep these members. A split, a merge or a placement replaces the layout and the routing table behind
@@ -233,7 +233,8 @@ export class Router {
   }
 
   #routeLocally(map: ShardMap, shards: readonly RoutedShard[]): void {
-    this.placed.useUnplaced(map, shards);
+    // Other nodes may learn of a placement first, and then call these shards.
+    this.placed.hold(shards);
     const routes = shards.map((local) => ({
       gate: local.gate,
       leader: local.leader,

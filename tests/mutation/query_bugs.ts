@@ -123,11 +123,4 @@ export const queryBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/sharding/shard/query/shard_by_shard_test.ts"],
   },
-  {
-    name: "shard by shard: a count includes a shard and its successors",
-    file: "sharding/shard/reads/local_shards.ts",
-    find: "shards.map((shard) => results.get(shard) as Result)",
-    replace: "[...results.values()]",
-    tests: ["tests/sharding/shard/reads/local_shards_test.ts"],
-  },
 ];

@@ -95,7 +95,8 @@ export async function hashState(options: StateHashOptions): Promise<StateHash> {
   };
   const range = carriedKeys;
   const { hold } = options;
-  await walkRange({ store, clock: pace, range, version, deadlineMs, hold }, (cursor) => {
+  const walk = { store, clock: pace, range, version, deadlineMs, hold, isUnordered: true };
+  await walkRange(walk, (cursor) => {
     if (cursor.key[0] !== lockSpace) sum.add(cursor);
     return true;
   });

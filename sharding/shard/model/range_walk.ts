@@ -26,6 +26,8 @@ export interface WalkOptions {
   readonly range: TreeRange;
   readonly version: number;
   readonly reverse?: boolean;
+  /** See `StoreRange.isUnordered`. */
+  readonly isUnordered?: boolean;
   /** Time on the monotonic clock at which the walk fails. */
   readonly deadlineMs: number;
   /** The time slices of a job that consists of several walks. By default, the walk has its own. */
@@ -82,6 +84,7 @@ export async function walkRange(
     end,
     version,
     reverse,
+    isUnordered: options.isUnordered,
     pauseAfterCount: passedPerLook,
     task,
   });

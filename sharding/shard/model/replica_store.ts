@@ -30,7 +30,10 @@ export type LocatedValue = Omit<FoundEntry, "kind">;
 export type StoreEntry = FoundEntry;
 
 /** Range of a tree, and how to walk it. */
-export type StoreRange = VisibleRange;
+export type StoreRange = VisibleRange & {
+  /** Set if the order of the entries does not matter. Several shards are then read one after the other. */
+  readonly isUnordered?: boolean;
+};
 
 /** Cursor over the live values of a range. */
 export interface StoreCursor {

@@ -15,7 +15,6 @@ import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts
 /** Lists the conflicts of a key range. */
 export const conflictsRead: RangeRead<ConflictQuestion & RangeAt, ConflictPage> = rangeRead({
   name: "conflicts",
-  isOrdered: true,
   read(request, context) {
     const { at } = request;
     const { store, horizons, abandoned } = context.replica;

@@ -12,7 +12,6 @@ import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts
 /** Lists leases. They belong to no key, so the range of the request must be all keys. */
 export const leasesRead: RangeRead<LeaseQuestion & RangeAt, LeasePage> = rangeRead({
   name: "client_leases",
-  isOrdered: true,
   async read(request, context) {
     const { limit, after, owner: wanted } = request;
     const start = after === undefined ? recordRange.start : `${recordEntryOf(after)}\0`;

@@ -17,6 +17,7 @@ import {
   horizonOver,
   type LoadSteps,
   ReadTask,
+  StorageError,
   versionMax,
 } from "../../../storage/mod.ts";
 import {
@@ -119,7 +120,13 @@ function* writtenByRange(
 ): LoadSteps<boolean | undefined> {
   if (!isRetained(request, replica)) return undefined;
   const span = { ...treeRange(request.range), after: request.since, through: request.at, task };
-  return replica.store.hasWrites && (yield* replica.store.hasWrites(span));
+  try {
+    return replica.store.hasWrites && (yield* replica.store.hasWrites(span));
+  } catch (error) {
+    // The horizon has risen while another shard was searched.
+    if (error instanceof StorageError && error.code === "version_vacuumed") return undefined;
+    throw error;
+  }
 }
 
 function* expiryByTime(request: ChangesRequest, source: Source): LoadSteps<number | undefined> {
@@ -161,7 +168,7 @@ function* expiryByRange(
   { replica, task }: Source,
 ): LoadSteps<number | undefined> {
   if (!isRetained(request, replica)) return undefined;
-  const walk = { ...treeRange(request.range), version: request.since, task };
+  const walk = { ...treeRange(request.range), version: request.since, isUnordered: true, task };
   let [earliest, count] = [versionMax, 0];
   for (const entry of entriesOf(replica.store, { ...walk, pauseAfterCount: entriesPerStep })) {
     if (entry !== undefined) {

@@ -8,14 +8,7 @@ import { treeRange } from "../model/key_codec.ts";
 import type { WalkOptions } from "../model/range_walk.ts";
 import { refuseOlderHolder } from "./calls.ts";
 import { waitForDisk } from "./cold_reads.ts";
-import {
-  type DatabaseContext,
-  dispatch,
-  type ReadContext,
-  type ShardCall,
-  type ShardRead,
-} from "./dispatcher.ts";
-import { readLocalShards } from "./local_shards.ts";
+import type { ReadContext, ShardCall, ShardRead } from "./dispatcher.ts";
 import { withRemoteTimeout } from "./remote_timeout.ts";
 
 /** A key range at a closed version. */
@@ -30,9 +23,7 @@ export interface RangeReadSpec<Request, Result> {
   readonly name: string;
   /** Set if every release serves the call. A peer that lacks it is then starting, and is retried. */
   readonly isInEveryRelease?: boolean;
-  /** Set for a page in key order. `read` then gets all local shards merged, so that it can stop at its limit. */
-  readonly isOrdered?: boolean;
-  /** Reads one shard. Access filtering relies on it to stay within `request.range`. */
+  /** Reads one shard, or all merged. Access filtering relies on it to stay within `request.range`. */
   read(request: Request, context: ReadContext): Result | Promise<Result>;
   /** Returns the request for one of several parts, to divide a size limit among them. */
   split?(request: Request, partCount: number): Request;
@@ -42,14 +33,11 @@ export interface RangeReadSpec<Request, Result> {
 
 /** The descriptor of a range read. */
 export type RangeRead<Request, Result> =
-  & Omit<RangeReadSpec<Request, Result>, "read">
+  & RangeReadSpec<Request, Result>
   & ShardRead<Request, Result>;
 
 /** The owner of the snapshot that a long read pins. */
 export const readHolder: SnapshotHolder = { kind: "read", owner: "node" };
-
-/** Local shards that are read at once while the disk is slow, so that their waits overlap. */
-const slowDiskConcurrency = 8;
 
 /** Completes a range read with its peer call. */
 export function rangeRead<Request extends RangeAt, Result>(
@@ -63,30 +51,9 @@ export function rangeRead<Request extends RangeAt, Result>(
         (_, context) => spec.read(request, context),
       ),
   };
-  async function readEachShard(request: Request, context: DatabaseContext): Promise<Result> {
-    const { placed, replica, clock, deadlineMs, onStep } = context;
-    const { range, at: version } = request;
-    if (placed === undefined) return await spec.read(request, context);
-    const shardCount = placed.localShardsOf(range).length;
-    const payload = spec.split?.(request, shardCount) ?? request;
-    const concurrency = replica.store.readPolicy?.isSlow === true ? slowDiskConcurrency : 1;
-    // Otherwise VACUUM could remove the version from one shard while another is read.
-    const pin = replica.hold(readHolder, { version, range, isEarly: true });
-    try {
-      const parts = await readLocalShards(
-        (shard) => call.answer(payload, { shard, clock, deadlineMs, onStep }),
-        { range, placed, concurrency, clock, onStep },
-      );
-      if (parts === undefined) return await dispatch(descriptor, request, context);
-      return spec.merge(parts, request);
-    } finally {
-      pin.release();
-    }
-  }
-  const descriptor: RangeRead<Request, Result> = {
+  return {
     ...spec,
     call,
-    read: spec.isOrdered === true ? spec.read : readEachShard,
     async gather(request, placed, { clock, deadlineMs, onStep }) {
       const shards = placed.shardsOf(request.range);
       const payload = spec.split?.(request, shards.length) ?? request;
@@ -100,7 +67,6 @@ export function rangeRead<Request extends RangeAt, Result>(
       );
     },
   };
-  return descriptor;
 }
 
 /** Returns the options for `walkRange` over the keys of a request. */

@@ -73,7 +73,7 @@ export const countRead: RangeRead<RangeAt, number> = rangeRead({
   isInEveryRelease: true,
   async read(request, context) {
     let count = 0;
-    await walkRange(walkOf(request, context), () => {
+    await walkRange({ ...walkOf(request, context), isUnordered: true }, () => {
       count++;
       return true;
     });

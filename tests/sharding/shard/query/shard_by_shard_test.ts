@@ -8,10 +8,11 @@ import { MergedStore } from "../../../../sharding/router/merged_store.ts";
 import type { QueryOptions, QueryResult } from "../../../../sharding/shard/api/database.ts";
 import { parseMeasures } from "../../../../sharding/shard/documents/language.ts";
 import { entriesOf } from "../../../../sharding/shard/indexes/entries.ts";
-import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
+import { prefixRange, treeRange } from "../../../../sharding/shard/model/key_codec.ts";
 import type { ReadStore, StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
 import type { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
 import { encodeHead } from "../../../../sharding/shard/model/value.ts";
+import { walkRange } from "../../../../sharding/shard/model/range_walk.ts";
 import { StepQueue } from "../../../../sharding/shard/query/run.ts";
 import { queryRead } from "../../../../sharding/shard/reads/query.ts";
 import { ByteWriter, latin1Decode } from "../../../../storage/env/mod.ts";
@@ -118,7 +119,9 @@ Deno.test("A total has the result and the plan of a merged walk, wherever its st
       ok(merged.matchedCount > 0 && shards.mergedCount > 0, conditions);
       equal(merged.plans[0].index?.fields, path.index || undefined);
       shards.mergedCount = 0;
-      deepEqual(await shards.sum(conditions, { ...path, sizeBytesMax }), merged);
+      const found = await shards.sum(conditions, { ...path, sizeBytesMax });
+      // The byte count includes each step's partial totals, so it depends on where the steps end.
+      deepEqual({ ...found, examinedBytes: 0 }, { ...merged, examinedBytes: 0 });
       equal(shards.mergedCount, 0);
     }
   }
@@ -155,4 +158,19 @@ Deno.test("A split or a merge after any step leaves a total unchanged", async ()
       }
     }
   }
+});
+
+Deno.test("An unordered walk visits each key once, shard by shard, even if the shards change", async () => {
+  await using shards = await Shards.open("7 empty 2 5", "7 empty 25");
+  const { store } = shards;
+  const range = treeRange(prefixRange("c/"));
+  const hold = () => ({ isEnded: false, release() {} });
+  const walk = { store, range, hold, clock: stillClock, version: 1, deadlineMs: Infinity };
+  let digits = "";
+  await walkRange({ ...walk, isUnordered: true }, ({ key }) => {
+    digits += key.at(-3);
+    shards.use("7 empty 25");
+    return true;
+  });
+  equal(digits, "777777222222555555");
 });
