@@ -35,6 +35,7 @@ interface Waiter<Result> {
   readonly resolve: (result: Result) => void;
   readonly reject: (error: unknown) => void;
   readonly deadlineMs: number;
+  readonly operationCount: number;
   /** End of its command in the payload. */
   readonly end: number;
 }
@@ -63,6 +64,8 @@ export class ProposalBatch<Result> {
   isOrphan = false;
   /** Number of commands, those already answered included. */
   count = 0;
+  /** The sum of `ProposeOptions.operationCount` over its commands. */
+  operationCount = 0;
   /** The sum of the shares of its commands. */
   share = 0;
   /** Earliest deadline of a waiter. */
@@ -106,6 +109,7 @@ export class ProposalBatch<Result> {
     this.#waiters = [];
     this.#end = this.#buffer.length;
     this.count = 0;
+    this.operationCount = 0;
     this.share = 0;
     this.deadlineMs = Infinity;
     this.isUpkeep = false;
@@ -145,11 +149,12 @@ export class ProposalBatch<Result> {
   }
 
   /** Adds a waiter for the command encoded last. */
-  join(deadlineMs: number): Promise<Result> {
+  join(deadlineMs: number, operationCount = 1): Promise<Result> {
     const { promise, resolve, reject } = Promise.withResolvers<Result>();
     this.#end = this.#buffer.length;
-    this.#waiters.push({ resolve, reject, deadlineMs, end: this.#end });
+    this.#waiters.push({ resolve, reject, deadlineMs, operationCount, end: this.#end });
     this.count++;
+    this.operationCount += operationCount;
     if (deadlineMs < this.deadlineMs) this.deadlineMs = deadlineMs;
     return promise;
   }
@@ -158,7 +163,7 @@ export class ProposalBatch<Result> {
   seal(machine: Pick<StateMachine<Result>, "sealHeader">): Uint8Array {
     invariant(this.count > 0, "An entry holds a command");
     const { buffer } = this.#buffer;
-    machine.sealHeader?.(buffer, this.#start, this.count);
+    machine.sealHeader?.(buffer, this.#start, this.operationCount);
     const payload = buffer.subarray(this.#start, this.#end);
     // A large command that was here has left a buffer that a small entry must not keep.
     const isSmall = buffer.length > bufferSizeBytesMax && payload.length < buffer.length / 2;
@@ -176,6 +181,7 @@ export class ProposalBatch<Result> {
     for (const waiter of waiters) {
       invariant(waiter !== undefined, "A command that gathers has its waiter");
       if (waiter.deadlineMs < nowMs) {
+        this.operationCount -= waiter.operationCount;
         waiter.reject(error());
       } else {
         buffer.copyWithin(end, start, waiter.end);

@@ -53,6 +53,8 @@ export interface ProposeOptions {
   readonly isUrgent?: boolean;
   /** The part of an entry that the command takes by its work, whatever its size. With more than 1 it goes alone. */
   readonly share?: number;
+  /** The number of commands that it counts as in the header of its entry; 1 by default. */
+  readonly operationCount?: number;
 }
 
 export class GroupProposals<Result> {
@@ -148,7 +150,7 @@ export class GroupProposals<Result> {
     batch.share += share;
     this.waitingBytes = waitingBytes;
     this.proposalCount++;
-    return batch.join(options.deadlineMs);
+    return batch.join(options.deadlineMs, options.operationCount);
   }
 
   /** Makes entries of the oldest batches, up to the number that may be in flight. */
@@ -376,8 +378,8 @@ export class GroupProposals<Result> {
   #renewHeaders(): void {
     const closed = this.#queue.slice(0, this.#headers.count);
     this.#headers.clear();
-    for (const { count } of closed) {
-      const header = this.#group.machine.prepareHeader?.(count);
+    for (const { operationCount } of closed) {
+      const header = this.#group.machine.prepareHeader?.(operationCount);
       invariant(header !== undefined, "A machine prepares all of its headers or none");
       this.#headers.push(header);
     }
@@ -456,7 +458,7 @@ export class GroupProposals<Result> {
       this.#hasWaited = false;
       this.#closedAtMs = clock.monotonicMs();
     }
-    const header = machine.prepareHeader?.(batch.count);
+    const header = machine.prepareHeader?.(batch.operationCount);
     if (header === undefined) this.#start(batch);
     else this.#headers.push(header);
   }

@@ -45,7 +45,7 @@ export interface StateMachine<Result> {
    * Writes the header of a batch that is complete. Called on a leader only, in the order of the log.
    *
    * @param target Has `headerSizeBytes` bytes for it from `position` on.
-   * @param commandCount Number of commands in the batch, at least 1.
+   * @param commandCount Number of commands in the batch, each counted by its `operationCount`; at least 1.
    */
   sealHeader?(target: Uint8Array, position: number, commandCount: number): void;
 

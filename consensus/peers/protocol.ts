@@ -180,6 +180,8 @@ export const protocolSince = {
   failurePositions: 19,
   /** `recover-quorum` keeps the archives, and a promotion from any earlier timeline of a cluster fences it. */
   timelineLinks: 19,
+  /** The operations of a batch share a command and an idempotency record (`sharding/shard/commands/batch.ts`). */
+  batchCommands: 19,
 } as const;
 
 /** The name of a protocol feature. */

@@ -40,6 +40,7 @@ export function openClientDatabase(
     identify: (touched) => router.identify(touched),
     features,
     hasSeveralShards: () => parts.control.shardMap.count > 1,
+    shardOf: (key) => parts.control.shardMap.shardOf(key),
     recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
     leases: new LeaseGateway({
       calls: parts.calls,

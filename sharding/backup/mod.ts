@@ -247,7 +247,8 @@ export {
   writerNames,
 } from "../shard/model/value.ts";
 export type { StoredEntry } from "../shard/api/database.ts";
-export { isClientRecord, requestTreeKey } from "../shard/model/request_memory.ts";
+export { isBatchRecordKey } from "../shard/model/batch_record.ts";
+export { isClientRecord, requestTreeKey, unpackRecord } from "../shard/model/request_memory.ts";
 
 // Errors and cancellation.
 

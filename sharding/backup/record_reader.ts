@@ -1,13 +1,16 @@
 /**
  * Reads the idempotency records that belong in a log segment.
  *
+ * Batch records are unpacked, so a segment may end within a batch command, and older releases can import it.
+ *
  * They are not pinned: a record that VACUUM has removed would have expired on a successor too.
  *
  * @module
  */
 import { type ReadTask, requestKeys, type SegmentWrite } from "../../storage/mod.ts";
 import type { ReadStore } from "../shard/model/replica_store.ts";
-import { isClientRecord } from "../shard/model/request_memory.ts";
+import { blockLength } from "../shard/model/batch_record.ts";
+import { isClientRecord, unpackRecord } from "../shard/model/request_memory.ts";
 
 /** The versions to read, and the limits of the read. */
 export interface RecordRequest {
@@ -40,11 +43,18 @@ export async function readRecords(
   let records: SegmentWrite[] = [];
   let sizeBytes = 0;
   let stepCount = 0;
-  for (const entries of store.recentEntries({ ...requestKeys, after, through, task })) {
+  // A batch record has the last version of its command.
+  const span = { ...requestKeys, after, through: through + blockLength, task };
+  for (const entries of store.recentEntries(span)) {
     for (const entry of entries) {
-      if (entry.version > through || !isClientRecord(entry.key, entry.value)) continue;
-      records.push(entry);
-      sizeBytes += sizeBytesOf(entry);
+      if (!isClientRecord(entry.key, entry.value)) continue;
+      const unpacked = unpackRecord(entry);
+      for (const record of unpacked) {
+        if (record.version <= after || record.version > through) continue;
+        records.push(record);
+        sizeBytes += sizeBytesOf(record);
+      }
+      if (unpacked.length > 1) await task.pause();
     }
     // A record contains the values that its transaction has read, so the writes do not bound its size.
     // Records arrive in key order, so the span is halved until they fit.

@@ -328,6 +328,10 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   rounds: inCrossShardSteps("rounds"),
   expiringReadLocks: inCrossShardSteps("expiringReadLocks"),
   failurePositions: inCrossShardSteps("failurePositions"),
+  batchCommands: {
+    policy: "all_then_none",
+    ...recorded("which cannot apply the batches of this cluster"),
+  },
 };
 
 /** Returns the row of a feature that cross-shard transactions use as soon as all members support it. */

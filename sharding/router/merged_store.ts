@@ -144,6 +144,10 @@ export class MergedStore implements ReadStore {
       sumOfSizes(mapReads(this.#stores, (store) => store.sizeOf(range)));
   }
 
+  treeOf(treeKey: string): ReadStore {
+    return this.#storeOf(treeKey);
+  }
+
   #storeOf(treeKey: string): ReadStore {
     if (this.#stores.length === 1) return this.#stores[0];
     if (treeKey[0] === linkSpace) return this.#stores[this.#map.shardOf(linkedKeyOf(treeKey))];

@@ -245,8 +245,8 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: the gets behind a write of their key read without a bound",
-    file: "sharding/shard/writes/batch.ts",
-    find: "readSizeBytes > Math.min(readsSizeBytesMax, resultSizeBytesMax)",
+    file: "sharding/shard/writes/batch_run.ts",
+    find: "this.#readSizeBytes > Math.min(readsSizeBytesMax, resultSizeBytesMax)",
     replace: "false",
     tests: ["tests/sharding/shard/writes/batch_test.ts"],
   },
@@ -280,9 +280,9 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: a quota fails a whole batch by its first operation",
-    file: "sharding/shard/writes/batch.ts",
-    find: " && first.error !== ownRefusal",
-    replace: " && first !== ownRefusal",
+    file: "sharding/shard/writes/batch_run.ts",
+    find: "first.error !== refusalOf?.(command)",
+    replace: "true",
     tests: ["tests/server/access/quotas_test.ts"],
   },
 ];

@@ -29,6 +29,7 @@ import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { checkBugs } from "./check_bugs.ts";
+import { batchBugs } from "./batch_bugs.ts";
 import { patchBugs } from "./patch_bugs.ts";
 import { roundBugs } from "./round_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
@@ -699,6 +700,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...roundBugs,
   ...checkBugs,
   ...patchBugs,
+  ...batchBugs,
   ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,

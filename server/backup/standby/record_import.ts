@@ -23,10 +23,12 @@ import {
 } from "../../../storage/mod.ts";
 import {
   importedName,
+  isBatchRecordKey,
   isClientRecord,
   requestTreeKey,
   retryScopeId,
   retryScopeOf,
+  unpackRecord,
 } from "../../../sharding/backup/mod.ts";
 import {
   coverageKey,
@@ -63,8 +65,12 @@ export async function importRecords(
     }
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     const value = source.subarray(valueStart, valueEnd);
-    if (key !== lastKey && version > from && isClientRecord(key, value)) {
-      await imports.add({ ...importedName(key), version, kind, value });
+    // Only a full backup has batch records, of which every version counts.
+    const isCurrent = key !== lastKey || isBatchRecordKey(key);
+    if (isCurrent && isClientRecord(key, value)) {
+      for (const record of unpackRecord({ key, version, kind, value })) {
+        if (record.version > from) await imports.add({ ...record, ...importedName(record.key) });
+      }
     }
     lastKey = key;
   }

@@ -9,7 +9,8 @@
  *  1. Same state and same entry give the same effects and the same results, everywhere, always.
  *  2. A command that does not answer `committed` has changed no user key. One that meets a lock of a
  *     transaction over several shards, or a shard that has ceded or is fenced, answers `blocked`, and leaves no trace.
- *  3. Versions of the effects of command i are base + i: strictly rising over the log.
+ *  3. Each command takes the next version from base on, and a batch command one for each operation. They rise strictly
+ *     over the log.
  *
  * @module
  */
@@ -22,6 +23,7 @@ import {
 } from "../../../storage/env/mod.ts";
 import { EntryKind, type Horizons } from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../model/change_record.ts";
+import { applyBatch, type LoggedBatch } from "./batch.ts";
 import {
   applyCommand,
   type CommandName,
@@ -176,6 +178,7 @@ export class Applier {
     const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
     const results: AppliedResult[] = [];
     let position = entryHeaderSizeBytes;
+    this.#commit.version = base - 1;
     while (position < payload.length) {
       if (payload.length - position < lengthSizeBytes) {
         throw new MalformedBytesError("An entry ends inside the length of a command");
@@ -185,7 +188,7 @@ export class Applier {
       if (position > payload.length) {
         throw new MalformedBytesError("An entry ends inside a command");
       }
-      this.#commit.version = base + results.length;
+      this.#commit.version++;
       if (this.#commit.meter.isDue(position - start)) yield;
       const work = this.#applyCommand(decodeCommand(payload, start, position));
       results.push(isSteps(work) ? yield* work : work);
@@ -201,11 +204,23 @@ export class Applier {
     commit.writer = writer;
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
+    if (command.kind === "batch") return this.#applyBatch(command);
     if (commit.lifecycle.cededAt > 0 && !commandPolicyOf(command).runsWhenCeded) {
       return { outcome: "blocked" };
     }
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
     return request === undefined ? this.#evaluate(command) : this.#applyOnce(command, request);
+  }
+
+  #applyBatch(batch: LoggedBatch): Steps<AppliedResult> {
+    const commit = this.#commit;
+    const takesWrites = commit.lifecycle.cededAt === 0 && !isFollowing(commit.following);
+    return applyBatch(batch, {
+      commit,
+      memory: this.#memory,
+      evaluate: (command) => takesWrites ? this.#evaluate(command) : { outcome: "blocked" },
+      count: (name) => this.#counted.push(name),
+    });
   }
 
   /** Applies a command, unless the result of its request is remembered. */

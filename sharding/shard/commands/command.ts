@@ -26,6 +26,7 @@ import {
 import type { RewriteKind } from "../../../storage/mod.ts";
 import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import { decide, prepare, settle } from "./across.ts";
+import { type Batch, batchKind, type LoggedBatch } from "./batch.ts";
 import { type Build, build } from "./build.ts";
 import { type Claim, claim } from "./claim.ts";
 import { declare } from "./declare.ts";
@@ -64,8 +65,16 @@ const clientKinds = {
   resolve,
 };
 
+const batch: CommandKind<Batch, LoggedBatch> = batchKind({
+  encodeCommand,
+  decodeCommand,
+  footprint,
+});
+
 const kinds = {
   ...clientKinds,
+  // Its operations are authorized one by one.
+  batch,
   // Leaders propose the others by themselves.
   advance,
   prepare,
@@ -238,7 +247,7 @@ export function applyCommand(
 /** Appends the bytes of a command. Everything is copied. */
 export function encodeCommand(
   out: ByteWriter,
-  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
+  command: Command | Batch | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
   context: CommandContext,
 ): void {
   const kind = kindOf(command);

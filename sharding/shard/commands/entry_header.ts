@@ -5,7 +5,7 @@
  * u8 format (1) | u64 base version | u64 window end | u64 watermark
  * ```
  *
- * Command i of the entry has the version base + i. On disk since format 1.
+ * The commands of the entry take consecutive versions from base on. On disk since format 1.
  *
  * @module
  */

@@ -27,7 +27,12 @@ import { refusalOfKeys, staysWithoutRecord } from "../conflicts/change.ts";
 import { readRecord, type RecordReading } from "../conflicts/record.ts";
 import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import type { ReadStore, StoreRange } from "../model/replica_store.ts";
-import { type RequestIdentity, requestTreeKey } from "../model/request_memory.ts";
+import { batchRecordKeyOf } from "../model/batch_record.ts";
+import {
+  type RequestIdentity,
+  requestOfOperation,
+  requestTreeKey,
+} from "../model/request_memory.ts";
 import { valueBodyStart } from "../model/value.ts";
 import { changesOf } from "../model/change_record.ts";
 import type { RangeCheck } from "./range_check.ts";
@@ -55,6 +60,8 @@ export interface Footprint {
   readonly entries?: readonly string[];
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
+  /** Set for a batch command: its operations, with their positions in the request. */
+  readonly operations?: readonly { readonly index: number; readonly touched: Footprint }[];
 }
 
 /** Keys that a probe reads without a pause, each with a value of any size. */
@@ -77,6 +84,20 @@ export function hasKeys({ reads, writes, range, checkedRanges }: Footprint): boo
  */
 export function firstKey({ reads, writes }: Footprint): string {
   return writes[0] ?? reads[0] ?? "";
+}
+
+/** Returns the tree keys under which a command looks for idempotency records. */
+export function requestKeysOf(
+  footprint: Footprint,
+  request: RequestIdentity | undefined,
+): readonly string[] {
+  if (request === undefined) return noKeys;
+  const treeKeys =
+    footprint.operations?.map(({ index, touched }) =>
+      requestTreeKey(firstKey(touched), requestOfOperation(request, index))
+    ) ?? [requestTreeKey(firstKey(footprint), request)];
+  treeKeys.push(batchRecordKeyOf(treeKeys[0]));
+  return treeKeys;
 }
 
 /**
@@ -102,7 +123,7 @@ export function probe(
 ): void {
   const { request, store, version, catalog = emptyCatalog } = options;
   const { reads, range, past, isDeclaration } = footprint;
-  if (request !== undefined) store.get(requestTreeKey(firstKey(footprint), request), version);
+  for (const treeKey of requestKeysOf(footprint, request)) store.get(treeKey, version);
   for (const key of reads) {
     const found = store.get(treeKeyOf(key), version);
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
@@ -208,8 +229,7 @@ function* probeInSteps(footprint: Footprint, { replica, request }: ProbeTarget):
   using task = new ReadTask();
   const { store } = replica;
   const { past } = footprint;
-  if (request !== undefined) {
-    const treeKey = requestTreeKey(firstKey(footprint), request);
+  for (const treeKey of requestKeysOf(footprint, request)) {
     yield* task.enqueue(() => store.get(treeKey, replica.newestVersion));
   }
   if (past !== undefined) {

@@ -57,6 +57,7 @@ import {
   requestMemoryMicros,
   requestTreeKey,
 } from "../model/request_memory.ts";
+import { batchRecordKeyOf } from "../model/batch_record.ts";
 import { countersOf } from "../model/value.ts";
 import { expiriesOf, lockedKeys, readLockExpiryOf, writeDecided } from "./across.ts";
 import { unclaimed } from "./claim.ts";
@@ -331,7 +332,7 @@ function decisionKeyOf({ round, anchor }: RoundName): string {
 export function recordKeysOf(command: PrepareRound<unknown> | DecideMember<unknown>): string[] {
   const members = command.kind === "prepare_round" ? command.members : [command];
   const keys = members.flatMap(({ request }) =>
-    request === undefined ? [] : [recordKeyOf(request)]
+    request === undefined ? [] : [recordKeyOf(request), batchRecordKeyOf(recordKeyOf(request))]
   );
   return command.kind === "prepare_round" ? keys : [...keys, decisionKeyOf(command)];
 }

@@ -25,6 +25,7 @@
  *  17 deferred:          nothing
  *  18 patch_failed:      see patch_failure.ts
  *  19 before the failure of a part: varint position of its mutation | the failure (peer protocol 19)
+ *  20 batch:             to the end: u32 length, result; empty if the operation was deferred (peer protocol 19)
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -131,6 +132,8 @@ export type AppliedResult =
   }
   /** The members of a round are evaluated, and their keys are locked (`commands/round.ts`). In their order. */
   | { readonly outcome: "prepared_round"; readonly answers: readonly MemberAnswer[] }
+  /** The results of a batch command's operations, in order. An operation without one was deferred. */
+  | { readonly outcome: "batch"; readonly results: readonly (CommandResult | undefined)[] }
   /** Nothing was done: the member has to be evaluated again, in the next round. */
   | { readonly outcome: "deferred" };
 
@@ -169,6 +172,7 @@ const outcomeCodes = {
   prepared_round: 16,
   deferred: 17,
   patch_failed: 18,
+  batch: 20,
 } as const;
 
 const positionCode = 19;
@@ -205,6 +209,17 @@ export function isLeaseRefusal(reason: string): reason is LeaseRefusal {
   return leaseRefusals.some((known) => known === reason);
 }
 
+/** Returns the size of the values in a result. */
+export function readSizeOf(result: AppliedResult | undefined): number {
+  let sizeBytes = 0;
+  if (result?.outcome === "batch") {
+    for (const one of result.results) sizeBytes += readSizeOf(one);
+  } else if (result?.outcome === "committed") {
+    for (const value of result.reads) sizeBytes += value?.bytes.length ?? 0;
+  }
+  return sizeBytes;
+}
+
 /** Returns a failure with the position of its mutation, if that is known. */
 export function withPosition(failure: CommandResult, position: number | undefined): PartResult {
   return position === undefined ? failure : { ...failure, position };
@@ -224,6 +239,13 @@ export function encodeResult(
   switch (result.outcome) {
     case "blocked":
     case "deferred":
+      break;
+    case "batch":
+      for (const one of result.results) {
+        const start = out.reserve(4);
+        if (one !== undefined) encodeResult(out, one);
+        out.u32At(start, out.length - start - 4);
+      }
       break;
     case "prepared_round":
       for (const answer of result.answers) encodeMemberAnswer(out, answer);
@@ -340,7 +362,7 @@ export function asClientResult(result: AppliedResult): CommandResult {
   const { outcome } = result;
   const isStep = outcome === "prepared" || outcome === "decided" ||
     outcome === "prepared_round" || outcome === "deferred";
-  if (isStep || outcome === "blocked" || outcome === "unclaimed") {
+  if (isStep || outcome === "batch" || outcome === "blocked" || outcome === "unclaimed") {
     throw new MalformedBytesError(`A client is never answered "${outcome}"`);
   }
   return result;
@@ -357,6 +379,14 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
       return { outcome: "blocked" };
     case outcomeCodes.deferred:
       return { outcome: "deferred" };
+    case outcomeCodes.batch: {
+      const results: (CommandResult | undefined)[] = [];
+      while (reader.remaining > 0) {
+        const bytes = reader.bytes(reader.u32());
+        results.push(bytes.length === 0 ? undefined : decodeClientResult(bytes));
+      }
+      return { outcome: "batch", results };
+    }
     case outcomeCodes.prepared_round: {
       const answers: MemberAnswer[] = [];
       while (reader.remaining > 0) answers.push(decodeMemberAnswer(reader));

@@ -95,6 +95,8 @@ export interface ReadStore {
   readonly shards?: readonly ReadStore[];
   /** Returns whether a cursor over a range would merge several of `shards`. */
   spansShards?(range: { readonly start: string; readonly end: string }): boolean;
+  /** Returns the one of `shards` that a key belongs to. */
+  treeOf?(key: string): ReadStore;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */

@@ -15,6 +15,8 @@
  * Format 2 is the decision of a transaction over several shards. It stays until all shards have settled it,
  * if that takes longer than ten minutes.
  *
+ * A batch command packs the records of its operations into one (`batch_record.ts`). A lookup finds both kinds.
+ *
  * Invariant: a record that compaction may drop (its version at or below the horizon that goes with
  * the last commit) is too old for every later command.
  *
@@ -24,12 +26,25 @@ import {
   ByteReader,
   ByteWriter,
   invariant,
+  latin1Bytes,
   latin1Decode,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
-import { EntryKind, requestMemoryMicros, requestSpace } from "../../../storage/mod.ts";
+import {
+  type ContentEntry,
+  EntryKind,
+  requestMemoryMicros,
+  requestSpace,
+} from "../../../storage/mod.ts";
+import {
+  type BatchRecord,
+  batchRecordKeyOf,
+  decodeBatchRecord,
+  encodeBatchRecord,
+  isBatchRecordKey,
+} from "./batch_record.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "./command_result.ts";
-import type { ReadStore, ReplicaStore } from "./replica_store.ts";
+import type { ReadStore, ReplicaStore, StoreValue } from "./replica_store.ts";
 
 /** Names a request, so that a retry gets the answer of the first attempt for ten minutes. */
 export interface RequestIdentity {
@@ -73,7 +88,18 @@ export function requestTreeKey(firstKey: string, { id }: Pick<RequestIdentity, "
     latin1Decode(id, 0, id.length);
 }
 
-/** Returns the first key of the command of a record. */
+/**
+ * Returns the identity of one operation of a batch: the request's id with the index mixed into its last four
+ * bytes. Ids are spread evenly, so it equals no other request's.
+ */
+export function requestOfOperation(request: RequestIdentity, index: number): RequestIdentity {
+  const id = request.id.slice();
+  // A `DataView` would move the bytes off the heap, which takes a twentieth of the whole operation.
+  for (let place = 0; place < 4; place++) id[id.length - 1 - place] ^= index >>> 8 * place;
+  return { id, fingerprint: request.fingerprint, scope: request.scope };
+}
+
+/** Returns the first key of the command of a record; empty for a batch record. */
 export function firstKeyOfRequest(treeKey: string): string {
   return treeKey.slice(requestSpace.length + 2, -identitySizeBytes);
 }
@@ -112,6 +138,33 @@ export class RequestMemory {
     return recall(this.#store, { treeKey, request }, version);
   }
 
+  /** Returns `recall` for the operations in the block of a request. It checks only once for batch records. */
+  recallerOfBlock(
+    request: RequestIdentity,
+    version: number,
+  ): (firstKey: string, operation: RequestIdentity) => CommandResult | undefined {
+    const store = this.#store;
+    const batchKey = batchRecordKeyOf(requestTreeKey("", request));
+    const hasBatchRecord = store.get(batchKey, version) !== undefined;
+    return (firstKey, operation) => {
+      const treeKey = requestTreeKey(firstKey, operation);
+      const record = hasBatchRecord
+        ? findRecord(store, treeKey, version)
+        : store.get(treeKey, version);
+      return recordedResult(record, operation, version);
+    };
+  }
+
+  /** Remembers the new results of a batch command. @param request That of any of its operations. */
+  rememberBatch(request: RequestIdentity, record: Omit<BatchRecord, "fingerprint">): void {
+    const out = this.#out;
+    out.clear();
+    encodeBatchRecord(out, { ...record, fingerprint: request.fingerprint });
+    const batchKey = batchRecordKeyOf(requestTreeKey("", request));
+    this.#store.write(batchKey, record.version, EntryKind.value, out.buffer, 0, out.length);
+    if (out.length > keptSizeBytesMax) this.#out = new ByteWriter();
+  }
+
   /** Remembers the answer of a new request. @param answer.attempt Name of the attempt that has decided it. */
   remember(
     treeKey: string,
@@ -143,11 +196,59 @@ export class RequestMemory {
 
 /** As `RequestMemory.recall`, for a reader. */
 export function recall(
-  store: Pick<ReadStore, "get">,
+  store: Pick<ReadStore, "get" | "entry">,
   { treeKey, request }: { readonly treeKey: string; readonly request: RequestIdentity },
   version: number,
 ): CommandResult | undefined {
-  const found = store.get(treeKey, version);
+  return recordedResult(findRecord(store, treeKey, version), request, version);
+}
+
+/**
+ * Returns the newest record of a request, which may have expired. One in a batch record is unpacked.
+ *
+ * @param store The tree of one shard.
+ */
+export function findRecord(
+  store: Pick<ReadStore, "get" | "entry">,
+  treeKey: string,
+  version: number,
+): StoreValue | undefined {
+  const own = store.get(treeKey, version);
+  const oldestVersion = Math.max(own?.version ?? 0, version - requestMemoryMicros);
+  const batchKey = batchRecordKeyOf(treeKey);
+  let batch = store.get(batchKey, version);
+  while (batch !== undefined && batch.version >= oldestVersion) {
+    const lastIdByte = treeKey.charCodeAt(treeKey.length - 1);
+    const { fingerprint, operations: [operation] } = decodeBatchRecord(batch, lastIdByte);
+    if (operation?.firstKey === firstKeyOfRequest(treeKey)) {
+      return { version: operation.version, bytes: singleRecord(fingerprint, operation.result) };
+    }
+    const older = store.entry(batchKey, batch.version - 1);
+    batch = older &&
+      { version: older.version, bytes: older.source.subarray(older.valueStart, older.valueEnd) };
+  }
+  return own;
+}
+
+/** Returns the records that the operations of a batch record would have written alone. Any other record stays. */
+export function unpackRecord(record: ContentEntry): ContentEntry[] {
+  if (!isBatchRecordKey(record.key)) return [record];
+  const { fingerprint, operations } = decodeBatchRecord({ ...record, bytes: record.value });
+  const id = latin1Bytes(record.key.slice(-identitySizeBytes));
+  return operations.map(({ lastIdByte, firstKey, version, result }) => ({
+    key: requestTreeKey(firstKey, { id: id.with(-1, lastIdByte) }),
+    version,
+    kind: record.kind,
+    value: singleRecord(fingerprint, result),
+  }));
+}
+
+/** Returns the result in a record, as `RequestMemory.recall` does. */
+export function recordedResult(
+  found: StoreValue | undefined,
+  request: RequestIdentity,
+  version: number,
+): CommandResult | undefined {
   if (found === undefined || version - found.version > requestMemoryMicros) return undefined;
   const { fingerprint, result } = decodeRecord(found.bytes);
   const isSame = fingerprint.every((byte, index) => byte === request.fingerprint[index]);
@@ -192,6 +293,14 @@ export function commitOf(
     return result.outcome === "committed" ? result.version : undefined;
   }
   return undefined;
+}
+
+function singleRecord(fingerprint: Uint8Array, result: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(1 + identitySizeBytes + result.length);
+  bytes[0] = recordFormat;
+  bytes.set(fingerprint, 1);
+  bytes.set(result, 1 + identitySizeBytes);
+  return bytes;
 }
 
 function decodeRecord(bytes: Uint8Array): {

@@ -7,7 +7,7 @@ import { type KeyGet, linkSpaces, StorageError, versionMax } from "../../../stor
 import type { GetResult, HistoryOptions, KeyHistory, ReadOptions } from "../api/database.ts";
 import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
-import { requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
+import { findRecord, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import { prefetchKeys } from "./cold_reads.ts";
 import {
@@ -48,7 +48,7 @@ export const historyRead: ShardRead<KeyRequest & Omit<HistoryOptions, "deadlineM
 export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, boolean> = keyRead(
   "remembers",
   (request, version, { replica }) => {
-    const record = replica.store.get(requestTreeKey(request.key, request), version);
+    const record = recordIn(replica, requestTreeKey(request.key, request), version);
     return record !== undefined && versionNowOf(replica) - record.version <= requestMemoryMicros;
   },
   { prefetched: (request) => requestTreeKey(request.key, request) },
@@ -61,7 +61,7 @@ export const recordRead: ShardRead<
 > = keyRead(
   "request_record",
   (request, version, { replica }) =>
-    replica.store.get(requestTreeKey(request.key, request), version),
+    recordIn(replica, requestTreeKey(request.key, request), version),
   { prefetched: (request) => requestTreeKey(request.key, request), returnsValues: true },
 );
 
@@ -107,7 +107,16 @@ export function getPlaced(
   );
 }
 
-/** @param options `prefetched` names a tree key whose blocks are loaded before the version is chosen. */
+/** Reads an idempotency record. Only its own shard has the batch record that may contain it. */
+function recordIn(
+  { store }: ReplicaView,
+  treeKey: string,
+  version: number,
+): StoreValue | undefined {
+  return findRecord(store.treeOf?.(treeKey) ?? store, treeKey, version);
+}
+
+/** @param options `prefetched` names an idempotency record whose blocks are loaded before the version is chosen. */
 function keyRead<Request extends KeyRequest, Result>(
   name: string,
   read: (request: Request, version: number, context: ReadContext) => Result | Promise<Result>,
@@ -131,8 +140,9 @@ function keyRead<Request extends KeyRequest, Result>(
     call,
     async read(request, context) {
       const { gate, deadlineMs, placed } = context;
+      const store = { get: (key: string, at: number) => recordIn(context.replica, key, at) };
       using _pins = prefetched &&
-        await prefetchKeys(context.replica, [prefetched(request)], {
+        await prefetchKeys({ store }, [prefetched(request)], {
           ...context,
           version: versionMax,
         });

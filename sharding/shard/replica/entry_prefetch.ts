@@ -24,11 +24,11 @@ import {
 import { decodeCommand, type DecodedCommand, footprint } from "../commands/command.ts";
 import { entryHeaderSizeBytes } from "../commands/entry_header.ts";
 import {
-  firstKey,
   type Footprint,
   liveTreeKeys,
   noKeys,
   probeKeys,
+  requestKeysOf,
 } from "../commands/footprint.ts";
 import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
@@ -36,7 +36,6 @@ import { recordKeysOf } from "../commands/round.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
-import { requestTreeKey } from "../model/request_memory.ts";
 import { Foresight, type TriedReplica } from "./foresight.ts";
 
 /** A replica, as its entries are prefetched. */
@@ -154,10 +153,10 @@ export class ReplicaPrefetch implements EntryPrefetch {
 
   *#loadCommand({ command, request }: DecodedCommand, touched: Footprint): LoadSteps {
     const [replica, task] = [this.#replica, this.#task];
-    if (request !== undefined) {
-      const key = command.kind === "decide" ? command.attempt.firstKey : firstKey(touched);
-      yield* this.#loadKey(requestTreeKey(key, request));
-    }
+    const home = command.kind === "decide"
+      ? { reads: noKeys, writes: [command.attempt.firstKey] }
+      : touched;
+    for (const treeKey of requestKeysOf(home, request)) yield* this.#loadKey(treeKey);
     const { past } = touched;
     if (past !== undefined) yield* this.#loadKey(treeKeyOf(past.key), past.version);
     switch (command.kind) {

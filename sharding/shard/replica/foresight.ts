@@ -97,16 +97,20 @@ export class Foresight {
     const commit = this.#commit;
     commit.horizons = { ...horizons, catalog };
     commit.version = newestVersion + 1;
-    if (request !== undefined) {
+    if (request !== undefined && command.kind !== "batch") {
       // The log has the answer to a repeat. A transaction might fail before it asks there.
       const treeKey = requestTreeKey(firstKey(footprint(command)), request);
       if (this.#memory.recall(treeKey, request, commit.version) !== undefined) return {};
     }
-    this.#changes.discard();
     this.#claims.clear();
     try {
-      const result = yield* stepsOf(applyCommand(command, commit));
-      if (result.outcome === "unclaimed") return { notes: result.notes };
+      for (const tried of command.kind === "batch" ? command.operations : [{ command }]) {
+        this.#changes.discard();
+        const result = yield* stepsOf(applyCommand(tried.command, commit));
+        // A batch command defers an operation that needs claims in other shards.
+        if (command.kind === "batch") yield;
+        else if (result.outcome === "unclaimed") return { notes: result.notes };
+      }
     } catch (error) {
       // The horizon has passed the version during a pause. The log finds the remaining claims.
       if (!(error instanceof StorageError) || error.code !== "version_vacuumed") throw error;

@@ -5,7 +5,7 @@
  */
 import { latin1Decode, type Reservation } from "../../../storage/env/mod.ts";
 import { commandPolicyOf, decodeCommand } from "../commands/command.ts";
-import type { AppliedResult } from "../model/command_result.ts";
+import { type AppliedResult, readSizeOf } from "../model/command_result.ts";
 import type { GroupCallHandler, GroupView } from "../rpc/group_calls.ts";
 import type { Demand, PeerBudget } from "../rpc/peer_budget.ts";
 
@@ -49,7 +49,8 @@ function needOf(
   const [first] = commands;
   if (first === undefined) return undefined;
   const { command } = decodeCommand(first, 0, first.length);
-  const returnsValues = command.kind === "transaction" && command.reads.length > 0;
+  const returnsValues = (command.kind === "batch" ? command.operations : [{ command }])
+    .some(({ command }) => command.kind === "transaction" && command.reads.length > 0);
   if (!returnsValues && commands.every(({ length }) => length <= exemptSizeBytesMax)) {
     return undefined;
   }
@@ -77,6 +78,5 @@ async function releaseAfter<Answer extends AppliedResult | readonly unknown[]>(
 }
 
 function readBytesOf(answer: AppliedResult | readonly unknown[]): number {
-  if (!("outcome" in answer) || answer.outcome !== "committed") return 0;
-  return answer.reads.reduce((sum, value) => sum + (value?.bytes.length ?? 0), 0);
+  return "outcome" in answer ? readSizeOf(answer) : 0;
 }

@@ -89,8 +89,11 @@ export function forward(
 }
 
 /** Returns the options under which a command is sent and retried. */
-export function callOptionsOf({ isRemembered }: Offer, deadlineMs: number): LeaderCallOptions {
-  return { deadlineMs, effect: isRemembered ? "idempotent" : "once" };
+export function callOptionsOf(
+  { isRemembered, onDoubt }: Offer,
+  deadlineMs: number,
+): LeaderCallOptions {
+  return { deadlineMs, effect: isRemembered ? "idempotent" : "once", onDoubt };
 }
 
 /** The leader's side: runs the commands that other nodes send to one shard. */

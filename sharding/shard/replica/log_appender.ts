@@ -36,18 +36,22 @@ export class LogAppender {
   /** Proposes a command, and returns its result once it is applied. */
   append(proposal: Proposal, deadlineMs: number, chain?: AppendChain): Promise<AppliedResult> {
     const { encode, touched, isUrgent } = proposal;
-    const { group, replica, reads, isSharded } = this.#config;
-    const share = Math.max(
-      entryShareOf(replica.catalog, touched),
-      touched.reads.length / readCountMax,
-    );
-    const result = group.propose(encode, { deadlineMs, share, isUrgent });
+    const { group, reads, isSharded } = this.#config;
+    const share = this.shareOf(proposal);
+    const operationCount = touched.operations?.length;
+    const result = group.propose(encode, { deadlineMs, share, isUrgent, operationCount });
     if (isSharded) {
       reads.noteWrites(touched, result);
       this.#pendingLocks.note(proposal, { term: group.term, outcome: result });
     }
     chain?.add(result);
     return result;
+  }
+
+  /** Returns the part of an entry that a command takes by its work. */
+  shareOf({ touched }: Proposal): number {
+    const { catalog } = this.#config.replica;
+    return Math.max(entryShareOf(catalog, touched), touched.reads.length / readCountMax);
   }
 
   /** Returns an empty chain, to be passed to `append`. */

@@ -42,6 +42,8 @@ export interface Offer extends Proposal {
   readonly within?: KeyRange;
   /** Returns true once the coordinator of a step no longer waits for it. It is then not retried. */
   readonly isAbandoned?: () => boolean;
+  /** Called after each attempt whose outcome is unknown. */
+  readonly onDoubt?: () => void;
   /** Set if another node has forwarded the command to this one. */
   readonly isForwarded?: boolean;
 }

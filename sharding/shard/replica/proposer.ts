@@ -7,6 +7,7 @@
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
+import { allDeferred } from "../commands/batch.ts";
 import { type Footprint, hasKeys } from "../commands/footprint.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import type { ClaimNote } from "../model/claim_plan.ts";
@@ -108,6 +109,9 @@ export class Proposer {
         this.#checkWritable(offer);
       }
       const proposal = withClaims(offer, foreseen);
+      if (offer.touched.operations !== undefined) {
+        return await this.#appendBatch(proposal, deadlineMs);
+      }
 
       // 4. After a forced recovery, wait until the shards are reconciled.
       while (this.#recovery.isFenced(offer)) {
@@ -182,6 +186,17 @@ export class Proposer {
   get #blocksAllWrites(): boolean {
     const { replica } = this.#config;
     return hasCeded(replica) || isWriteFenced(replica.lifecycle);
+  }
+
+  /**
+   * Appends a batch command without waiting for locks, since it defers the operations that meet one. It defers all
+   * during a reconciliation, if a split has separated its keys, or if it is too much work for one entry.
+   */
+  #appendBatch(proposal: Proposal, deadlineMs: number): Promise<AppliedResult> {
+    const { across, group } = this.#config;
+    const isDeferred = this.#recovery.isFenced(proposal) ||
+      across?.spans(proposal.touched, group.groupId) || this.#log.shareOf(proposal) > 1;
+    return isDeferred ? Promise.resolve(allDeferred) : this.#log.append(proposal, deadlineMs);
   }
 
   /** Queues for locked keys and appends a command. Repeats that if an entry ahead of it in the log has locked one. */

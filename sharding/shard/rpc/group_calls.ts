@@ -96,6 +96,8 @@ export function encodeQuestion(
 /** Options of a call to the leader. */
 export interface LeaderCallOptions {
   readonly effect: CallEffect;
+  /** See `RetryOptions`. */
+  readonly onDoubt?: () => void;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
 }
@@ -230,19 +232,19 @@ export class GroupCalls {
 
   /** Repeats a call to other nodes; see `retry.ts`. */
   retry<Answer>(attempt: () => Promise<Answer>, options: LeaderCallOptions): Promise<Answer> {
-    const { effect, deadlineMs } = options;
+    const { effect, deadlineMs, onDoubt } = options;
     const { clock, isClosing } = this.#config;
-    return retry(attempt, { effect, deadlineMs, clock, isClosing });
+    return retry(attempt, { effect, deadlineMs, onDoubt, clock, isClosing });
   }
 
   /** As `retry`, for a caller whose own first attempt has failed. */
   retryAfter<Answer>(
     failure: unknown,
     attempt: () => Promise<Answer>,
-    { effect, deadlineMs }: LeaderCallOptions,
+    { effect, deadlineMs, onDoubt }: LeaderCallOptions,
   ): Promise<Answer> {
     const { clock, isClosing } = this.#config;
-    return retryAfter(failure, attempt, { effect, deadlineMs, clock, isClosing });
+    return retryAfter(failure, attempt, { effect, deadlineMs, onDoubt, clock, isClosing });
   }
 
   /** Not async: that would keep the body in memory until the response. */

@@ -26,6 +26,8 @@ export interface RetryOptions {
   /** On the monotonic clock. No attempt begins later, but for the first. */
   readonly deadlineMs: number;
   readonly clock: Clock;
+  /** Called after each attempt that may have had an effect, or may still have one. */
+  readonly onDoubt?: () => void;
   /** Tells whether the node is closing. Then nothing is repeated. */
   isClosing(): boolean;
 }
@@ -72,6 +74,7 @@ export async function retryAfter<Answer>(
   for (let pauseMs = pauseMsMin;; pauseMs = Math.min(2 * pauseMs, pauseLimitMs(options))) {
     const isInDoubt = isUncertain(error);
     if (isInDoubt && effect !== "read") isDoubtful = true;
+    if (isInDoubt) options.onDoubt?.();
     const mayRepeat = isRetryable(error) || (isInDoubt && effect !== "once");
     if (mayRepeat && !isOver()) {
       countPausedRead(options, 1);

@@ -1,5 +1,5 @@
 /**
- * Estimates the work of the patches in a batch.
+ * Estimates the work of a batch's operations, as weights for `batch_window.ts`.
  *
  * A patch of a few bytes can take a fifth of a second on a large document, and other writes of its shard wait behind
  * all those that are in the log. So a batch looks up the sizes of its documents, and proposes few large ones at a time.
@@ -13,6 +13,7 @@ import { type Patch, scanPatch } from "../commands/edit.ts";
 import { payloadSizeOf, traitsOf } from "../commands/mutation_traits.ts";
 import { parseJsonPatch } from "../patches/json_patch.ts";
 import { PatchError } from "../patches/limits.ts";
+import { windowBytesMax } from "./batch_window.ts";
 
 /** Dependencies of {@linkcode patchedSizesOf}. */
 export interface SizeSource extends Pick<Database, "get"> {
@@ -25,6 +26,37 @@ const readCountAtOnce = 64;
 const readsMsMax = 1_000;
 /** Assumed for the documents that there was no time to read. */
 const unreadSizeBytes = 1_048_576;
+
+/** Size that a touch, an edit or a get counts as. Each takes a whole value, whose size is not known here. */
+const unknownSizeBytes = 262_144;
+
+/**
+ * Weight of a byte that a patch processes, against one that is only stored. So about 4 MiB of documents wait at a time.
+ * A patch's work is limited, and so is its weight: two can always wait together.
+ */
+const patchedByteWeight = 4;
+const patchWeightBytesMax = windowBytesMax / 2;
+
+/** Returns the size of the values that an operation brings. */
+export function payloadOf(operation: BatchOperation): number {
+  if (operation.op === "get") return 0;
+  if (operation.op !== "transaction") return payloadSizeOf(operation);
+  const { command } = operation;
+  if (command.kind === "put") return command.value.bytes.length;
+  const mutations = command.kind === "transaction" ? command.mutations : [];
+  return mutations.reduce((sum, one) => sum + payloadSizeOf(one), 0);
+}
+
+/** Returns the bytes that an operation counts as while it is in flight. */
+export function weightOf(operation: BatchOperation, patchedSizeBytes = 0): number {
+  if (operation.op === "get") return unknownSizeBytes;
+  const sizeBytes = payloadOf(operation);
+  if (operation.op === "transaction") return sizeBytes;
+  const { reads, writes } = traitsOf(operation);
+  if (reads !== "value" || writes === "number") return sizeBytes;
+  const patchWeightBytes = Math.min(patchedByteWeight * patchedSizeBytes, patchWeightBytesMax);
+  return Math.max(unknownSizeBytes, sizeBytes, patchWeightBytes);
+}
 
 /** Returns for each operation the bytes of JSON that it may index or copy; undefined if there are few patches. */
 export function patchedSizesOf(

@@ -10,7 +10,7 @@ import { firstKey } from "../commands/footprint.ts";
 import { withAttachments } from "../leases/attachment.ts";
 import { ShardError } from "../model/errors.ts";
 import type { StoreValue } from "../model/replica_store.ts";
-import { recall, requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
+import { recordedResult, requestMemoryMicros } from "../model/request_memory.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 
 /** A request whose idempotency record is looked up. */
@@ -57,8 +57,7 @@ export class RecordedResults {
     if (request === undefined || ageMicros > requestMemoryMicros) return undefined;
     const key = recordKeyOf(command);
     const stored = await this.#reader.recordOf(key, { id: request.id, deadlineMs });
-    const record = { treeKey: requestTreeKey(key, request), request };
-    return recall({ get: () => stored }, record, replica.closedVersion);
+    return recordedResult(stored, request, replica.closedVersion);
   }
 
   /** Returns whether a request names another retry scope. It may get its recorded result, but must not be executed. */

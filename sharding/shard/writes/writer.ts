@@ -42,6 +42,7 @@ import type { Leader, Offer } from "../replica/leader.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import { commandOfOperation, runBatch } from "./batch.ts";
+import { BatchSubmitter } from "./batch_commands.ts";
 import { sharedRolesOf } from "./command_roles.ts";
 import { Compatibility, type Write } from "./compatibility.ts";
 import { batchHasArithmetic } from "./exact_commands.ts";
@@ -67,6 +68,7 @@ export interface CommandWriterConfig {
   readonly features?: ClusterFeatures;
   readonly repair?: Repair;
   hasSeveralShards?(): boolean;
+  shardOf?(key: string): number;
   /** Decides whether this node may serve. It has the role, the retry scope and the version of a demotion. */
   readonly serving: ServingGate;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
@@ -83,6 +85,7 @@ export class CommandWriter {
   readonly #reader: Reader;
   readonly #features: ClusterFeatures;
   readonly #records: RecordedResults;
+  readonly #batches: BatchSubmitter;
   readonly #withRepair: Attempt;
   readonly #writers: WriterTexts;
   readonly #readSteps: { last?: Promise<unknown> } = {};
@@ -96,6 +99,13 @@ export class CommandWriter {
     this.#records = new RecordedResults(config, reader);
     this.#withRepair = retryingAfter(config.repair);
     this.#writers = new WriterTexts(config.nodeName);
+    this.#batches = new BatchSubmitter({
+      ...config,
+      features,
+      compatibility: this.compatibility,
+      records: this.#records,
+      writerOf: (write) => this.#writerOf(write),
+    });
   }
 
   /**
@@ -156,6 +166,7 @@ export class CommandWriter {
         const fresh = () => this.#config.gate.version({ ...options, keys });
         return this.#reader.hold(holder, { version: await this.#withRepair(options, fresh), keys });
       },
+      commands: () => this.#batches.commandsFor(options),
       propose: (command, writeOptions) =>
         queues.getOrInsertComputed(firstKey(footprint(command)), newQueue)
           .run((turn) => this.run(command, writeOptions, turn)),
@@ -230,15 +241,20 @@ export class CommandWriter {
     return result;
   }
 
+  /** Returns the node, token, label and role that are stored with the values of a write. */
+  #writerOf({ command, options: { writer = "", label, roles } }: Write): string {
+    const names = this.#writers.of(writer, label);
+    const role = roles && sharedRolesOf(command, roles).at(0);
+    return role === undefined ? names : writerWithRole(names, role);
+  }
+
   #offerOf({ command, options }: Write, turn: Turn<Offer> | undefined): Offer {
     const { valueSizeBytesMax, gate } = this.#config;
     const { roles, deadlineMs } = options;
     const touched = footprint(command);
     const { past } = touched;
     const request = options.request ?? this.#config.identify?.(touched);
-    const names = this.#writers.of(options.writer ?? "", options.label);
-    const role = roles && sharedRolesOf(command, roles).at(0);
-    const writer = role === undefined ? names : writerWithRole(names, role);
+    const writer = this.#writerOf({ command, options });
     const context = { request, writer, roles, valueSizeBytesMax };
     return {
       encode: (out) => encodeCommand(out, command, context),

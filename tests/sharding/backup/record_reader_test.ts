@@ -1,7 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readRecords } from "../../../sharding/backup/record_reader.ts";
+import { batchRecordKeyOf, encodeBatchRecord } from "../../../sharding/shard/model/batch_record.ts";
 import { requestTreeKey } from "../../../sharding/shard/model/request_memory.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { ByteWriter, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { ReadTask, requestKeys, treeOptionsDefault } from "../../../storage/mod.ts";
 import {
   applyEntry,
@@ -40,6 +41,26 @@ Deno.test("readRecords() returns each client record of a span once, from memory 
       Array.from({ length: part.through - 50 }, (_, at) => 51 + at),
     );
   }
+  await engine.close();
+});
+
+Deno.test("readRecords() unpacks the part of a batch record that lies in its span", async () => {
+  const engine = await openEngine({ disk: memoryDisk() });
+  const result = { outcome: "condition_failed", current: undefined } as const;
+  const operations = [1, 2, 3, 4].map((version) => (
+    { version, firstKey: `${version}`, lastIdByte: id.charCodeAt(15), result }
+  ));
+  const out = new ByteWriter();
+  encodeBatchRecord(out, { fingerprint: latin1Bytes("a client's hash."), version: 4, operations });
+  for (const key of ["k1", "k2", "k3"]) applyEntry(engine, [{ key, value: "v" }]);
+  const value = latin1Decode(out.buffer, 0, out.length);
+  applyEntry(engine, [{ key: batchRecordKeyOf(record("").key), value }]);
+  using task = new ReadTask();
+  const span = { after: 1, through: 3, task, sizeBytesMax: Infinity, isBacklog: false };
+  deepEqual(
+    (await readRecords(engine, span))?.records.map(({ key, version }) => [key, version]),
+    [[record("2").key, 2], [record("3").key, 3]],
+  );
   await engine.close();
 });
 

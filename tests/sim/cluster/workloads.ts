@@ -8,6 +8,7 @@
  */
 import { ok } from "node:assert/strict";
 import { runAccountProgram } from "./account_programs.ts";
+import { runBatchProgram } from "./batch_programs.ts";
 import { CheckingClients } from "./checking_clients.ts";
 import { type ClusterStage, setPrefix } from "./cluster_clients.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
@@ -92,6 +93,7 @@ const table = {
         runListProgram(stage, 2),
         runAccountProgram(stage),
         runCounterProgram(stage),
+        runBatchProgram(stage),
       ]),
   },
   "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },

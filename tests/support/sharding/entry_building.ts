@@ -3,11 +3,13 @@
  *
  * @module
  */
+import { type Batch, isBatchable } from "../../../sharding/shard/commands/batch.ts";
 import type { Build } from "../../../sharding/shard/commands/build.ts";
 import type { Claim } from "../../../sharding/shard/commands/claim.ts";
 import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import {
   encodeCommand,
+  footprint,
   type ImportCommand,
   type StepCommand,
   type UpkeepCommand,
@@ -33,7 +35,7 @@ export const draftValueSizeBytesMax = 100;
 export function buildEntry(
   header: Partial<EntryHeader> & Pick<EntryHeader, "base">,
   drafts: readonly DraftCommand<
-    Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim
+    Command | Batch | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim
   >[],
 ): Uint8Array {
   const out = new ByteWriter();
@@ -58,6 +60,15 @@ export function transaction(
   parts: Partial<Extract<Command, { kind: "transaction" }>>,
 ): Extract<Command, { kind: "transaction" }> {
   return { kind: "transaction", checks: [], mutations: [], reads: [], ...parts };
+}
+
+/** Returns a batch command whose first operation has a position. Each has its own writer. */
+export function batchOf(commands: readonly Command[], from = 0): Batch {
+  const operations = commands.map((command, at) => {
+    if (!isBatchable(command)) throw new TypeError(`A batch cannot contain ${command.kind}`);
+    return { index: from + at, command, writer: `n/${from + at}`, touched: footprint(command) };
+  });
+  return { kind: "batch", operations };
 }
 
 /** Returns a request identity of two fill bytes. */

@@ -290,9 +290,17 @@ for (const [source, prepare] of Object.entries(sources)) {
     const { sites, east, west } = pair;
     west.kill("west0");
     // An incremental backup must be smaller than the full one.
-    await app.connect().set("ballast", sites.random.bytes(20_000));
+    await app.connect().set("ballast", sites.random.bytes(60_000));
     await sources["a full backup"](pair);
     const [applied, unapplied] = [await app.add("a"), await app.add("b", { isApplied: false })];
+    // These take two batch commands, once the first batch has enabled them.
+    const batch = await app.inDoubt(async (db, arm) => {
+      const addAll = (): Promise<number[]> =>
+        Promise.all(Array.from({ length: 70 }, (_, at) => db.add(`c${at}`, 1, { field: "n" })));
+      await addAll();
+      arm();
+      return await addAll();
+    });
     await sites.clock.sleep(3_000);
     const segments = await sites.store.list(`${(await archiveOf(pair)).folder}log/`);
     await prepare(pair);
@@ -301,6 +309,7 @@ for (const [source, prepare] of Object.entries(sources)) {
     await sites.clock.sleep(3_000);
     await new Pair(sites, east, north).switchOver();
     app.release(north);
+    deepEqual(await batch.result, Array(70).fill(2));
     deepEqual([await applied.result, await unapplied.result], [1, 1]);
   });
 }

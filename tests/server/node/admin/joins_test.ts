@@ -55,6 +55,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ],
   ["patchTtls", /patch with a TTL/, (parts) => withState(parts, { features: ["patchTtls"] })],
   ["bulkDeletions", /bulk deletions/, (parts) => withState(parts, { features: ["bulkDeletions"] })],
+  ["batchCommands", /batches/, (parts) => withState(parts, { features: ["batchCommands"] })],
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],
   ["arrayPaths", /array elements/, () => ({ hasArrayPathIndexes: yes })],

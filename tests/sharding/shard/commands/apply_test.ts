@@ -127,6 +127,7 @@ Deno.test("Applier.counts tells commands by kind, conflicts and remembered answe
   ];
   store.apply(buildEntry({ base: 1 }, drafts));
   deepEqual(store.applier.counts, {
+    batch: 0,
     put: 4,
     delete: 1,
     delete_range: 1,

@@ -9,6 +9,7 @@ import {
   type StepCommand,
   type UpkeepCommand,
 } from "../../../../sharding/shard/commands/command.ts";
+import type { Batch } from "../../../../sharding/shard/commands/batch.ts";
 import type { Build } from "../../../../sharding/shard/commands/build.ts";
 import type { Claim } from "../../../../sharding/shard/commands/claim.ts";
 import type { Reshard } from "../../../../sharding/shard/commands/reshard.ts";
@@ -21,14 +22,14 @@ import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { anyKey, command, requestIdentity, someKey, upkeepCommand } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
 import { asLeader } from "./entry_arbitraries.ts";
-import { identity } from "../../../support/sharding/entry_building.ts";
+import { batchOf, identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
 import * as fc from "../../../support/fast_check.ts";
 
 const defaults = { valueSizeBytesMax: 1_000 };
 
 function encoded(
-  given: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
+  given: Command | Batch | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
   context: Partial<CommandContext> = {},
 ) {
   const out = new ByteWriter(16);
@@ -42,7 +43,15 @@ function decoded(bytes: Uint8Array) {
 
 interface Golden {
   readonly name: string;
-  readonly command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim;
+  readonly command:
+    | Command
+    | Batch
+    | UpkeepCommand
+    | StepCommand
+    | ImportCommand
+    | Reshard
+    | Build
+    | Claim;
   readonly context?: Partial<CommandContext>;
   readonly hex: string;
 }
@@ -302,6 +311,11 @@ const golden: readonly Golden[] = [
     name: "a rejoin",
     command: { kind: "rejoin", id: 9, version: 2, worker: 3 },
     hex: "018c090000000000000002000000000000000300000000000000",
+  },
+  {
+    name: "a batch",
+    command: batchOf([{ kind: "delete", key: "a" }, { kind: "delete", key: "b" }], 3),
+    hex: "0189" + "03090000000122036e2f33026b61" + "04090000000122036e2f34026b62",
   },
   { name: "a reclaim", command: { kind: "reshard", step: "reclaim", epoch: 9 }, hex: "010d0309" },
   {

@@ -9,6 +9,7 @@ import type { RequestIdentity } from "../../../../sharding/shard/model/request_m
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 import {
+  batchOf,
   buildEntry,
   identity,
   putJson,
@@ -59,7 +60,10 @@ class Shard {
       this.#state,
     );
     this.#state = { base: base + 10, horizons, lifecycle, following };
-    return results[drafts.length - 1];
+    const result = results[drafts.length - 1];
+    // A batch command reports a barrier by deferring every operation.
+    const isDeferred = result.outcome === "batch" && !result.results.some(Boolean);
+    return isDeferred ? { outcome: "blocked" } : result;
   }
 
   /** Returns a copy of its replicated state. */
@@ -104,6 +108,7 @@ const table: { readonly [Name in CommandName]: Row<Name> } = {
       transaction({ mutations: [onLease({ action: "end", lease: "0".repeat(24) })] }),
     ],
   },
+  batch: { passes: [], samples: [batchOf([increment, increment])] },
   revert: { passes: [], samples: [{ kind: "revert", key: "a", toVersion: 10 }] },
   retention: { passes: [], samples: [{ kind: "retention", prefix: "a", rule: undefined }] },
   declare: {

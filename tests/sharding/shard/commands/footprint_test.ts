@@ -97,7 +97,8 @@ for (const { name, command, want, first } of cases) {
     probe(footprint(command), { request, store: probed, version: 10 });
     const recordsIn = ({ seen }: RecordingStore) => seen.filter((key) => key.startsWith("r"));
     deepEqual(recordsIn(probed), recordsIn(applied));
-    equal(recordsIn(probed).length, 1);
+    // Its own, and the batch record that may contain it.
+    equal(recordsIn(probed).length, 2);
   });
 }
 

@@ -1,0 +1,116 @@
+/**
+ * Builds batch commands, and submits them to the leaders of their shards.
+ *
+ * An operation joins one only if it passes the stages of `CommandWriter.run` without a wait or a refusal. Any other
+ * runs alone, so those stages remain the only place that handles such cases.
+ *
+ * @module
+ */
+import { invariant } from "../../../storage/env/mod.ts";
+import type { Command, CommandResult, WriteOptions } from "../api/database.ts";
+import type { ClusterFeatures } from "../api/features.ts";
+import type { ServingGate } from "../api/serving_gate.ts";
+import { type Batch, type BatchedOperation, isBatchable } from "../commands/batch.ts";
+import { encodeCommand, footprint, refusalOf } from "../commands/command.ts";
+import { probeInSlices } from "../commands/footprint.ts";
+import { involvesLease, refusalOfAttachments, withAttachments } from "../leases/attachment.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import { toShardError } from "../model/failures.ts";
+import type { Offer } from "../replica/offer.ts";
+import type { BatchCommands } from "./batch_run.ts";
+import type { Compatibility, Write } from "./compatibility.ts";
+import type { RecordedResults } from "./recorded_results.ts";
+
+/** Dependencies of a {@linkcode BatchSubmitter}. */
+export interface BatchSubmitterConfig {
+  readonly leader: { run(offer: Offer, options: { deadlineMs: number }): Promise<AppliedResult> };
+  readonly serving: ServingGate;
+  readonly features: ClusterFeatures;
+  readonly compatibility: Compatibility;
+  readonly records: RecordedResults;
+  readonly valueSizeBytesMax: number;
+  /** May be outdated: the leader checks that it has all keys of a command. Absent in the database of one shard. */
+  shardOf?(key: string): number;
+  writerOf(write: Write): string;
+}
+
+/** The batch commands of one node. */
+export class BatchSubmitter {
+  readonly #config: BatchSubmitterConfig;
+
+  constructor(config: BatchSubmitterConfig) {
+    this.#config = config;
+  }
+
+  /** Returns undefined if all operations of a request must run alone. */
+  commandsFor(options: WriteOptions): BatchCommands | undefined {
+    const { features, shardOf = () => 0 } = this.#config;
+    if (!this.#mayExecute(options) || !features.isAvailable("batchCommands")) return undefined;
+    if (features.olderMember("batchCommands") !== undefined) return undefined;
+    if (!isEnabled(features.enable("batchCommands", options.deadlineMs))) return undefined;
+    return {
+      shardOf,
+      prepare: (command, index) => this.#prepare({ command, options }, index),
+      run: (batch, onDoubt) => this.#submit(batch, options, onDoubt),
+    };
+  }
+
+  /** Returns false if the request may only get recorded results. */
+  #mayExecute({ request }: WriteOptions): boolean {
+    const { serving, records } = this.#config;
+    return serving.refusal("write") === undefined && !(request && records.isForeign(request));
+  }
+
+  #prepare(given: Write, index: number): BatchedOperation | undefined {
+    const { compatibility, valueSizeBytesMax, writerOf } = this.#config;
+    const { options } = given;
+    if (options.refusalOf?.(given.command) !== undefined) return undefined;
+    const write = compatibility.rewrite(given.command, options);
+    // All operations are encoded with the options of the request.
+    if (write.options !== options || !isEnabled(compatibility.enable(write))) return undefined;
+    const command = involvesLease(write.command) ? this.#attach(write) : write.command;
+    if (command === undefined || !isBatchable(command)) return undefined;
+    if (refusalOf(command, valueSizeBytesMax) !== undefined) return undefined;
+    const touched = footprint(command);
+    if (touched.checkedRanges !== undefined) return undefined;
+    return { index, command, writer: writerOf({ command, options }), touched };
+  }
+
+  /** Adds the mutations that attach keys to leases; undefined if the lease gateway would wait or refuse. */
+  #attach({ command, options }: Write): Command | undefined {
+    if (!this.#config.features.isInUse("leases")) return undefined;
+    const attached = withAttachments(command, options.writer);
+    return refusalOfAttachments(attached) === undefined ? attached : undefined;
+  }
+
+  async #submit(
+    batch: Batch,
+    options: WriteOptions,
+    onDoubt: () => void,
+  ): Promise<readonly (CommandResult | undefined)[]> {
+    // The cluster's role may have changed since the request began.
+    if (!this.#mayExecute(options)) return [];
+    const { leader, valueSizeBytesMax } = this.#config;
+    const { request, roles, deadlineMs } = options;
+    const touched = footprint(batch);
+    const offer: Offer = {
+      encode: (out) => encodeCommand(out, batch, { request, roles, valueSizeBytesMax }),
+      touched,
+      probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
+      isRemembered: request !== undefined,
+      onDoubt,
+    };
+    const result = await leader.run(offer, { deadlineMs }).catch((error) =>
+      Promise.reject(toShardError(error))
+    );
+    invariant(result.outcome === "batch", () => `A batch command has the result ${result.outcome}`);
+    return result.results;
+  }
+}
+
+/** Returns false while the first use of a feature is being recorded. That continues in the background. */
+function isEnabled(enabling: Promise<unknown> | undefined): boolean {
+  // If it fails, the next request tries again.
+  enabling?.catch(() => {});
+  return enabling === undefined;
+}

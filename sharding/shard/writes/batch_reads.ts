@@ -1,0 +1,119 @@
+/**
+ * The gets of a batch that bypass the log. They all read at one version.
+ *
+ * @module
+ */
+import { type Clock, countBuffer } from "../../../storage/env/mod.ts";
+import { valueSizeBytesDefault } from "../../../storage/mod.ts";
+import type {
+  BatchOperationResult,
+  BatchOptions,
+  Database,
+  ReadOptions,
+  SnapshotHold,
+  SnapshotHolder,
+} from "../api/database.ts";
+import { readsSizeBytesMax } from "../commands/transaction.ts";
+import { readsTooLarge, responseFull } from "./batch_failures.ts";
+
+/** Number of keys that are read before yielding to other work, and at once: they may be on other nodes. */
+const readCountPerYield = 256;
+const readCountAtOnce = 64;
+
+/** Dependencies of the reads. */
+export interface BatchSource extends Pick<Database, "get"> {
+  readonly clock: Clock;
+  /** Further gets fail with `overloaded` once this many bytes are read. */
+  readonly resultSizeBytesMax?: number;
+  /** Shared by the batches of a node, whose budgeted reads take turns. */
+  readonly steps?: { last?: Promise<unknown> };
+  /** Pins the version that a read of some keys sees now. */
+  hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
+}
+
+/** Reads keys, and lets other work run in between. Those beyond the size limit of a response fail. */
+export async function readAll(
+  keys: readonly string[],
+  { deadlineMs }: BatchOptions,
+  source: BatchSource,
+): Promise<BatchOperationResult[]> {
+  const sizeBytesMax = Math.min(readsSizeBytesMax, source.resultSizeBytesMax ?? Infinity);
+  const refusal = sizeBytesMax < readsSizeBytesMax ? responseFull : readsTooLarge;
+  const stepCount = stepCountOf(source);
+  const results: BatchOperationResult[] = [];
+  let sizeBytes = 0;
+  const snapshot = await source.hold({ kind: "read", owner: "batch" }, keys);
+  try {
+    for (let at = 0; at < keys.length && sizeBytes <= sizeBytesMax; at += stepCount) {
+      if (at > 0 && at % readCountPerYield < stepCount) await source.clock.yield();
+      const found = await Promise.all(
+        keys.slice(at, at + stepCount).map((key) => readOne(key, { deadlineMs, snapshot, source })),
+      );
+      for (const result of found) {
+        if (sizeBytes > sizeBytesMax) break;
+        if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
+        results.push(result);
+      }
+    }
+  } finally {
+    snapshot.release();
+  }
+  if (results.length === keys.length) return results;
+  const refused: BatchOperationResult = { kind: "failed", error: refusal() };
+  return keys.map((_, at) => results.at(at) ?? refused);
+}
+
+/** Reads keys at one version. Returns no results, and keeps no further value, once they exceed the budget. */
+export async function readWithinBudget(
+  keys: readonly string[],
+  { budgetBytes = Infinity, deadlineMs }: BatchOptions,
+  source: BatchSource,
+): Promise<readonly BatchOperationResult[]> {
+  const { clock, steps = {} } = source;
+  const snapshot = await source.hold({ kind: "read", owner: "batch" }, keys);
+  const results: BatchOperationResult[] = [];
+  let sizeBytes = 0;
+  const read = async (key: string): Promise<BatchOperationResult | undefined> => {
+    const one = await readOne(key, { deadlineMs, snapshot, source });
+    const valueBytes = one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0;
+    countBuffer(valueBytes);
+    sizeBytes += valueBytes;
+    return sizeBytes > budgetBytes ? undefined : one;
+  };
+  try {
+    while (results.length < keys.length) {
+      const at = results.length;
+      const meanBytes = at === 0 ? valueSizeBytesDefault : (sizeBytes + 1) / at;
+      const fittingCount = Math.floor((budgetBytes - sizeBytes) / meanBytes);
+      const some = keys.slice(at, at + Math.min(stepCountOf(source), fittingCount + 1));
+      if (at > 0 && at % readCountPerYield + some.length >= readCountPerYield) await clock.yield();
+      // Batches that resume together would all read before any counts. A step that has to wait gives up its turn.
+      const turn = Promise.resolve(steps.last);
+      const step = turn.then(() => Promise.all(some.map(read)));
+      steps.last = turn.then(() => Promise.race([step.then(() => {}), clock.yield()]));
+      const found = await step;
+      if (sizeBytes > budgetBytes) return [];
+      results.push(...found.filter((one) => one !== undefined));
+    }
+    return results;
+  } finally {
+    snapshot.release();
+  }
+}
+
+/** Reads one key. Never rejects: a failure is a result. */
+export async function readOne(
+  key: string,
+  options: ReadOptions & { readonly source: BatchSource },
+): Promise<BatchOperationResult> {
+  const { deadlineMs, freshness, snapshot, source } = options;
+  try {
+    return { kind: "read", result: await source.get(key, { deadlineMs, freshness, snapshot }) };
+  } catch (error) {
+    return { kind: "failed", error };
+  }
+}
+
+function stepCountOf({ resultSizeBytesMax = Infinity }: BatchSource): number {
+  return Math.min(readCountAtOnce, Math.ceil(resultSizeBytesMax / valueSizeBytesDefault));
+}
