@@ -33,7 +33,7 @@ Deno.test({
       )
     );
     const reports = new Caller(root.url, await secretOf("reports", "order/"));
-    for (let at = 0; at < 40; at++) {
+    for (let at = 0; at < 100; at++) {
       await reports.http(`GET /v1/kv?prefix=order/&where=${encodeURIComponent(`${field}=${at}`)}`);
     }
     const shop = await secretOf("shop", "user/");
@@ -56,9 +56,9 @@ Deno.test({
     const first = rowsOf(page, "Load").first();
     await first.getByText(`ankylo index create order/ '${field}'`).waitFor();
     const [token, request, , calls, , examined] = await first.locator("td").allInnerTexts();
-    deepEqual([token, calls], ["reports", "40"]);
+    deepEqual([token, calls], ["reports", "100"]);
     ok(request.startsWith(`listKeys order/* where ${field}=?`), request);
-    match(examined, /^60\D/);
+    match(examined, /^150\D/);
     equal(await page.locator("main img").count(), 0);
     await inspect(page, "load");
     await page.close();

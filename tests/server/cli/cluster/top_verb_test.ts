@@ -8,6 +8,7 @@ import { message, textKey } from "../../kv_connect/kv_client.ts";
 import { withStub } from "../harness.ts";
 
 const orderCount = 2_000;
+const scanCount = 100;
 const setups: Readonly<Record<string, Record<string, string>>> = {
   "one thread": {},
   "HTTP workers and data threads": { shards: "2", httpWorkers: "2", dataThreads: "2" },
@@ -42,22 +43,22 @@ for (const [setup, flags] of Object.entries(setups)) {
         shop.client((db) => times(2_000, (at) => db.get(`user/${at}`))),
         ingest.client((db) => times(1_000, (at) => db.set(`event/${at}`, at))),
         reports.client(async (db) => {
-          for (let at = 0; at < 40; at++) {
+          for (let at = 0; at < scanCount; at++) {
             await Array.fromAsync(db.list({ prefix: "order/" }, { where: [["state", "=", at]] }));
           }
         }),
       ]);
       await untilRow(
         "listKeys order/* where state=?",
-        ({ calls, advice }) => calls === 40 && advice !== null,
+        // The client repeats a read that takes long.
+        ({ examined, advice }) => examined >= scanCount * orderCount && advice !== null,
       );
       await untilRow("runBatch user/* get", ({ token }) => token === "shop");
       await untilRow("runBatch event/* set", ({ token }) => token === "ingest");
       const { requests, tokens } = await top();
-      deepEqual([tokens[0].token, requests[0].token, requests[0].examined], [
+      deepEqual([tokens[0].token, requests[0].token], [
         "reports",
         "reports",
-        40 * orderCount,
       ]);
       const text = await root.cli(["top"]);
       match(text, /reports .* order\/\* where state=\?.*ankylo index create order\/ state\n/s);
