@@ -91,7 +91,7 @@ async function printRanking(io: CliIo, { requests, tokens }: Top): Promise<void>
   );
 }
 
-function totalCells(row: Top["tokens"][number]): string[] {
+function totalCells(row: Top["tokens" | "requests"][number]): string[] {
   return [
     `${grouped(100 * row.share, 1)}%`,
     grouped(row.calls),
