@@ -275,6 +275,7 @@ trial("restore a prefix, and everything", [], async (given) => {
   await run("ankylo archive status");
   await run("ankylo archive check");
   await run("ankylo backup verify");
+  await run("ankylo backup list");
   await run("ankylo backup full");
   await run("ankylo backup drill");
   await node[Symbol.asyncDispose]();
