@@ -88,7 +88,8 @@ export class Router {
   readonly leader: Pick<Leader, "run"> = {
     run: (offer, options) => {
       // Only a command with an identity can span shards.
-      if (!offer.isRemembered) return this.#started.leader.run(offer, options);
+      const spansShards = offer.isRemembered && this.transactions.spans(offer.touched);
+      if (!spansShards) return this.#started.leader.run(offer, options);
       const forward = () => this.#started.leader.run(offer, options);
       return this.transactions.receive(offer, { deadlineMs: options.deadlineMs, forward });
     },

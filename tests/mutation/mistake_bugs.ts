@@ -258,8 +258,8 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   waits_for_move: {
     file: leader,
-    find: "return isStep ? result : this.#unlessBlocked(result);",
-    replace: "if (isStep !== true) return this.#unlessBlocked(result);",
+    find: "if (isStep) return result;\n          throw this.#blockedError();",
+    replace: "if (!isStep) throw this.#blockedError();",
     shownBy: "splits and merges",
   },
 };

@@ -109,6 +109,7 @@ export class Proposer {
         this.#checkWritable(offer);
       }
       const proposal = withClaims(offer, foreseen);
+      // A batch command skips the remaining waits, and defers the operations that need one.
       if (offer.touched.operations !== undefined) {
         return await this.#appendBatch(proposal, deadlineMs);
       }
@@ -122,14 +123,19 @@ export class Proposer {
       }
       if (!offer.isStep) this.#recovery.checkRanges(offer.touched);
 
-      // 5. Append it once its keys are unlocked, or hand it to the coordinator if it involves other shards.
-      if (across === undefined) {
-        return this.#unlessBlocked(await this.#append(proposal, deadlineMs));
-      }
+      // 5. Hand it to the transaction coordinator if it involves other shards.
       const notes = foreseen?.notes;
-      return !offer.isStep && (notes !== undefined || across.spans(proposal.touched, group.groupId))
-        ? await across.run(bytesOf(proposal), { deadlineMs, notes })
-        : await this.#appendWhenUnlocked(proposal, deadlineMs);
+      if (across && !offer.isStep && (notes || across.spans(proposal.touched, group.groupId))) {
+        return await across.run(bytesOf(proposal), { deadlineMs, notes });
+      }
+
+      // 6. Append it to the log. Most writes meet no lock, and need not queue.
+      if (across === undefined || !offer.isStep && !foreseen && this.#isUnlocked(offer.touched)) {
+        const result = await this.#append(proposal, deadlineMs);
+        if (isFinal(result)) return result;
+        if (across === undefined || this.#blocksAllWrites) throw this.#blockedError();
+      }
+      return await this.#appendWhenUnlocked(proposal, deadlineMs);
     } finally {
       permit?.release();
     }
@@ -175,11 +181,10 @@ export class Proposer {
     if (!isStep && (hasCeded(replica) || !replica.isServing)) throw resharding();
   }
 
-  /** Returns a result that no lock can have blocked. Throws if a write fence, a split or a merge has. */
-  #unlessBlocked(result: AppliedResult): AppliedResult {
-    if (result.outcome !== "blocked") return result;
+  /** Returns the error for a command that a write fence, a split or a merge has blocked. The last two cause a retry. */
+  #blockedError(): Error {
     const { lifecycle } = this.#config.replica;
-    throw isWriteFenced(lifecycle) ? readOnlyError(lifecycle.writeFence) : resharding();
+    return isWriteFenced(lifecycle) ? readOnlyError(lifecycle.writeFence) : resharding();
   }
 
   /** True while every write is blocked, regardless of locks. */
@@ -233,7 +238,10 @@ export class Proposer {
         }
         if (result.outcome !== "blocked" || isImpatient) return result;
         // A transaction must not wait for a split or merge, which may need its locks in other shards.
-        if (this.#blocksAllWrites) return isStep ? result : this.#unlessBlocked(result);
+        if (this.#blocksAllWrites) {
+          if (isStep) return result;
+          throw this.#blockedError();
+        }
         // The lock table may be full.
         if (!isLocked(replica, touched)) {
           await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
@@ -286,9 +294,9 @@ export class Proposer {
     const permit = this.#throttleOf(offer)?.acquireNow(offer);
     return this.#log.append(proposal, deadlineMs, chain).then((result) => {
       permit?.release();
-      if (isFinal(result)) return result;
       // A retry can be pipelined again, for example in the shard that replaces this one.
-      return result.outcome === "blocked" ? this.#unlessBlocked(result) : undefined;
+      if (result.outcome === "blocked") throw this.#blockedError();
+      return isFinal(result) ? result : undefined;
     }, (error) => {
       permit?.release();
       // Headroom overtakes other proposals, so only the first write of a key may use it.

@@ -114,7 +114,7 @@ export class CommandWriter {
    * @param turn For an operation of a batch, its position among those on the same key.
    */
   async run(command: Command, options: WriteOptions, turn?: Turn<Offer>): Promise<CommandResult> {
-    const { serving, leases } = this.#config;
+    const { serving, leases, repair } = this.#config;
 
     // 1. Find out whether older members would compute a wrong result. A batch does that for all its operations.
     if (turn === undefined && this.compatibility.needsGuard(command)) {
@@ -134,16 +134,19 @@ export class CommandWriter {
     // 3. Rewrite it for older members, and record the first use of its protocol features.
     const write = this.compatibility.rewrite(command, options);
     const enabling = this.compatibility.enable(write);
-    if (enabling !== undefined) {
-      await enabling.catch((error) => Promise.reject(toShardError(error)));
-    }
+    if (enabling !== undefined) await enabling.catch(throwShardError);
 
-    // 4. Validate it, and submit it to the leader of its shard.
-    if (command.kind === "retention") return await this.#submitRetention(write);
-    if (leases !== undefined && (involvesLease(command) || isLinking(command))) {
-      return await this.#submitWithLeases(write, leases, turn);
+    // 4. Validate it, and submit it to the leader of its shard. If that finds corruption, repeat it after the repair.
+    const needsLeases = leases !== undefined && (involvesLease(command) || isLinking(command));
+    for (;;) {
+      try {
+        if (command.kind === "retention") return await this.#submitRetention(write);
+        if (needsLeases) return await this.#submitWithLeases(write, leases, turn);
+        return await this.#submit(write, turn);
+      } catch (error) {
+        if (await repair?.(error, options) !== true) throw toShardError(error);
+      }
     }
-    return await this.#submit(write, turn);
   }
 
   /** See `Database.batch`. */
@@ -187,28 +190,32 @@ export class CommandWriter {
     return await this.#withRepair(options, () => leases.call(request, deadlineMs));
   }
 
-  /** Validates a write and passes it to the leader. If that finds corruption, it is repeated after the repair. */
-  async #submit(write: Write, turn?: Turn<Offer>): Promise<CommandResult> {
-    const { leader, replica, repair, valueSizeBytesMax } = this.#config;
+  /** Validates a write and passes it to the leader. It may throw synchronously. */
+  #submit(write: Write, turn?: Turn<Offer>): Promise<CommandResult> {
+    const { leader, replica, valueSizeBytesMax } = this.#config;
     const { command, options } = write;
-    const { request, deadlineMs } = options;
-    if (request !== undefined && this.#records.isForeign(request)) {
-      const key = firstKey(footprint(command));
-      await this.#records.checkForeign(key, { id: request.id, deadlineMs });
+    if (options.request !== undefined && this.#records.isForeign(options.request)) {
+      return this.#submitForeign(write, options.request, turn);
     }
     const invalid = refusalOf(command, valueSizeBytesMax);
-    if (invalid !== undefined) return invalid;
+    if (invalid !== undefined) return Promise.resolve(invalid);
     this.compatibility.checkSupported(command);
     const offer = this.#offerOf(write, turn);
     const { past } = offer.touched;
-    for (;;) {
-      try {
-        if (past !== undefined) checkKept(replica.abandoned, past.version);
-        return await leader.run(offer, { deadlineMs });
-      } catch (error) {
-        if (await repair?.(error, options) !== true) throw toShardError(error);
-      }
-    }
+    if (past !== undefined) checkKept(replica.abandoned, past.version);
+    return leader.run(offer, options);
+  }
+
+  /** Submits a request from another retry scope only if the log will answer it from its idempotency record. */
+  async #submitForeign(
+    { command, options }: Write,
+    { id, fingerprint }: RequestIdentity,
+    turn: Turn<Offer> | undefined,
+  ): Promise<CommandResult> {
+    const { deadlineMs } = options;
+    await this.#records.checkForeign(firstKey(footprint(command)), { id, deadlineMs });
+    const request = { id, fingerprint };
+    return await this.#submit({ command, options: { ...options, request } }, turn);
   }
 
   /** Submits a write through the lease gateway, which attaches its keys to their leases. */
@@ -221,8 +228,9 @@ export class CommandWriter {
     if (turn !== undefined) await turn.wait();
     const submit = (command: Command, options: WriteOptions): Promise<CommandResult> =>
       this.#submit({ command, options });
-    const method = isLinking(command) ? "link" : "write";
-    return await this.#withRepair(options, () => leases[method](command, options, submit));
+    return isLinking(command)
+      ? await leases.link(command, options, submit)
+      : await leases.write(command, options, submit);
   }
 
   /** Changes a retention rule. Reading the catalog serves as a wait for all shards. */
@@ -276,4 +284,8 @@ export class CommandWriter {
 /** Returns whether a command declares links, which keys with leases can prevent. */
 function isLinking(command: Command): boolean {
   return command.kind === "declare" && command.declaration.action === "set_links";
+}
+
+function throwShardError(error: unknown): never {
+  throw toShardError(error);
 }
