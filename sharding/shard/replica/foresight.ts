@@ -107,9 +107,8 @@ export class Foresight {
       for (const tried of command.kind === "batch" ? command.operations : [{ command }]) {
         this.#changes.discard();
         const result = yield* stepsOf(applyCommand(tried.command, commit));
-        // A batch command defers an operation that needs claims in other shards.
+        if (result.outcome === "unclaimed") return { notes: result.notes };
         if (command.kind === "batch") yield;
-        else if (result.outcome === "unclaimed") return { notes: result.notes };
       }
     } catch (error) {
       // The horizon has passed the version during a pause. The log finds the remaining claims.

@@ -111,6 +111,8 @@ export class Proposer {
       const proposal = withClaims(offer, foreseen);
       // A batch command skips the remaining waits, and defers the operations that need one.
       if (offer.touched.operations !== undefined) {
+        // Claims in other shards take a transaction for each operation.
+        if (foreseen?.notes !== undefined) return allDeferred;
         return await this.#appendBatch(proposal, deadlineMs);
       }
 

@@ -129,6 +129,7 @@ Deno.test("A batch keeps values unique, also if their claims are in other shards
     }));
     const first = await send(cluster, sets, { request });
     deepEqual(outcomesOf(first).sort(), keys.map((_, at) => at < 20 ? "committed" : "not_unique"));
+    equal(await batchCommandCount(cluster), shardCount === 1 ? 1 : 0);
     deepEqual(await send(cluster, sets, { request }), first);
   }
 });
