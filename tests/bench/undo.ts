@@ -21,7 +21,11 @@ await withFolder(async (folder) => {
   const flags = source === "archive"
     ? ["--archive", `file://${folder}/archive`, "--retention", "1s"]
     : ["--retention", "1h"];
-  const server = await ServerProcess.start({ dataDirectory: `${folder}/data`, arguments: flags });
+  const server = await ServerProcess.start({
+    dataDirectory: `${folder}/data`,
+    arguments: flags,
+    denoFlags: ["-A"],
+  });
   try {
     while (source === "archive" && !server.output.includes('"protected"')) await sleep(100);
     const since = await fill(server.url);

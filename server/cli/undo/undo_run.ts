@@ -135,15 +135,20 @@ async function revert(context: UndoContext, plan: UndoPlan): Promise<Reverter> {
     const summary = `${ending}: reverted ${counted(reverter.revertedCount, "key")}, ` +
       `skipped ${skippedCount(ledger.counts())}`;
     if (ending === "failed") context.warn(`the undo ${summary}; run it again to continue`);
-    await recordEvent(context, ledger, summary)
-      .catch((error) => context.warn(`the end of the undo was not recorded: ${error.message}`));
+    await recordEvent(context, ledger, summary);
   }
 }
 
+/** A cluster that cannot record the event, as on a full disk, may need the undo all the more. */
 async function recordEvent(context: UndoContext, ledger: Ledger, summary: string): Promise<void> {
   const path = withQuery("/v1/undo/events", rangeQuery(ledger.selection.request.range));
-  const { recorded } = await context.client.json(path, { method: "POST", json: { summary } });
-  if (recorded !== true) context.warn("no event was recorded: there were too many undos in a day");
+  try {
+    const { recorded } = await context.client.json(path, { method: "POST", json: { summary } });
+    if (recorded !== true) context.warn("no event was recorded: too many undos in a day");
+  } catch (error) {
+    if (!(error instanceof CliError) || error.code === "forbidden") throw error;
+    context.warn(`cannot record the event: ${error.message}`);
+  }
 }
 
 /** Returns an undo of the same keys, with fixed times. */

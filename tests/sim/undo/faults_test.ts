@@ -24,13 +24,15 @@ Deno.test("an interrupted undo is continued, also during a switchover", () =>
     deepEqual([...(await stage.pair.west.contents()).keys()], keys);
   }));
 
-Deno.test("a full disk stops an undo, which continues once there is space", () =>
+Deno.test("on a full disk, an undo deletes keys, and restores others once there is space", () =>
   onStage(1, {}, async (stage) => {
     const { east, sites } = stage.pair;
     const { keys, since } = await deleteKeys(stage, 3);
+    await stage.connect("app").set("u/filler", 1);
     const [{ disk, node }] = east.members.values();
     disk.capacityBytes = disk.usedBytes();
     await sites.until(() => node.shortage !== undefined);
+    deepEqual((await stage.undo({ since, by: "app" })).reverted, ["u/filler"]);
     await rejects(stage.undo({ since }), { code: "disk_full" });
     disk.capacityBytes = Infinity;
     await sites.until(() => node.shortage === undefined);
