@@ -71,7 +71,8 @@ export async function whenUnlocked(
   waitMsMax: number = lockLookMs,
 ): Promise<void> {
   const leftMs = deadlineMs - answerMsMax - clock.monotonicMs();
-  if (leftMs <= 0) {
+  // A shorter timer may round to no time at all, and the caller would spin.
+  if (leftMs < 1) {
     throw new ShardError(
       "contended",
       "Cannot run: other transactions have locked one of the keys",

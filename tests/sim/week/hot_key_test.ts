@@ -10,6 +10,9 @@ const shapes: readonly SiteOptions[] = [
   { nodeCount: 3, shardCount: 1 },
   { nodeCount: 4, shardCount: 2, replicaCount: 3 },
   { nodeCount: 3, shardCount: 2, protocolVersion: 16 },
+  // Without batch commands, the order depends on the queue of each key.
+  { nodeCount: 3, shardCount: 4, protocolVersion: 18 },
+  { nodeCount: 3, shardCount: 1, protocolVersion: 18 },
 ];
 
 /** Checks that concurrent additions to a new key all succeed, once each and in the order of the calls. */
