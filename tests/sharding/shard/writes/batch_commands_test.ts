@@ -40,7 +40,9 @@ async function enable(cluster: ArchivedCluster): Promise<ArchivedCluster> {
 
 async function batchCommandCount(cluster: ArchivedCluster, name = "a"): Promise<number> {
   await cluster.run(500);
-  return cluster.member(name).node.statistics().commands.batch;
+  const { commands } = cluster.member(name).node.statistics();
+  ok(commands !== undefined);
+  return commands.batch;
 }
 
 function outcomesOf(results: Results): string[] {
