@@ -24,7 +24,7 @@ const disasters: Readonly<Record<string, Disaster>> = {
     const survivor = await recoverAny(stage, primary);
     if (survivor === undefined) return await restoreLost(stage, timeline);
     const next = await checkSuccessor(stage, survivor);
-    if (primary.names.length < 3 || sites.random.below(2) === 0) return survivor;
+    if (primary.names.length < 3) return survivor;
     stage.note("return of a majority");
     await primary.restart(0, primary.names.filter((name) => !survivor.names.includes(name)));
     await sites.until(() => reports(survivor, timeline) && reports(primary, next));
