@@ -9,7 +9,7 @@ Deno.test("ProtectionLog says once that nothing is protected yet, how long it ta
   const lines: string[] = [];
   let status: ArchiveStatus | undefined;
   const log = new ProtectionLog({
-    archives: { states: () => [archiveState()], status: () => status, store: () => undefined },
+    archives: { states: () => [archiveState()], status: () => status },
     clock,
     logger: { log: (_level, event, fields) => void lines.push(`${event} ${fields?.leftSeconds}`) },
     isEncrypted: true,

@@ -58,7 +58,8 @@ const disasters: Readonly<Record<string, Disaster>> = {
     stop(old);
     await sites.clock.sleep(1_000);
     await promote(standby, { force: true });
-    const returned = await recoverAny(stage, old) ?? await old.restart(0).then(() => old);
+    const returned = await recoverAny(stage, old) ?? old;
+    if (returned === old) await old.restart(0);
     await sites.until(() => isFenced(returned), 30_000);
     ok(old === stage.primary || (await exported(returned)).includes("diverged="));
     await checkSuccessor(stage, standby);
