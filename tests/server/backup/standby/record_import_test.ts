@@ -289,8 +289,9 @@ for (const [source, prepare] of Object.entries(sources)) {
   withApplication(`a new standby takes the records from ${source}`, {}, async (app, pair) => {
     const { sites, east, west } = pair;
     west.kill("west0");
-    // An incremental backup must be smaller than the full one.
+    // An incremental backup must be smaller than the full one, so none of its segments may contain the ballast.
     await app.connect().set("ballast", sites.random.bytes(60_000));
+    await sites.clock.sleep(3_000);
     await sources["a full backup"](pair);
     const [applied, unapplied] = [await app.add("a"), await app.add("b", { isApplied: false })];
     // These take two batch commands, once the first batch has enabled them.
