@@ -48,12 +48,15 @@ export function* planBatch(
   { weightBytesMax }: { readonly weightBytesMax: number },
 ): Steps<Group[][]> {
   const groupsByShard = new Map<number, Group[]>();
+  // A split or merge during a pause must not divide the operations on one key between two shards' groups.
+  const shardByKey = new Map<string, number>();
+  const shardOf = (key: string): number => shardByKey.getOrInsertComputed(key, planner.shardOf);
   const meter = new StepMeter();
   for (const operation of operations) {
     const { index, key, command, sizeBytes, weightBytes } = operation;
-    const shard = planner.shardOf(key);
+    const shard = shardOf(key);
     const batched = planner.prepare(command, index);
-    const isInShard = (other: string): boolean => other === key || planner.shardOf(other) === shard;
+    const isInShard = (other: string): boolean => other === key || shardOf(other) === shard;
     if (batched !== undefined && keysOf(batched.touched).every(isInShard)) {
       operation.batched = batched;
     }

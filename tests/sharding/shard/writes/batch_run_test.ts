@@ -13,6 +13,7 @@ interface Script {
   together?(indexes: number[], onDoubt: () => void): Promise<(CommandResult | undefined)[]>;
   alone?(index: number): Promise<CommandResult>;
   mustRunAlone?(index: number): boolean;
+  shardOf?(key: string): number;
   readonly sizeBytes?: number;
 }
 
@@ -35,7 +36,7 @@ async function send(
       return script.alone?.(index) ?? Promise.resolve(committed);
     },
     commands: () => ({
-      shardOf: (key) => key.charCodeAt(0),
+      shardOf: (key) => script.shardOf?.(key) ?? key.charCodeAt(0),
       prepare: (command, index) =>
         script.mustRunAlone?.(index) ? undefined : batchOf([command], index).operations[0],
       run({ operations }, onDoubt) {
@@ -158,4 +159,16 @@ Deno.test("BatchRun keeps the order of each key through delays and deferrals", a
       ok(ofKey.every((index, at) => at === 0 || index > ofKey[at - 1]), String(ofKey));
     }
   }));
+});
+
+Deno.test("BatchRun keeps the order of a key that changes its shard during the planning", async () => {
+  for (const splitAt of [Infinity, 9]) {
+    let plannedCount = 0;
+    const { sent } = await send(Array(12).fill("a"), {
+      sizeBytes: 300_000,
+      mustRunAlone: () => (plannedCount++, false),
+      shardOf: () => plannedCount < splitAt ? 0 : 1,
+    });
+    deepEqual(sent.flat(), [...Array(12).keys()]);
+  }
 });
