@@ -6,7 +6,7 @@
 import { archivedKeys } from "../../node/lifecycle.ts";
 import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
 import { parseDurationMs, parseVersionstamp, versionstampText } from "../../wire/times.ts";
-import { withRoleType } from "../../wire/role_type.ts";
+import { withRoleType } from "../../queues/formats/role_type.ts";
 import { type CliIo, readLines } from "../cli_io.ts";
 import { CliError } from "../support/cli_error.ts";
 import { keyBehind, prefixText, queryOf } from "../support/key_argument.ts";

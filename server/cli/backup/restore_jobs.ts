@@ -12,7 +12,7 @@ import {
   type JobCopy,
   renamedCompanion,
 } from "../../queues/formats/job_copy.ts";
-import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
+import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { JobCopier, jobIn, recordIn, takenAmong } from "../support/job_copier.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { Difference } from "./differences.ts";

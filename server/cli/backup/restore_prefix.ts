@@ -19,7 +19,7 @@ import { timeText } from "../../wire/times.ts";
 import type { ItemRole } from "../../node/mod.ts";
 import { rolePreference } from "../../wire/preferences.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
-import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
+import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";

@@ -6,7 +6,7 @@
 import { isCompanion, type JobCopy } from "../../queues/formats/job_copy.ts";
 import { transactionCheckCountMax } from "../../wire/limits.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
-import { hasRoleType, roleInType, withoutRoleType } from "../../wire/role_type.ts";
+import { hasRoleType, roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import {
   jobCheckCountMax,
   JobCopier,

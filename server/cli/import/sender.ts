@@ -7,7 +7,7 @@
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { rolePreference } from "../../wire/preferences.ts";
-import { roleInType, withoutRoleType } from "../../wire/role_type.ts";
+import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/values.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
-import { roleInType } from "../../wire/role_type.ts";
+import { roleInType } from "../../queues/formats/role_type.ts";
 import type { CliError } from "../support/cli_error.ts";
 import { grouped, shorten, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

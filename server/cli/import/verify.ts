@@ -12,7 +12,7 @@ import { DatabaseSync } from "node:sqlite";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseDurationMs } from "../../wire/times.ts";
-import { withoutRoleType } from "../../wire/role_type.ts";
+import { withoutRoleType } from "../../queues/formats/role_type.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";
 import { type Change, keyLabel, withTtlForLease } from "./changes.ts";

@@ -13,7 +13,7 @@ import {
   openItem,
   parseItemName,
 } from "../../queues/formats/queue_item.ts";
-import { roleInType } from "../../wire/role_type.ts";
+import { roleInType } from "../../queues/formats/role_type.ts";
 import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import type { EntryFields } from "../support/entry_text.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";

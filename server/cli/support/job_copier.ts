@@ -21,7 +21,7 @@ import {
   recordKeyOf,
 } from "../../queues/formats/job_copy.ts";
 import { type JobRecord, parseRecord } from "../../queues/formats/job_keys.ts";
-import { hasRoleType, roleInType } from "../../wire/role_type.ts";
+import { hasRoleType, roleInType } from "../../queues/formats/role_type.ts";
 import { CliError } from "./cli_error.ts";
 import { type EntryFields, storedBytes } from "./entry_text.ts";
 import { JobLedger } from "./job_ledger.ts";

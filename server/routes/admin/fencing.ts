@@ -11,7 +11,7 @@ import { traits } from "../../middleware/route_traits.ts";
 import { keyJson, storedJson } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { givenMoment } from "../../wire/fields.ts";
-import { withRoleType } from "../../wire/role_type.ts";
+import { withRoleType } from "../../queues/formats/role_type.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { refusalError } from "./standby.ts";

@@ -28,7 +28,7 @@ import type { RequestUsage } from "../../telemetry/request_usage.ts";
 import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
-import { withRoleType } from "../../wire/role_type.ts";
+import { withRoleType } from "../../queues/formats/role_type.ts";
 import { copyTypesPreference, plainTypesPreference } from "../../wire/preferences.ts";
 import { electionWaitMs } from "../../node/defaults.ts";
 

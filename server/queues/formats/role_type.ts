@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { ItemRole, StoredEntry } from "../node/mod.ts";
-import { itemRoleOf } from "../queues/formats/queue_item.ts";
+import type { ItemRole, StoredEntry } from "../../node/mod.ts";
+import { itemRoleOf } from "./queue_item.ts";
 
 /** In exported files: never change. */
 const parameters = { receipt: ";ankylo-plain", copy: ";ankylo-copy" };
