@@ -129,6 +129,8 @@ export class CommandWriter {
         return await this.#records.fromBeforeDemotion(command, options) ?? Promise.reject(refusal);
       }
       if (!await this.#records.has(command, options)) throw refusal;
+      // It only fetches its result, so the refusal of an earlier write to its key must not fail it.
+      turn = undefined;
     }
 
     // 3. Rewrite it for older members, and record the first use of its protocol features.
@@ -203,7 +205,11 @@ export class CommandWriter {
     const offer = this.#offerOf(write, turn);
     const { past } = offer.touched;
     if (past !== undefined) checkKept(replica.abandoned, past.version);
-    return leader.run(offer, options);
+    // A generated identity exists only in this offer, and an attempt may have committed under it.
+    const hasGeneratedIdentity = offer.isRemembered && options.request === undefined;
+    return hasGeneratedIdentity
+      ? this.#withRepair(options, () => leader.run(offer, options))
+      : leader.run(offer, options);
   }
 
   /** Submits a request from another retry scope only if the log will answer it from its idempotency record. */
