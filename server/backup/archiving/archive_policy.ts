@@ -91,8 +91,13 @@ export class ArchivePolicy {
       .sort((left, right) => left.target < right.target ? -1 : 1);
     const missingUrls = missingArchives(state, state.archives);
     const archives = [
-      ...[own, ...others].map(({ target, past }) => ({ target, timeline: past })),
-      ...storedHandover(state)?.archives.filter(({ target }) => missingUrls.includes(target)) ?? [],
+      ...[own, ...others].map(({ target, past }) => ({
+        target,
+        timeline: past,
+        isWritten: true as const,
+      })),
+      ...storedHandover(state)?.archives.filter(({ target }) => missingUrls.includes(target))
+        .map(({ target, timeline }) => ({ target, timeline })) ?? [],
     ];
     const encryption = encryptionQuery(this.#archive.url ?? "");
     return { policy: this.#policy, archives, historyLimits, ...encryption && { encryption } };

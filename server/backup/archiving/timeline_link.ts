@@ -41,13 +41,16 @@ export function findLink(
   const { past, knownPast, began } = archive;
   const records = all.filter(({ name }) => name !== past);
   const isRecorded = (name?: string): boolean => records.some((record) => record.name === name);
-  // The source has another timeline in each of its archives.
-  const handedOver = storedHandover(state)?.archives.map(({ timeline }) => timeline) ?? [];
+  // The source has another timeline in each of its archives. A promotion succeeds only those that the source
+  // wrote: if that was a restored copy, the others belong to the original.
+  const handedOver = (storedHandover(state)?.archives ?? [])
+    .filter(({ isWritten }) => isWritten || began.parent === undefined)
+    .map(({ timeline }) => timeline);
   const source = [sourceTimeline(state), ...handedOver].find(isRecorded) ?? sourceTimeline(state);
   if (began.reason === "cloned" || knownPast === past) return { origin: began.origin, source };
 
-  // A timeline that ended before it reached the archive would break the chain.
-  const origin = timelinesOf(archive).find(isRecorded);
+  // A timeline that ended before it reached the archive would break the chain. A listing may omit a new record.
+  const origin = timelinesOf(archive).find((name) => name === knownPast || isRecorded(name));
   if (origin !== undefined) return { origin, source };
 
   // The cluster may have forgotten the archive. Its timelines from before a promotion already have a successor.

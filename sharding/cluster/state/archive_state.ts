@@ -66,7 +66,12 @@ export interface PolicyHandover {
   /** The policy of the archive that contains the snapshot. */
   readonly policy: StoredPolicy;
   /** All archives of the cluster, beginning with that one. */
-  readonly archives: readonly { readonly target: string; readonly timeline: string }[];
+  readonly archives: readonly {
+    readonly target: string;
+    readonly timeline: string;
+    /** Absent for an archive that only a predecessor wrote to, and before release 0.6.0. */
+    readonly isWritten?: true;
+  }[];
   /** The archiver's limits for old versions, by flag. They are compared, but not inherited. */
   readonly historyLimits: Readonly<Record<string, number>>;
   /** The URL parameters with which that archive requests server-side encryption. Absent before release 0.6.0. */

@@ -35,3 +35,11 @@ Deno.test("findLink() does not continue a timeline that the cluster gave up in a
     source: "b",
   });
 });
+
+Deno.test("findLink() continues a timeline that a stale listing omits", () => {
+  const began = { at: 9, reason: "commits_lost", origin: "b" } as const;
+  deepEqual(findLink({ ...archive, began, knownPast: "b" }, { state, records }), {
+    origin: "b",
+    source: undefined,
+  });
+});

@@ -233,3 +233,45 @@ scenario("a successor expires its predecessor in an archive that it did not foll
   await assertQuiet(sites, west);
   deepEqual(await expired(sites, secondArchive.store), [name]);
 });
+
+const productionOnly = { ...secondArchive, store: new TestStore() };
+
+// Guarantee: BAK-12
+scenario(
+  "the successor of a trial copy leaves production alone in an archive that the copy lacked",
+  {
+    east: { secondArchive: productionOnly },
+  },
+  async ({ sites, east, west }) => {
+    stop(west);
+    const trial = await restore(sites, await settledTimeline(sites, east));
+    const follow = `${archiveUrl}/${await settledTimeline(sites, trial)}`;
+    const successor = await sites.open("next", {
+      delayMs: 0,
+      follow,
+      secondArchive: productionOnly,
+    });
+    await sites.until(() => successor.hasReplayed());
+    await sites.clock.sleep(5_000);
+    stop(trial);
+    await promote(successor);
+    await assertQuiet(sites, east);
+    equal((await listTimelineRecords(productionOnly.store)).length, 2);
+  },
+);
+
+scenario("a recovered copy of a disk expires nothing of the running original", {}, async (pair) => {
+  const { sites, east, west } = pair;
+  stop(west);
+  for (const { name } of await sites.store.list("standby/")) await sites.store.delete(name);
+  const trial = await recover(sites, east);
+  await east.restart(0);
+  const follow = `${archiveUrl}/${await settledTimeline(sites, trial)}`;
+  const successor = await sites.open("next", { delayMs: 0, follow });
+  await sites.until(() => successor.hasReplayed());
+  const past = await settledTimeline(sites, east);
+  stop(trial);
+  await whileDown(east, () => promote(successor));
+  equal((await expired(sites, sites.store)).includes(past), false);
+  equal(await write(east), "committed");
+});
