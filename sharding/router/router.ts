@@ -10,6 +10,9 @@
  * | `placed`       | calls the replicas of placed shards, on any node               | `placed_shards.ts`  |
  * | `watches`      | delivers the changes of all shards in version order            | `layout.ts`         |
  *
+ * At first every data node has every shard. Shards are _placed_ once each is only on selected nodes. A shard has
+ * _closed_ a version once nothing more can commit at or below it.
+ *
  * Callers may keep these members. A split, a merge or a placement replaces the layout and the routing table behind
  * them, in one synchronous step.
  *
@@ -81,16 +84,16 @@ export class Router {
   readonly watches: WatchHub;
   readonly transactions: Transactions;
   readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach"> = {
-    version: (options, key) => this.#started.gate.version(options, key),
-    versionNow: (key) => this.#started.gate.versionNow(key),
-    reach: (version, options) => this.#started.gate.reach(version, options),
+    version: (options, key) => this.#currentTable.gate.version(options, key),
+    versionNow: (key) => this.#currentTable.gate.versionNow(key),
+    reach: (version, options) => this.#currentTable.gate.reach(version, options),
   };
   readonly leader: Pick<Leader, "run"> = {
     run: (offer, options) => {
-      // Only a command with an identity can span shards.
+      // A cross-shard command always has a request identity (see `identify`), and this node may coordinate it.
       const spansShards = offer.isRemembered && this.transactions.spans(offer.touched);
-      if (!spansShards) return this.#started.leader.run(offer, options);
-      const forward = () => this.#started.leader.run(offer, options);
+      if (!spansShards) return this.#currentTable.leader.run(offer, options);
+      const forward = () => this.#currentTable.leader.run(offer, options);
       return this.transactions.receive(offer, { deadlineMs: options.deadlineMs, forward });
     },
   };
@@ -108,6 +111,7 @@ export class Router {
       this.replica = new MergedReplica(map, replicas);
     } else {
       this.placed.use(map, records);
+      // Placed shards have no local trees to merge. Only the cluster-wide registry of snapshot pins remains.
       this.replica = new MergedReplica(new ShardMap(1, map.rule), [this.placed.holds]);
     }
     this.transactions = new Transactions(config);
@@ -139,7 +143,7 @@ export class Router {
 
   /** Returns this node's view of the Raft group that stores a key. */
   groupOf(key: string): GroupView {
-    const { map, routes } = this.#started;
+    const { map, routes } = this.#currentTable;
     return routes[map.shardOf(key)].group;
   }
 
@@ -190,6 +194,7 @@ export class Router {
       this.replica.use(new ShardMap(1, map.rule), [placed.holds]);
       this.watches.missed(watchPosition + 1);
     }
+    // Report this node's leaderships and pins to the others.
     placed.neighbours.tell();
   }
 
@@ -224,7 +229,7 @@ export class Router {
     await this.transactions.stop();
   }
 
-  get #started(): RoutingTable {
+  get #currentTable(): RoutingTable {
     if (this.#table === undefined) throw new TypeError("The router has not been started");
     return this.#table;
   }

@@ -249,11 +249,12 @@ function write(
     ttlMicros,
     ...lease && { lease },
   };
-  const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
+  // `If-Unmodified-Since` needs a read before the command can be built.
+  const pendingCondition = put.condition === undefined ? dateCondition(exchange, key) : undefined;
   let command = commandOfPut(put, value, put.condition);
-  const submitted = dated === undefined
+  const submitted = pendingCondition === undefined
     ? submit(exchange, command, { request })
-    : dated.then((condition) => {
+    : pendingCondition.then((condition) => {
       command = commandOfPut(put, value, condition);
       return submit(exchange, command, { request });
     });

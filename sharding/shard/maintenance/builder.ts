@@ -42,7 +42,7 @@ export interface IndexBuilderConfig {
     | "isFollowing"
     | "lifecycle"
   >;
-  readonly leader: Pick<Leader, "proposeInTurn">;
+  readonly leader: Pick<Leader, "proposeWhenUnlocked">;
   readonly gate: Pick<ReadGate, "counts">;
   /** All shards. Only for the first shard. */
   readonly database?: Pick<Database, "catalog" | "run">;
@@ -164,7 +164,7 @@ export class IndexBuilder {
     if (this.#stop.signal.aborted) return 0;
     // A step stops before a locked key. So it queues for its first one, which transactions may lock all the time.
     const first = userKeyOf(step.start);
-    await this.#unlessStopped(leader.proposeInTurn({
+    await this.#unlessStopped(leader.proposeWhenUnlocked({
       encode: (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
       touched: { reads: [first, withoutStamp(first)], writes: noKeys },
     }, clock.monotonicMs() + proposalMsMax));

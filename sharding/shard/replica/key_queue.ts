@@ -7,6 +7,10 @@
  * By itself, that would cost a hot key one commit per write. So when the first write enters a log, or a call to the
  * leader, it opens a {@linkcode Pipeline}, through which the queue sends the following writes directly behind it.
  *
+ * ```
+ * finished … │ head │ pipelined … │ waiting, or still in an earlier stage …
+ * ```
+ *
  * @module
  */
 import type { AppliedResult } from "../model/command_result.ts";
@@ -14,10 +18,13 @@ import { ShardError, type ShardErrorCode } from "../model/errors.ts";
 import { noLeader } from "../model/failures.ts";
 
 /**
- * Synchronously appends a write behind the previous one, or returns undefined, which closes the pipeline.
+ * Synchronously appends a write behind the previous one. It returns:
  *
- * If an earlier write of the pipeline has to be retried, a later one must not be applied. A result of undefined means
- * that the write had no effect, and must run by itself.
+ *  - undefined if it cannot take the write, which closes the pipeline;
+ *  - a promise of the write's result;
+ *  - a promise of undefined if the write had no effect, and must run again at the head of the queue.
+ *
+ * If an earlier write of the pipeline has to be retried, a later one must not be applied.
  */
 export type Pipeline<Write> = (write: Write) => Promise<AppliedResult | undefined> | undefined;
 
@@ -27,7 +34,7 @@ export type FailurePolicy = (failure: unknown) => Error | undefined;
 /** The state of one write in its queue. */
 interface Slot<Write> {
   isFinished: boolean;
-  /** The error for all later writes. */
+  /** Set if its failure forbids all later writes: the error that they get. */
   barrier?: Error;
   /** Set while it waits. Without `write`, it cannot be pipelined. */
   waiter?: {
@@ -43,8 +50,10 @@ export interface Turn<Write> {
   /** Returns whether later writes are in the queue. */
   hasSuccessors(): boolean;
   /**
-   * Waits until the write may start, and returns undefined. If it is given, it may be pipelined before that, and its
-   * result is returned. Rejects as the queue's {@linkcode FailurePolicy} says.
+   * Waits until the caller may start the write. Rejects if the {@linkcode FailurePolicy} forbids that.
+   *
+   * @param write Allows the queue to send the write through a pipeline meanwhile.
+   * @returns The result if it was pipelined, and undefined if the caller must start it.
    */
   wait(write?: Write): Promise<AppliedResult | undefined>;
   /** Lets the following writes use a pipeline that this one has entered. */
@@ -57,7 +66,7 @@ export class KeyQueue<Write> {
   readonly #slots: Slot<Write>[] = [];
   /** The position of the first unfinished write. */
   #head = 0;
-  /** The first barrier before the head. */
+  /** The error for all remaining writes, once a finished one has forbidden them. */
   #barrier: Error | undefined;
   #pipeline: Pipeline<Write> | undefined;
   /** The position of the next write for the pipeline. */
@@ -96,7 +105,7 @@ export class KeyQueue<Write> {
       this.#fillPipeline();
       const result = await promise;
       if (result !== undefined) return result;
-      // If a pipeline has handed it back, the next one would too.
+      // It is now the head, or a pipeline has handed it back. Another pipeline would do the same.
       write = undefined;
     }
     if (this.#barrier !== undefined) throw this.#barrier;
@@ -151,8 +160,8 @@ const transientCodes: ReadonlySet<ShardErrorCode> = new Set([
 ]);
 
 /**
- * The {@linkcode FailurePolicy} of a batch with an idempotency key. Its retry applies the writes that have failed, which
- * must not then follow later ones.
+ * The {@linkcode FailurePolicy} of a batch with an idempotency key. The client's retry applies only the writes that have
+ * failed, so they would be out of order if later ones had succeeded.
  */
 export function failAfterTransient(failure: unknown): Error | undefined {
   if (!(failure instanceof ShardError)) return undefined;

@@ -3,6 +3,10 @@
  *
  * A stage awaits only if it has to, so commands that need not wait enter the log in the order of their arrival.
  *
+ * A command is either a client's, or a _step_: this shard's part of a larger operation, such as the prepare of a
+ * cross-shard transaction. A step may hold locks in other shards, so it returns `blocked` instead of waiting for long.
+ * A _claim_ reserves a value in a unique index, and may belong to another shard than the key that has the value.
+ *
  * @module
  */
 import type { Deadline } from "../../../storage/env/mod.ts";
@@ -50,7 +54,7 @@ export interface AcrossShards {
 
 /** Dependencies of a {@linkcode Proposer}. */
 export interface ProposerConfig extends ReadAheadConfig, RecoveryGuardConfig {
-  /** Absent in an unsharded cluster, which has no locks. */
+  /** The transaction coordinator. Absent in an unsharded cluster, which has no locks. */
   readonly across?: AcrossShards;
 }
 
@@ -74,12 +78,14 @@ export class Proposer {
   readonly #recovery: RecoveryGuard;
   readonly #lockQueue = new LockQueue();
   readonly #log: LogAppender;
+  readonly #isSharded: boolean;
 
   constructor(config: ProposerConfig, reads: LeaderReads) {
     const { group, replica, across } = this.#config = config;
     this.#readAhead = new ReadAhead(config);
     this.#recovery = new RecoveryGuard(config);
-    this.#log = new LogAppender({ group, replica, reads, isSharded: across !== undefined });
+    this.#isSharded = across !== undefined;
+    this.#log = new LogAppender({ group, replica, reads, isSharded: this.#isSharded });
   }
 
   get lockWaiterCount(): number {
@@ -103,16 +109,18 @@ export class Proposer {
       this.#checkWritable(offer);
 
       // 3. Predict the values that it claims in unique indexes.
-      let foreseen = this.#readAhead.foreseeClaims(offer);
-      if (foreseen instanceof Promise) {
-        foreseen = await foreseen;
+      let predicted = this.#readAhead.foreseeClaims(offer);
+      if (predicted instanceof Promise) {
+        predicted = await predicted;
         this.#checkWritable(offer);
       }
-      const proposal = withClaims(offer, foreseen);
-      // A batch command skips the remaining waits, and defers the operations that need one.
-      if (offer.touched.operations !== undefined) {
-        // Claims in other shards take a transaction for each operation.
-        if (foreseen?.notes !== undefined) return allDeferred;
+      const proposal = withClaims(offer, predicted);
+      const remoteClaims = predicted?.notes;
+
+      // A batch command skips the remaining waits. It defers the operations that need one, which then run alone.
+      const isBatch = offer.touched.operations !== undefined;
+      if (isBatch) {
+        if (remoteClaims !== undefined) return allDeferred;
         return await this.#appendBatch(proposal, deadlineMs);
       }
 
@@ -126,16 +134,18 @@ export class Proposer {
       if (!offer.isStep) this.#recovery.checkRanges(offer.touched);
 
       // 5. Hand it to the transaction coordinator if it involves other shards.
-      const notes = foreseen?.notes;
-      if (across && !offer.isStep && (notes || across.spans(proposal.touched, group.groupId))) {
-        return await across.run(bytesOf(proposal), { deadlineMs, notes });
+      if (across !== undefined && !offer.isStep) {
+        if (remoteClaims !== undefined || across.spans(proposal.touched, group.groupId)) {
+          return await across.run(bytesOf(proposal), { deadlineMs, notes: remoteClaims });
+        }
       }
 
       // 6. Append it to the log. Most writes meet no lock, and need not queue.
-      if (across === undefined || !offer.isStep && !foreseen && this.#isUnlocked(offer.touched)) {
+      const isPlainWrite = !offer.isStep && predicted === undefined;
+      if (!this.#isSharded || (isPlainWrite && this.#isUnlocked(offer.touched))) {
         const result = await this.#append(proposal, deadlineMs);
         if (isFinal(result)) return result;
-        if (across === undefined || this.#blocksAllWrites) throw this.#blockedError();
+        if (!this.#isSharded || this.#blocksAllWrites) throw this.#blockedError();
       }
       return await this.#appendWhenUnlocked(proposal, deadlineMs);
     } finally {
@@ -174,7 +184,7 @@ export class Proposer {
     return isUrgent || touched.writes.length === 0 ? undefined : this.throttle;
   }
 
-  /** Throws if the shard is on a standby, or does not own its keys at present. */
+  /** Throws if the shard is on a standby, or a split or merge has handed its keys to other shards. */
   #checkWritable({ touched, isStep }: Proposal): void {
     const { replica } = this.#config;
     if (replica.isFollowing && hasKeys(touched)) {
@@ -206,7 +216,11 @@ export class Proposer {
     return isDeferred ? Promise.resolve(allDeferred) : this.#log.append(proposal, deadlineMs);
   }
 
-  /** Queues for locked keys and appends a command. Repeats that if an entry ahead of it in the log has locked one. */
+  /**
+   * Queues for locked keys and appends a command. Repeats that if an entry ahead of it in the log has locked one.
+   *
+   * @param term Set for a decision, which is valid only in that term.
+   */
   async #appendWhenUnlocked(
     proposal: Proposal,
     deadlineMs: number,
@@ -244,7 +258,7 @@ export class Proposer {
           if (isStep) return result;
           throw this.#blockedError();
         }
-        // The lock table may be full.
+        // If none of its keys is locked, the lock table may be full. Pause, so as not to flood the log.
         if (!isLocked(replica, touched)) {
           await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
         }
@@ -269,9 +283,9 @@ export class Proposer {
   /** Appends a command to the log, followed by the later writes of its batch to the same key (`key_queue.ts`). */
   #append(proposal: Proposal, deadlineMs: number): Promise<AppliedResult> {
     const { turn, touched } = proposal;
-    // Most keys occur once in a batch, and are spared the checks for locks.
+    // Nothing may follow a write that a lock could force to repeat. Most writes have no successor, and skip that check.
     const mayPipeline = turn !== undefined &&
-      (this.#config.across === undefined || turn.hasSuccessors() && this.#needsOneEntry(touched));
+      (!this.#isSharded || (turn.hasSuccessors() && this.#cannotBeBlocked(touched)));
     const chain = mayPipeline ? this.#log.startChain() : undefined;
     const result = this.#log.append(proposal, deadlineMs, chain);
     if (chain !== undefined) turn?.openPipeline((next) => this.#pipeline(next, deadlineMs, chain));
@@ -284,13 +298,8 @@ export class Proposer {
     deadlineMs: number,
     chain: AppendChain,
   ): Promise<AppliedResult | undefined> | undefined {
-    const { replica, across } = this.#config;
-    const { touched } = offer;
-    const isReady = chain.isIntact && !this.#recovery.isFenced(offer) &&
-      replica.isServing && !replica.isFollowing && !this.#blocksAllWrites &&
-      touched.past === undefined && touched.checkedRanges === undefined &&
-      (across === undefined || this.#needsOneEntry(touched));
-    const proposal = isReady ? this.#readAhead.tryNow(offer) : undefined;
+    if (!chain.isIntact || !this.#mayAppendNow(offer)) return undefined;
+    const proposal = this.#readAhead.tryNow(offer);
     if (proposal === undefined) return undefined;
     // The first write has waited for the throttle on behalf of all, like one command with several writes.
     const permit = this.#throttleOf(offer)?.acquireNow(offer);
@@ -301,14 +310,25 @@ export class Proposer {
       return isFinal(result) ? result : undefined;
     }, (error) => {
       permit?.release();
-      // Headroom overtakes other proposals, so only the first write of a key may use it.
+      // A proposal in the log's reserved space overtakes others, so this write must first wait for its turn.
       if (isDiskFull(error) && mayUseHeadroom(proposal)) return undefined;
       throw error;
     });
   }
 
+  /** Returns whether a write passes the checks of `propose` at once, apart from its reads and the throttle. */
+  #mayAppendNow(offer: Offer): boolean {
+    const { replica } = this.#config;
+    const { touched } = offer;
+    if (this.#recovery.isFenced(offer)) return false;
+    if (!replica.isServing || replica.isFollowing || this.#blocksAllWrites) return false;
+    const dependsOnOldVersions = touched.past !== undefined || touched.checkedRanges !== undefined;
+    if (dependsOnOldVersions) return false;
+    return !this.#isSharded || this.#cannotBeBlocked(touched);
+  }
+
   /** Returns whether a write that is appended now can neither meet a lock nor need another shard. */
-  #needsOneEntry(touched: Footprint): boolean {
+  #cannotBeBlocked(touched: Footprint): boolean {
     const { replica, across, group } = this.#config;
     return isSingleKeyWrite(touched) && this.#isUnlocked(touched) &&
       !this.#log.mayLock(touched.writes[0]) && !mayClaim(replica.catalog, touched.writes) &&

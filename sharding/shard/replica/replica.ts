@@ -266,6 +266,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return isFollowing(this.#following);
   }
 
+  /** True if the shard replays an archive, or is empty and could begin to. */
   get mayFollow(): boolean {
     return this.#following !== undefined;
   }
@@ -404,16 +405,19 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#versions.handoverNote();
   }
 
+  /** Returns how long a new leader must wait before it assigns versions. */
   leadDelayMs(elapsedMs: number, previousLeaderVersion: number | undefined): number {
     return this.#versions.leadDelayMs(elapsedMs, previousLeaderVersion);
   }
 
+  /** Called when this replica gains or loses the leadership. */
   lead(isLeading: boolean, previousLeaderVersion?: number): void {
     this.#versions.lead(isLeading, previousLeaderVersion);
     // Horizons that were proposed in an earlier term may never commit.
     this.#retention.reset();
   }
 
+  /** Records an entry without commands, such as a membership change, as applied. */
   skip(entry: EntryId): void {
     this.#engine.commit({ ...this.#engine.applied, index: entry.index, term: entry.term });
   }
@@ -451,6 +455,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#versions.learnClosedVersion(version, index);
   }
 
+  /** Returns a Raft snapshot for a follower. */
   snapshot(): SnapshotSource {
     const source = this.#engine.snapshot();
     return {
@@ -466,6 +471,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     };
   }
 
+  /** Begins to receive a Raft snapshot. */
   receive(head: Uint8Array): SnapshotSink {
     const sink = this.#engine.receive(head);
     return {
@@ -490,6 +496,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return finishSteps(this.applyInSlices(entry, () => false));
   }
 
+  /** Applies an entry, and yields to other work whenever its time slice is over. */
   *applyInSlices(entry: CommittedEntry, isSliceOver: () => boolean): Steps<AppliedResult[]> {
     const before = this.#engine.applied;
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
@@ -526,6 +533,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return applied.results;
   }
 
+  /** Returns a promise while the tree stalls writes. */
   admission(options?: Parameters<Engine["admission"]>[0]): Promise<void> | undefined {
     return this.#engine.admission(options);
   }

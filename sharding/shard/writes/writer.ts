@@ -55,6 +55,7 @@ const ruleSettledMsMax = 1_000;
 export interface CommandWriterConfig {
   readonly replica: ReplicaView;
   readonly leader: Pick<Leader, "run">;
+  /** Selects the versions of reads. */
   readonly gate: Pick<ReadGate, "version">;
   readonly clock: Clock;
   readonly valueSizeBytesMax: number;
@@ -88,6 +89,7 @@ export class CommandWriter {
   readonly #batches: BatchSubmitter;
   readonly #withRepair: Attempt;
   readonly #writers: WriterTexts;
+  /** Makes the gets of all batches take turns. */
   readonly #readSteps: { last?: Promise<unknown> } = {};
 
   constructor(config: CommandWriterConfig, reader: Reader) {
@@ -117,7 +119,8 @@ export class CommandWriter {
     const { serving, leases, repair } = this.#config;
 
     // 1. Find out whether older members would compute a wrong result. A batch does that for all its operations.
-    if (turn === undefined && this.compatibility.needsGuard(command)) {
+    const isInBatch = turn !== undefined;
+    if (!isInBatch && this.compatibility.needsGuard(command)) {
       options = await this.compatibility.guard(command, options);
     }
 
@@ -151,7 +154,7 @@ export class CommandWriter {
     }
   }
 
-  /** See `Database.batch`. */
+  /** See `Database.batch`. Operations share one command per shard where they can, and otherwise go through `run`. */
   async batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
@@ -212,7 +215,10 @@ export class CommandWriter {
       : leader.run(offer, options);
   }
 
-  /** Submits a request from another retry scope only if the log will answer it from its idempotency record. */
+  /**
+   * Submits a retry whose first attempt may have gone to another cluster, as before a failover. It must not execute
+   * here, so it is submitted only if the log will answer it from its idempotency record.
+   */
   async #submitForeign(
     { command, options }: Write,
     { id, fingerprint }: RequestIdentity,
@@ -239,7 +245,7 @@ export class CommandWriter {
       : await leases.write(command, options, submit);
   }
 
-  /** Changes a retention rule. Reading the catalog serves as a wait for all shards. */
+  /** Changes a retention rule. It waits for all shards by reading the catalog, which involves each of them. */
   async #submitRetention(write: Write): Promise<CommandResult> {
     const { clock, hasSeveralShards } = this.#config;
     const { deadlineMs } = write.options;
@@ -248,7 +254,7 @@ export class CommandWriter {
       if (hasSeveralShards?.()) await this.#reader.catalog({ deadlineMs });
       return await this.#submit(write);
     }
-    // It has become a cross-shard declaration, which is committed even if the wait for the other shards fails.
+    // Stage 3 has made it a cross-shard declaration, which is committed even if the wait for the other shards fails.
     const result = await this.#submit(write);
     const settledMs = Math.min(deadlineMs, clock.monotonicMs() + ruleSettledMsMax);
     await this.#reader.catalog({ deadlineMs: settledMs }).catch(ignore(ShardError));
@@ -262,6 +268,7 @@ export class CommandWriter {
     return role === undefined ? names : writerWithRole(names, role);
   }
 
+  /** Packages a write for the leader. `past` is the old version that it reads, as a revert does. */
   #offerOf({ command, options }: Write, turn: Turn<Offer> | undefined): Offer {
     const { valueSizeBytesMax, gate } = this.#config;
     const { roles, deadlineMs } = options;

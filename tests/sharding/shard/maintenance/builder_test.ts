@@ -35,7 +35,7 @@ class Site {
     };
     this.builder = new IndexBuilder({
       replica: shard.replica,
-      leader: { proposeInTurn: ({ encode }) => propose(encode) },
+      leader: { proposeWhenUnlocked: ({ encode }) => propose(encode) },
       gate: { counts: this.reads },
       claim: () => Promise.resolve(),
       clock: new MemberClock(this.scheduler, { rate: 1, jumpMicros: 0, yieldMs: () => 1 }),
