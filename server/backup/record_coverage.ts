@@ -20,11 +20,14 @@ export interface RecordCoverage {
 /** The entry's key, which is shorter than that of any record. In archives: never change. */
 export const coverageKey: string = requestSpace;
 
-export function encodeCoverage({ from, scope }: RecordCoverage): Uint8Array {
-  return new TextEncoder().encode(JSON.stringify({ from, scope }));
+/** @param olderFrom Replaces `from` for releases before 0.6.0. */
+export function encodeCoverage({ from, scope }: RecordCoverage, olderFrom = from): Uint8Array {
+  const batchesFrom = olderFrom === from ? undefined : from;
+  return new TextEncoder().encode(JSON.stringify({ from: olderFrom, scope, batchesFrom }));
 }
 
 /** @param bytes Verified by the checksum of their table. */
 export function decodeCoverage(bytes: Uint8Array): RecordCoverage {
-  return JSON.parse(new TextDecoder().decode(bytes));
+  const { from, scope, batchesFrom } = JSON.parse(new TextDecoder().decode(bytes));
+  return { from: batchesFrom ?? from, scope };
 }

@@ -140,6 +140,8 @@ export interface TimelineContext
   reopen?(): Promise<ObjectStore>;
   lifecycleRule?(): LifecycleRule | undefined;
   retryScope(): RetryScope;
+  /** Returns whether the tables, and so a full backup, may contain the idempotency records of batch commands. */
+  hasBatchRecords?(): boolean;
   /** Returns a closed version that includes every acknowledged write. @throws {ShardError} */
   currentVersion(): Promise<number>;
   /** Resolves once all shards have closed a version. @throws {ShardError} */

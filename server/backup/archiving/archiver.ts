@@ -248,6 +248,7 @@ export class Archiver {
       reopen: async () => abortableStore(this.#mountedStore(await this.#reopen()), signal),
       lifecycleRule: () => this.#config.archive.store.lifecycleRule,
       retryScope: () => retryScopeOf(node),
+      hasBatchRecords: () => node.control.features.isInUse("batchCommands"),
       currentVersion: () => unlessAborted(signal, () => currentVersion(node)),
       awaitClosed: (version) => {
         const deadlineMs = clock.monotonicMs() + closeMsMax;

@@ -60,14 +60,17 @@ export function readPart(context: TimelineContext, span: ChangeSpan): Promise<Lo
 
 /** Encodes a part of the log that begins after the version `from`. @throws {StorageError} */
 export async function encodePart(
-  { folder, scratch, clock, replica, retryScope, cluster: { clusterId } }: TimelineContext,
+  context: TimelineContext,
   { writes, records, changes, through: to }: LogPart,
   from: number,
 ): Promise<EncodedSegment> {
+  const { folder, scratch, clock, replica, retryScope, cluster: { clusterId } } = context;
   const segment = { folder, from, to, job: undefined };
   // This entry tells a standby from which version the segment has all idempotency records.
   const recordsFrom = records === undefined ? to : from;
-  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() });
+  // An older standby misses the batch records of a full backup without noticing, so it must not keep the retry scope.
+  const olderFrom = context.hasBatchRecords?.() ? to : recordsFrom;
+  const value = encodeCoverage({ from: recordsFrom, scope: retryScope() }, olderFrom);
   const coverage = { key: coverageKey, version: to, kind: EntryKind.value, value };
   const bytes = await writeLogSegment(segment, writes.concat(coverage, records ?? []), {
     scratch,

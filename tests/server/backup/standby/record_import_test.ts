@@ -1,7 +1,11 @@
 import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/strict";
 import type { Client } from "../../../../client/mod.ts";
+import { coverageKey, decodeCoverage } from "../../../../server/backup/record_coverage.ts";
 import {
+  fetchSegment,
+  listLogAfter,
   LogConsolidator,
+  mergeIdempotencyRecords,
   openScratch,
   segmentName,
   takeIncrementalBackup,
@@ -314,6 +318,28 @@ for (const [source, prepare] of Object.entries(sources)) {
     deepEqual([await applied.result, await unapplied.result], [1, 1]);
   });
 }
+
+withApplication("batch records end the coverage for older standbys only", {}, async (app, pair) => {
+  const db = app.connect();
+  const coverageOfNextSegment = async (): Promise<{ older: boolean; current: boolean }> => {
+    await db.add("n", 1);
+    await pair.sites.clock.sleep(3_000);
+    const archive = await archiveOf(pair);
+    const [segment] = (await listLogAfter(archive, 0)).segments.toSorted((a, b) => b.to - a.to);
+    const { from, to } = segment;
+    using fetched = await fetchSegment(segment, archive);
+    using merge = await mergeIdempotencyRecords([{ fetched, after: from, to }], archive);
+    const { cursor } = merge;
+    ok(cursor !== undefined && cursor.key === coverageKey);
+    const bytes = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+    // This is how releases 0.4.0 and 0.5.0 decode it.
+    const older = JSON.parse(new TextDecoder().decode(bytes));
+    return { older: older.from < to, current: decodeCoverage(bytes).from === from };
+  };
+  deepEqual(await coverageOfNextSegment(), { older: true, current: true });
+  await Promise.all([..."abc"].map((key) => db.add(key, 1)));
+  deepEqual(await coverageOfNextSegment(), { older: false, current: true });
+});
 
 withApplication("a pending log carries the records", {}, async (app, pair) => {
   await pair.east.restart(100);
