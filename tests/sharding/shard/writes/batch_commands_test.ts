@@ -76,6 +76,32 @@ Deno.test("A batch is one command per shard, and any node repeats its results af
   await retry();
 });
 
+Deno.test("A merge keeps what both halves of a split have added to a batch record", async () => {
+  await using cluster = await enable(await unplacedCluster({ shardCount: 1 }));
+  const quota = new ShardError("disk_full", "Cannot write");
+  let applied: Results = [];
+  const applyUpTo = async (count: number): Promise<void> => {
+    const refusalOf: BatchOptions["refusalOf"] = (command) =>
+      command.kind === "transaction" && keys.indexOf(command.mutations[0].key) >= count
+        ? quota
+        : undefined;
+    const results = await send(cluster, adds, { request, refusalOf });
+    deepEqual(outcomesOf(results), keys.map((_, at) => at < count ? "committed" : "failed"));
+    deepEqual(results.slice(0, applied.length), applied);
+    applied = results.slice(0, count);
+  };
+  await applyUpTo(10);
+  await reshard(cluster, { kind: "split", shard: 1 });
+  await applyUpTo(20);
+  await applyUpTo(30);
+  const [left, right] = servingAt(cluster);
+  await reshard(cluster, { kind: "merge", shards: [left, right] });
+  await applyUpTo(35);
+  for (const name of cluster.names) await restart(cluster, name);
+  await applyUpTo(keys.length);
+  deepEqual(await textsAt(cluster), all("1"));
+});
+
 Deno.test("A batch that was planned before a split writes each key in its new shard", async () => {
   await using cluster = await enable(await unplacedCluster({ shardCount: 1 }));
   const control = cluster.member().node.cluster;
@@ -108,6 +134,25 @@ Deno.test("A batch applies once across a rolling upgrade, and after a member is 
   await pin("c", 18);
   deepEqual(await send(cluster, adds, { request: identity(2, 2) }), second);
   deepEqual([await batchCommandCount(cluster), await textsAt(cluster)], [4, all("2")]);
+});
+
+Deno.test("A batch does not end the option to downgrade while an older member is down", async () => {
+  await using cluster = await unplacedCluster({ protocolVersion: 18 });
+  const upgrade = async (name: string, image = cluster.kill(name)): Promise<void> => {
+    await cluster.start([[name, image]], { isArchiving: false, protocolVersion: 19 });
+    await cluster.run(3_000);
+  };
+  await upgrade("a");
+  const image = cluster.kill("c");
+  // Node a has seen the version of c, and b has forgotten it.
+  await upgrade("b");
+  for (const name of ["a", "b", "a", "b"]) {
+    deepEqual(outcomesOf(await send(cluster, adds, { name })), all("committed"));
+    equal(await batchCommandCount(cluster), 0);
+  }
+  await upgrade("c", image);
+  await send(await enable(cluster), adds);
+  equal(await batchCommandCount(cluster), 2);
 });
 
 Deno.test("A node without replicas forwards one command to each placed shard", async () => {
