@@ -160,6 +160,8 @@ export class Examiner {
   /** Matches that a walk in their order has still to find. */
   #wantedCount: number;
   #sizeBytes = 0;
+  /** The part of `#sizeBytes` by which the totals have grown. The rest was read. */
+  #totalsGrowthBytes = 0;
   #lookedSizeBytes = 0;
   #lastKey = "";
   /** The entry before which the step has ended. */
@@ -317,7 +319,7 @@ export class Examiner {
       groups: [...this.#groups],
       totals: this.#totals?.state,
       examinedCount: this.#examinedCount,
-      examinedBytes: this.#sizeBytes,
+      examinedBytes: this.#sizeBytes - this.#totalsGrowthBytes,
       matchedCount: this.#matchedCount,
       invalidCount: this.#invalidCount,
       reached: this.#nextKey === undefined ? undefined : last,
@@ -526,7 +528,9 @@ export class Examiner {
   /** Counts a match that was added to the totals. @param sizeBytes The size of the table before that. */
   #countAdded(table: TotalsTable, sizeBytes: number): true {
     this.#matchedCount++;
-    this.#sizeBytes += Math.max(0, table.sizeBytes - sizeBytes);
+    const growthBytes = Math.max(0, table.sizeBytes - sizeBytes);
+    this.#sizeBytes += growthBytes;
+    this.#totalsGrowthBytes += growthBytes;
     this.#isFull ||= table.failure !== undefined;
     return true;
   }
