@@ -7,8 +7,7 @@ import { FlowingClock } from "../../sim/time/flowing_clock.ts";
 import { eventsThrough, keysIn, unplacedCluster } from "./placed_cluster.ts";
 
 /** Two shards, and what the watches are told. */
-function open({ isWatched = true } = {}) {
-  const clock = new FlowingClock();
+function open(clock: FlowingClock, { isWatched = true } = {}) {
   const closed = [0, 0];
   const told: number[][] = [];
   const toldKeys: string[] = [];
@@ -43,11 +42,12 @@ function open({ isWatched = true } = {}) {
     const change: AppliedChange = { key: `of ${shard}`, kind: ChangeKind.set, version, envelope };
     feed.applied({ changes: [change], earliestDue: Infinity }, { shard, lastVersion: version });
   };
-  return { clock, feed, told, toldKeys, missed, apply, reaches: () => reachCount, hub };
+  return { feed, told, toldKeys, missed, apply, reaches: () => reachCount, hub };
 }
 
 Deno.test("ChangeFeed tells the changes of all shards in the order of versions", async () => {
-  const { clock, feed, told, apply } = open();
+  await using clock = new FlowingClock();
+  const { feed, told, apply } = open(clock);
   apply(0, 10);
   apply(0, 30);
   apply(1, 20);
@@ -58,7 +58,8 @@ Deno.test("ChangeFeed tells the changes of all shards in the order of versions",
 });
 
 Deno.test("ChangeFeed tells the parts of a transaction in the order of the shards, whichever comes first", async () => {
-  const { clock, feed, toldKeys, apply } = open();
+  await using clock = new FlowingClock();
+  const { feed, toldKeys, apply } = open(clock);
   for (const shard of [1, 0]) apply(shard, 10);
   await clock.sleep(100);
   deepEqual(toldKeys, ["of 0", "of 1"]);
@@ -66,7 +67,8 @@ Deno.test("ChangeFeed tells the parts of a transaction in the order of the shard
 });
 
 Deno.test("ChangeFeed has nobody close versions while there is no watch", async () => {
-  const { clock, told, apply, reaches } = open({ isWatched: false });
+  await using clock = new FlowingClock();
+  const { told, apply, reaches } = open(clock, { isWatched: false });
   apply(0, 10);
   await clock.sleep(100);
   deepEqual([told.flat(), reaches()], [[], 0]);
@@ -75,7 +77,8 @@ Deno.test("ChangeFeed has nobody close versions while there is no watch", async 
 });
 
 Deno.test("ChangeFeed has the watches read the trees once too much waits", async () => {
-  const { clock, feed, told, missed, apply } = open();
+  await using clock = new FlowingClock();
+  const { feed, told, missed, apply } = open(clock);
   for (let version = 1; version < 20; version++) apply(0, version, 1_048_576);
   await clock.sleep(100);
   // The first one is told before the others have come. Those from the 18th on have room again.
@@ -84,7 +87,8 @@ Deno.test("ChangeFeed has the watches read the trees once too much waits", async
 });
 
 Deno.test("ChangeFeed has the watches read the trees for what came while there was none", async () => {
-  const { clock, feed, missed, apply, hub } = open({ isWatched: false });
+  await using clock = new FlowingClock();
+  const { feed, missed, apply, hub } = open(clock, { isWatched: false });
   apply(0, 10);
   hub.isWatched = true;
   feed.wake();

@@ -25,6 +25,10 @@ export class FlowingClock extends SimClock {
     await this.#flowing;
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.halt();
+  }
+
   async #flow(scheduler: Scheduler): Promise<void> {
     while (!this.#isHalted) await scheduler.run(1);
   }
