@@ -475,12 +475,14 @@ trial("the key of encryption is changed", ["openssl"], async (given) => {
 });
 
 trial("a value is erased from the node and its archive", ["grep"], async (given) => {
-  const { run, serve } = operator(given, {});
+  const words = { TIMELINE: "" };
+  const { run, serve } = operator(given, words);
   const secret = crypto.randomUUID();
   const filesIn = (folder: string) => run(`grep -rla ${secret} ${folder} || true`);
   await serve("ankylo serve --data-dir data --archive file:archive");
   await run(`ankylo put user/1 ${secret}`);
   await run("ankylo backup full");
+  await run("ankylo backup keep yearly --at latest");
   for (const folder of ["data", "archive"]) notEqual(await filesIn(folder), "");
   await run("ankylo del user/1");
   await run("ankylo retention set user/1 0s");
@@ -492,6 +494,8 @@ trial("a value is erased from the node and its archive", ["grep"], async (given)
   await run("ankylo backup full");
   await run("ankylo backup verify");
   await run("ankylo backup expire --keep 0s --keep-full 1");
-  await run("ankylo backup");
+  notEqual(await filesIn("archive"), "");
+  words.TIMELINE = `${/\d{8}T\d{6}-[\da-f]+/.exec(await run("ankylo backup"))}/kept/yearly`;
+  await run("ankylo backup expire --drop-timeline TIMELINE --yes");
   equal(await filesIn("archive"), "");
 });
