@@ -33,8 +33,9 @@ export async function startReplay(
   try {
     const archive = await open(from);
     const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
-    const source = await findSource(archive, { ...request, freeBytes });
-    if ("reason" in source) return refused(source.code, source.reason);
+    const found = await findSource(archive, { ...request, freeBytes });
+    if ("reason" in found) return refused(found.code, found.reason);
+    const { notRestored, ...source } = found;
     if (source.pendingLog !== undefined) {
       const older = requireFeature(node, "configurationImport", "cannot read a pending log");
       if (older !== undefined) return older;
@@ -47,7 +48,10 @@ export async function startReplay(
       stored = { ...stored, renewMicros: renewedAt - source.until };
     }
     const change = { step: "follow", request: stored } as const;
-    return await node.propose({ kind: "standby", change }, options);
+    const outcome = await node.propose({ kind: "standby", change }, options);
+    if (!outcome.isDone || notRestored === undefined) return outcome;
+    node.config.logger.log("warn", "restore_incomplete", { notRestored: notRestored.join("; ") });
+    return { ...outcome, notRestored };
   } catch (error) {
     if (error instanceof ArchiveError) return refused(error.code, error.message);
     throw error;

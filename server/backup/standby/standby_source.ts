@@ -12,6 +12,7 @@ import {
   planRoute,
   timelineOf,
   versionMax,
+  versionName,
   withPendingLog,
 } from "../../../storage/mod.ts";
 import type { FollowRequest } from "../../../sharding/backup/mod.ts";
@@ -40,7 +41,10 @@ export interface ReplayRequest {
 }
 
 /** A timeline and, for a restore, the target version and the pending log that contains it. */
-type Source = Pick<FollowRequest, "past" | "until" | "pendingLog">;
+interface Source extends Pick<FollowRequest, "past" | "until" | "pendingLog"> {
+  /** The later writes that the latest restorable state is known to lack. */
+  readonly notRestored?: readonly string[];
+}
 
 type SourceRequest = Omit<ReplayRequest, "from"> & { readonly freeBytes: number };
 
@@ -98,7 +102,7 @@ async function findTarget(
       return await targets.resolve(version === versionMax ? undefined : version);
     },
   });
-  const { timeline, version, missing } = target;
+  const { timeline, version, missing, concurrent = [] } = target;
   if (until === versionMax && hasLaterRival) {
     throw notCovered(
       'Pending logs of several clusters match: set "pendingLog" to "none", or to a ' +
@@ -106,15 +110,16 @@ async function findTarget(
     );
   }
   const past = timeline.folder.slice(0, -1);
-  // The response has no place for a warning.
-  if (missing.length > 0 && request.past === undefined) {
-    throw notCovered(
-      `The latest restorable state lacks ${
-        missing[0]
-      }. To accept that, append ${past} to the path of the archive's URL`,
-    );
+  const notRestored = [...missing, ...concurrent];
+  if (until === versionMax && timeline.logEnd > version) {
+    notRestored.push(`the writes up to ${versionName(timeline.logEnd)}, because the log has a gap`);
   }
-  return { past, until: version, ...log && { pendingLog: log.name } };
+  return {
+    past,
+    until: version,
+    ...log && { pendingLog: log.name },
+    ...notRestored.length > 0 && { notRestored },
+  };
 }
 
 function notCovered(message: string): ArchiveError {

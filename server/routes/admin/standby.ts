@@ -134,13 +134,17 @@ export function standbyRoutes(jobs: Jobs) {
         };
         const standby = standbyOf(exchange);
         const deadlineMs = exchange.startedAtMs + archiveWaitMsMax;
-        checkDone(
-          await standby.follow({ from, past, ...target, renewsTtl, ...others }, { deadlineMs }),
-        );
+        const request = { from, past, ...target, renewsTtl, ...others };
+        const outcome = await standby.follow(request, { deadlineMs });
+        if (!outcome.isDone) throw refusalError(outcome);
+        const missing = outcome.notRestored ?? [];
         return jobs.start(exchange, {
           kind: "restore",
           parameters: { from },
-          run: async (onProgress) => standbyObject(await standby.ended(onProgress)),
+          async run(onProgress) {
+            const result = standbyObject(await standby.ended(onProgress));
+            return { ...result, notRestored: [...missing, ...result.notRestored] };
+          },
         });
       },
     }),

@@ -392,6 +392,8 @@ export type AdminOutcome =
     readonly reconciliation?: ReconciliationView;
     /** The reason why recovered shards cannot be reconciled yet. */
     readonly whyUnreconciled?: string;
+    /** Of a restore: the later writes that its target is known to lack. */
+    readonly notRestored?: readonly string[];
     /** Of a preview: the failure points that the command creates. */
     readonly warnings?: readonly string[];
   }

@@ -3,7 +3,7 @@ import { archivedKeys } from "../../../../server/backup/restore/archived_keys.ts
 import { resolveSource } from "../../../../server/backup/restore/resolved_source.ts";
 import { findSource } from "../../../../server/backup/standby/standby_source.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
-import { type ObjectStore, segmentName, versionMax } from "../../../../storage/mod.ts";
+import { type ObjectStore, segmentName, versionMax, versionName } from "../../../../storage/mod.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { a, b, BranchedArchive, start } from "../branched_archive.ts";
 import { withOffline } from "../offline_store.ts";
@@ -64,6 +64,21 @@ Deno.test("latest reports a newer backup that is corrupt", async () => {
   const { target } = await resolveSource({ store }, { pick: (targets) => targets.latest() });
   equal(target.version, start + 30);
   match(target.missing.join(), /manifest is corrupt/);
-  await rejects(findSource({ store }, intoCluster), { code: "not_covered" });
-  deepEqual(await findSource({ store, past: a }, intoCluster), { past: a, until: start + 30 });
+  for (const past of [undefined, a]) {
+    deepEqual(await findSource({ store, past }, intoCluster), {
+      past: a,
+      until: start + 30,
+      notRestored: target.missing,
+    });
+  }
+});
+
+Deno.test("a restore into a cluster reports a gap at which latest stops", async () => {
+  const archive = await BranchedArchive.create();
+  await archive.addLog(a, [40, 50], [45]);
+  const { store } = archive;
+  const reached = { past: a, until: start + 30 };
+  const notRestored = [`the writes up to ${versionName(start + 50)}, because the log has a gap`];
+  deepEqual(await findSource({ store }, intoCluster), { ...reached, notRestored });
+  deepEqual(await findSource({ store }, { ...intoCluster, until: start + 30 }), reached);
 });
