@@ -10,6 +10,7 @@ import {
   createLongTermBackup,
   EncryptedStore,
   probeRestore,
+  readThreats,
   RecoveryTargets,
   type Scratch,
   verifyArchive,
@@ -26,6 +27,7 @@ import {
   type ValuesOf,
 } from "../wire/fields.ts";
 import { timeText } from "../wire/times.ts";
+import { nextTime } from "../config/archive_settings.ts";
 import { settingBounds, settingDefault } from "../config/settings.ts";
 import { dropManually, expireManually, type ExpiryTools } from "./manual_expiry.ts";
 
@@ -67,7 +69,9 @@ export interface TaskTools extends ExpiryTools {
   /** The timeline from which that cluster has its data. */
   readonly source?: string;
   /** Receives the newest damage that makes a time of the cluster's timeline unrestorable, if there is any. */
-  onVerified?(damage: { readonly version: number; readonly reason: string } | undefined): void;
+  onVerified?(
+    damage: { readonly version: number; readonly reason: string } | undefined,
+  ): Promise<void>;
   onProgress?(progress: { readonly doneBytes: number; readonly totalBytes: number }): void;
 }
 
@@ -105,7 +109,7 @@ export async function runArchiveTask(
           ? { version, reason }
           : []
       ).sort((left, right) => right.version - left.version);
-      if (past === undefined || past === tools.past) tools.onVerified?.(uncovered.at(0));
+      if (past === undefined || past === tools.past) await tools.onVerified?.(uncovered.at(0));
       return {
         ...found,
         problems: problems.map(({ version, ...problem }) => ({
@@ -156,7 +160,15 @@ export async function runArchiveTask(
     }
     case "check": {
       const checked = await checkStore({ store, clock });
-      return { ...checked, remarks: [...checked.remarks, ...await probeContents(tools, past)] };
+      const remarks = [...checked.remarks, ...await probeContents(tools, past)];
+      // A cluster's archiver knows more, and adds its own list.
+      if (tools.past !== undefined) return { ...checked, remarks };
+      const threats = await readThreats(store, {
+        past,
+        nowMs: clock.wallMicros() / 1_000,
+        nextTime,
+      });
+      return { ...checked, remarks, threats };
     }
   }
 }

@@ -159,8 +159,8 @@ function checkedCron(config: ServerConfig, setting: SettingName, text: string): 
   }
 }
 
-/** @throws if the expression is malformed. */
-function nextTime(cron: string, afterMs: number): number | undefined {
+/** Returns the next time of a cron expression. @throws if the expression is malformed. */
+export function nextTime(cron: string, afterMs: number): number | undefined {
   return new Cron(cron, { paused: true, mode: "5-part" }).nextRun(new Date(afterMs))?.getTime();
 }
 

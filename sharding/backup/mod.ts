@@ -55,6 +55,7 @@ export {
   type PolicyHandover,
   type StoredPolicy,
   timelinesOf,
+  type UncoveredDamage,
 } from "../cluster/state/archive_state.ts";
 export * from "../cluster/state/cluster_role.ts";
 export {

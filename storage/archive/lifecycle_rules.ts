@@ -21,8 +21,12 @@ interface Upload {
 export class LifecycleRules {
   /** By the kind of object and its order of magnitude, because a rule can filter by prefix and by size. */
   readonly #rules = new Map<string, LifecycleRule>();
+  /** The rule of the last test object. It stands in until the first upload of a segment. */
+  #probed: LifecycleRule | undefined;
+  #hasSegments = false;
 
   get shortest(): LifecycleRule | undefined {
+    if (!this.#hasSegments) return this.#probed;
     return [...this.#rules.values()].sort((left, right) => left.lifetimeMs - right.lifetimeMs).at(
       0,
     );
@@ -31,11 +35,13 @@ export class LifecycleRules {
   /** @param header The response's `x-amz-expiration`, or "". */
   record({ name, sizeBytes, atMs }: Upload, header: string): void {
     const kind = /^[^/]+\/(log|backup)\//.exec(name)?.[1];
-    if (kind === undefined) return;
-    const group = `${kind} ${Math.clz32(sizeBytes)}`;
     const id = /rule-id="([^"]*)"/.exec(header)?.[1] ?? "";
     const lifetimeMs = Date.parse(/expiry-date="([^"]*)"/.exec(header)?.[1] ?? "") - atMs;
     const rule = Number.isNaN(lifetimeMs) ? undefined : { id, lifetimeMs };
+    if (name.startsWith("check/")) this.#probed = rule;
+    if (kind === undefined) return;
+    this.#hasSegments = true;
+    const group = `${kind} ${Math.clz32(sizeBytes)}`;
     // A rule that no longer applies to like objects has been removed, and one that has changed has done so for all.
     const previousId = this.#rules.get(group)?.id;
     for (const [other, known] of this.#rules) {

@@ -24,7 +24,11 @@ export async function probeRestore(
   const inventory = (await readInventory(store, { prefix: timeline && `${timeline}/` }))
     .findLast(({ folder }) => timeline === undefined || folder === `${timeline}/`);
   if (inventory === undefined) return;
-  const { folder, restorableSpans, backups } = inventory;
+  const { folder, restorableSpans, backups, inaccessible } = inventory;
+  // Restores to earlier times need these. Reading one again throws the store's own error.
+  for (const { segment } of inaccessible.filter(({ segment }) => segment.job !== undefined)) {
+    await fetchManifest(segmentName(segment), store);
+  }
   const broken = backups.findLast(({ flaw, isVerified }) => isVerified && flaw !== undefined);
   if (restorableSpans.length === 0 && broken !== undefined) {
     throw new ArchiveError("object_damaged", `Cannot restore ${broken.name}: ${broken.flaw}`);

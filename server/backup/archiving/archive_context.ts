@@ -138,6 +138,8 @@ export interface TimelineContext
   readonly segmentSizeBytesMax?: number;
   /** Opens the archive anew from its URL and key files, as a restore would. @throws {ArchiveError} */
   reopen?(): Promise<ObjectStore>;
+  /** Returns the version since which the timeline's archivers have discarded no backlog. */
+  uploadedFrom?(): number;
   lifecycleRule?(): LifecycleRule | undefined;
   retryScope(): RetryScope;
   /** Returns whether the tables, and so a full backup, may contain the idempotency records of batch commands. */

@@ -22,6 +22,7 @@ import {
   readInventory,
   renewMetadata,
   segmentName,
+  type Span,
   takeDeletionNotices,
   takeIncrementalBackup,
   type TimelineInventory,
@@ -35,6 +36,7 @@ import { isOperationalError, withArchiveErrors } from "../scratch_job.ts";
 import type { DrillReport, JobStatistics } from "./archive_admin.ts";
 import type { ArchiveContext } from "./archive_context.ts";
 import { type BackupOutcome, newJobId, takeBaseBackup } from "./base_backup.ts";
+import { staleListingMsMax } from "./coverage.ts";
 import { drill, lastDrill } from "./drill.ts";
 import { JobQueue, type ProgressListener } from "./job_queue.ts";
 import {
@@ -44,12 +46,7 @@ import {
   jobKinds,
   repairPauseMsMin,
 } from "./schedule.ts";
-import {
-  type UncoveredDamage,
-  windowBase,
-  type WindowFacts,
-  windowThreats,
-} from "./window_threats.ts";
+import { findLostLog, windowBase, type WindowFacts, windowThreats } from "./window_threats.ts";
 
 type JobPolicy = Pick<ArchivePolicy, "schedule" | "confirm">;
 
@@ -60,6 +57,7 @@ interface Survey {
   readonly lastDrill: DrillReport | undefined;
   readonly timeline: TimelineInventory | undefined;
   readonly hasKeptBackups: boolean;
+  readonly lostLog: readonly Span[];
 }
 
 const pollMs = 60_000;
@@ -70,8 +68,6 @@ const repairPauseMsMax = 3_600_000;
 
 /** Runs the jobs of one timeline while this node is the archiver. */
 export class ArchiveJobs {
-  /** The newest damage that the last verification of the whole archive has found. */
-  damage: UncoveredDamage | undefined;
   readonly #context: ArchiveContext;
   readonly #policy: JobPolicy;
   readonly #queue: JobQueue;
@@ -181,7 +177,8 @@ export class ArchiveJobs {
   get #windowFacts(): WindowFacts {
     const lifecycleRule = this.#context.lifecycleRule?.();
     const { schedule } = this.#policy;
-    return { ...this.#survey, schedule, nowMs: this.#nowMs, lifecycleRule, damage: this.damage };
+    const { damage } = this.#context.state();
+    return { ...this.#survey, schedule, nowMs: this.#nowMs, lifecycleRule, damage };
   }
 
   async #dueJobs(): Promise<JobKind[]> {
@@ -255,11 +252,16 @@ export class ArchiveJobs {
     if (oldest !== undefined) this.#manifests.delete(segmentName(oldest.segment));
     const inventory = await readInventory(store, options);
     const timeline = inventory.find((one) => one.folder === folder);
+    const gaps = timeline ? findLostLog(timeline, this.#context.uploadedFrom?.() ?? 0) : [];
+    // A listing may omit the newest segments, so a recent gap needs another survey.
+    const lostLog = gaps.filter(({ to }) => to / 1_000 <= atMs - staleListingMsMax);
+    this.#isSurveyStale ||= lostLog.length < gaps.length;
     this.#survey = {
       atMs,
       backups: timeline?.backups ?? [],
       timeline,
       hasKeptBackups: inventory.some((one) => one !== timeline),
+      lostLog,
       lastDrill: await lastDrill(this.#context),
     };
     coverage.recordListing(timeline?.restorableSpans ?? [], position);

@@ -246,6 +246,13 @@ export class Archiver {
       signal,
       segmentSizeBytesMax: node.segmentSizeBytesMax,
       reopen: async () => abortableStore(this.#mountedStore(await this.#reopen()), signal),
+      uploadedFrom: () => {
+        // An archiver of a release before 0.6.0 leaves only the event.
+        const event = node.machine.state.events.findLast(({ kind, reason }) =>
+          kind === "archive_gap" && reason.startsWith(`${target} `)
+        );
+        return Math.max(state.began.at, this.#state?.discardedThrough ?? 0, event?.atMicros ?? 0);
+      },
       lifecycleRule: () => this.#config.archive.store.lifecycleRule,
       retryScope: () => retryScopeOf(node),
       hasBatchRecords: () => node.control.features.isInUse("batchCommands"),

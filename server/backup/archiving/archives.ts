@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Deadline, PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Deadline, ignore, PeriodicTask, withTimeLimit } from "../../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../../storage/mod.ts";
 import {
   type AdminOutcome,
@@ -18,6 +18,7 @@ import {
   pause,
   ShardError,
   sourceTimeline,
+  type UncoveredDamage,
 } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
 import type { PolicyView } from "./archive_policy.ts";
@@ -42,7 +43,6 @@ import {
 } from "./archiver.ts";
 import { archivingKind, isArchiving } from "./archiver_election.ts";
 import { ArchiverRedundancy } from "./archiver_redundancy.ts";
-import type { UncoveredDamage } from "./window_threats.ts";
 import { WrittenBytes } from "./written_bytes.ts";
 
 const backlogCheckMs = 5_000;
@@ -159,10 +159,11 @@ export class Archives {
     await this.#archiverOf(target)?.work?.jobs?.resurvey();
   }
 
-  /** Takes the result of an operator's verification. */
-  recordVerification(target: string, damage: UncoveredDamage | undefined): void {
-    const jobs = this.#archiverOf(target)?.work?.jobs;
-    if (jobs !== undefined) jobs.damage = damage;
+  /** Commits the result of an operator's verification, so that later archivers know it. Never rejects for an outage. */
+  async recordVerification(target: string, damage: UncoveredDamage | undefined): Promise<void> {
+    const claim = this.#archiverOf(target)?.work?.claim;
+    if (claim === undefined || !(damage ?? claim.state.damage)) return;
+    await claim.commit({ damage: damage ?? null }).catch(ignore(ShardError));
   }
 
   /** Records that an operator deletes backups which the policy keeps. @throws {ShardError} */

@@ -464,7 +464,8 @@ export class LogShipping {
     const { target, began } = claim.state;
     const isGap = this.#mayHaveSegments || from > began.at || began.parent !== undefined;
     const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${reason}`;
-    await claim.commit({ position: to }, isGap ? eventOf("archive_gap", text) : undefined);
+    const event = isGap ? eventOf("archive_gap", text) : undefined;
+    await claim.commit({ position: to, discardedThrough: to }, event);
     this.#position = to;
     this.#upload = undefined;
     this.#backlog.recordDiscard(isGap ? gap : undefined);

@@ -7,15 +7,12 @@ import {
   covers,
   type LifecycleRule,
   type ListedBackup,
+  type Span,
   type TimelineInventory,
 } from "../../../storage/mod.ts";
+import type { UncoveredDamage } from "../../../sharding/backup/mod.ts";
+import { timeOf } from "../archive_event.ts";
 import type { BackupSchedule } from "./schedule.ts";
-
-/** A corrupt object that a verification has found, and the version that cannot be restored without it. */
-export interface UncoveredDamage {
-  readonly version: number;
-  readonly reason: string;
-}
 
 /** What the archiver knows. */
 export interface WindowFacts {
@@ -24,7 +21,9 @@ export interface WindowFacts {
   readonly timeline?: TimelineInventory;
   readonly hasKeptBackups?: boolean;
   readonly lifecycleRule?: LifecycleRule;
-  readonly damage?: UncoveredDamage;
+  readonly damage?: UncoveredDamage | null;
+  /** The results of {@linkcode findLostLog} that a stale listing cannot explain. */
+  readonly lostLog?: readonly Span[];
 }
 
 const dayMs = 86_400_000;
@@ -33,7 +32,8 @@ const sampledIntervalCount = 8;
 
 /** Returns a sentence for each threat. */
 export function windowThreats(facts: WindowFacts): string[] {
-  return [lifecycleThreat(facts), unreadableThreat(facts)].filter((threat) => threat !== undefined);
+  return [lifecycleThreat(facts), unreadableThreat(facts), lostLogThreat(facts)]
+    .filter((threat) => threat !== undefined);
 }
 
 /** Returns the timeline's full backup from which the start of the window is restored, if it is that old. */
@@ -41,6 +41,34 @@ export function windowBase(facts: WindowFacts): ListedBackup | undefined {
   return facts.timeline?.backups.findLast(({ kind, isVerified, segment }) =>
     kind === "full" && isVerified && segment.to <= windowStart(facts)
   );
+}
+
+/**
+ * Returns the gaps between restorable spans whose log was uploaded, but is missing from the listing.
+ *
+ * @param uploadedFrom The version since which all of the log was uploaded.
+ */
+export function findLostLog(
+  { restorableSpans, backups, logEnd }: TimelineInventory,
+  uploadedFrom: number,
+): Span[] {
+  return restorableSpans.slice(1).flatMap(({ from: to }, index) => {
+    const before = restorableSpans[index];
+    // Expiry deletes the log between the oldest full backup and the incremental backups that build on it.
+    const mayHaveExpired = before.from === before.to &&
+      !backups.some(({ kind, isVerified, segment }) =>
+        kind === "full" && isVerified && segment.to === to
+      );
+    return before.to >= uploadedFrom && to <= logEnd && !mayHaveExpired
+      ? { from: before.to, to }
+      : [];
+  });
+}
+
+function lostLogThreat(facts: WindowFacts): string | undefined {
+  const gap = facts.lostLog?.findLast(({ to }) => to > windowStart(facts));
+  return gap && `the times from ${timeOf(gap.from)} to ${timeOf(gap.to)} cannot be restored, ` +
+      "because log segments are missing from the archive: put them back";
 }
 
 function windowStart({ nowMs, schedule }: WindowFacts): number {

@@ -42,8 +42,8 @@ export function defineArchive(command: Command, io: CliIo): void {
     .command("check")
     .description(
       "test access to the archive. Writes, lists, reads and deletes a test object " +
-        "and, without --from, waits for the log to be archived and checks the recovery window. On a standby, tests the permissions for a promotion",
-    );
+        "and, without --from, waits for the log to be archived. Warns of threats to the recovery window. On a standby, tests the permissions for a promotion",
+    ).option("--strict", "exit with 1 if the recovery window is threatened");
   withExamples(withArchive(check), ["archive check", "archive check --from s3://shop/backup"]);
   check.action((options: ArchiveOptions) => runCheck(io, options));
 
@@ -130,7 +130,10 @@ function leftText(job: NonNullable<Archive["job"]>, nowMs: number): string {
   return leftMs < 0 ? "" : `, ${ageText(leftMs)} left`;
 }
 
-async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
+async function runCheck(
+  io: CliIo,
+  options: ArchiveOptions & { readonly strict?: boolean },
+): Promise<void> {
   let found: Record<string, unknown>;
   try {
     found = await runTask(io, "check", {}, options);
@@ -143,9 +146,10 @@ async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
   }
   await (options.output === "json" ? printJson(io, found) : printCheck(io, found));
   const threats = (found.threats ?? []) as readonly string[];
-  if (threats.length > 0) {
+  if (options.strict && threats.length > 0) {
     throw new CliError("check_failed", `The check failed: ${threats.join("; ")}`);
   }
+  for (const threat of threats) io.writeError(`warning: ${visible(threat)}\n`);
 }
 
 async function printCheck(io: CliIo, found: Record<string, unknown>): Promise<void> {

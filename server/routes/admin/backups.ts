@@ -135,9 +135,9 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers) {
                 onVerified: (damage) => archives.recordVerification(archive.target, damage),
               };
               // A task uses only the archive and scratch files.
-              const result = await isolateInvariants(() => runArchiveTask(task, tools, given));
-              // The hourly survey reports an archive that cannot be listed.
-              await archives.reassess(archive.target).catch(ignoreArchiveError);
+              const result = await isolateInvariants(() => runArchiveTask(task, tools, given))
+                // The hourly survey reports an archive that cannot be listed.
+                .finally(() => archives.reassess(archive.target).catch(ignoreArchiveError));
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;

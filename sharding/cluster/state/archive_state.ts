@@ -37,6 +37,16 @@ export interface ArchiveState {
   readonly policy?: StoredPolicy;
   /** Set if the cluster began with data of its own beside the backups of another. Known since release 0.6.0. */
   readonly otherCluster?: { readonly clusterId: string; readonly timeline: string };
+  /** The end of the last backlog that was discarded. Known since release 0.6.0, like the next field. */
+  readonly discardedThrough?: number;
+  /** The newest damage that the last verification of the whole timeline has found. */
+  readonly damage?: UncoveredDamage | null;
+}
+
+/** A corrupt object that a verification has found, and the version that cannot be restored without it. */
+export interface UncoveredDamage {
+  readonly version: number;
+  readonly reason: string;
 }
 
 /** How long an archive keeps backups, and when it takes them. */

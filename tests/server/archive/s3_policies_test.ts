@@ -34,7 +34,7 @@ class Bucket implements AsyncDisposable {
   /** The header with which a lifecycle rule is announced. */
   expiration = "NotImplemented";
   requiresEncryption = true;
-  readonly #objects = new Map<string, Uint8Array<ArrayBuffer>>();
+  readonly objects = new Map<string, Uint8Array<ArrayBuffer>>();
   readonly #server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen() {} },
     async (request) => this.#respond(request, await request.bytes().catch(() => new Uint8Array())),
@@ -62,7 +62,7 @@ class Bucket implements AsyncDisposable {
       headers.get("x-amz-server-side-encryption-aws-kms-key-id") === "alias/backup";
     if (this.requiresEncryption && isEncrypted !== (method === "PUT")) return denied;
     if (key === "") {
-      const entries = [...this.#objects].filter(([name]) =>
+      const entries = [...this.objects].filter(([name]) =>
         name.startsWith(searchParams.get("prefix") ?? "")
       )
         .map(([name, { length }]) =>
@@ -78,17 +78,17 @@ class Bucket implements AsyncDisposable {
     if (!allows(`${method[0]}${method.slice(1).toLowerCase()}Object`, `/${key}`)) return denied;
     if (method === "GET") {
       if (this.cold.includes(key)) return error(403, "InvalidObjectState");
-      if (this.#objects.has(key)) return new Response(this.#objects.get(key));
+      if (this.objects.has(key)) return new Response(this.objects.get(key));
       return allows("ListBucket", "") ? error(404, "NoSuchKey") : denied;
     }
     if (method === "DELETE") {
-      this.#objects.delete(key);
+      this.objects.delete(key);
       return new Response(null, { status: 204 });
     }
     const source = headers.get("x-amz-copy-source")?.slice("/shop/".length);
-    const content = source === undefined ? body : this.#objects.get(source);
+    const content = source === undefined ? body : this.objects.get(source);
     if (content === undefined) return error(404, "NoSuchKey");
-    this.#objects.set(key, content);
+    this.objects.set(key, content);
     this.uploads.push(key);
     return new Response(source && "<CopyObjectResult/>", {
       headers: { etag: '"1"', "x-amz-expiration": this.expiration },
@@ -227,7 +227,7 @@ Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no res
     const backUpAndCheck = async (): Promise<string> => {
       await run(["put", "k", "1"]);
       equal((await run(["backup", "full"])).exitCode, 0);
-      return (await run(["archive", "check"])).stderr;
+      return (await run(["archive", "check", "--strict"])).stderr;
     };
     const expireIn = (days: number): string =>
       bucket.expiration = `expiry-date="${
@@ -238,13 +238,23 @@ Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no res
     expireIn(3);
     match(await backUpAndCheck(), /check_failed.*lifecycle rule "tidy"/);
     await untilHolds(async () => match((await run(["status", "--strict"])).stdout, /lifecycle/));
+    const checkFrom = (...flags: string[]) =>
+      cli(["archive", "check", "--from", archive, ...flags], { environment });
+    expireIn(100);
+    for (const { exitCode, stderr } of [await run(["archive", "check"]), await checkFrom()]) {
+      match(`${exitCode} ${stderr}`, /^0 warning: .*lifecycle rule "tidy"/);
+    }
+    equal((await checkFrom("--strict")).exitCode, 1);
     expireIn(400);
+    equal((await checkFrom("--strict")).exitCode, 0);
     bucket.uploads.length = 0;
     equal(await backUpAndCheck(), "");
     match(bucket.uploads.join(), /past\/.*\/config\//, "the metadata is renewed");
 
     bucket.cold = older;
-    match(await backUpAndCheck(), /check_failed.*GLACIER/);
+    match(await backUpAndCheck(), /InvalidObjectState/);
+    equal((await checkFrom()).exitCode, 1);
+    await untilHolds(async () => match((await run(["status", "--strict"])).stdout, /GLACIER/));
     equal((await run(["backup", "drill"])).stderr, "");
     const restore = [
       "restore",
@@ -282,4 +292,30 @@ Deno.test("a standby accepts policy parameters, and its promotion keeps the encr
       equal((await standby(["backup", "full"])).stderr, "");
     }, { follow });
   }, { archive: `${bucket.url("Writer")}&keep=90d` });
+});
+
+Deno.test("an API restore of the latest state succeeds, and lists the timeline that it lacks", {
+  ignore: !isLongRun,
+}, async () => {
+  await using bucket = new Bucket();
+  using _credentials = exportCredentials();
+  const archive = bucket.url("Writer");
+  await withNode(async (run) => {
+    await run(["put", "k", "1"]);
+    await run(["backup", "full"]);
+  }, { archive });
+  // An empty node began a later timeline, of which only the record is left.
+  bucket.uploads.length = 0;
+  await withNode(async (run) => void await run(["backup", "full"]), { archive });
+  for (const key of bucket.uploads) if (!key.includes("past/")) bucket.objects.delete(key);
+  await withNode(async (run, { url }) => {
+    const headers = { "content-type": "application/json" };
+    const request = { method: "POST", headers, body: JSON.stringify({ from: archive }) };
+    const { id } = await (await fetch(`${url}/v1/admin/standby`, request)).json();
+    await untilHolds(async () => {
+      const { result } = await (await fetch(`${url}/v1/admin/jobs/${id}`)).json();
+      match(String(result?.notRestored), /the writes since .* in timeline/);
+    });
+    equal((await run(["get", "k"])).stdout.trim(), "1");
+  });
 });

@@ -96,7 +96,7 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
     claimed: () => Promise.resolve(),
     threats: () => [],
     reassess: () => Promise.resolve(),
-    recordVerification() {},
+    recordVerification: () => Promise.resolve(),
     recordDeletion: () => Promise.resolve(),
     run: nobody,
     archived: nobody,

@@ -452,7 +452,7 @@ Deno.test("LogShipping lets the log go up to a version that all shards have clos
   backlogBytes = 2_000;
   await scheduler.run(1_000);
   backlogBytes = 0;
-  deepEqual(changes.at(-1), { position: settled });
+  deepEqual(changes.at(-1), { position: settled, discardedThrough: settled });
   end.abort();
   await running;
 });
@@ -470,7 +470,7 @@ Deno.test("LogShipping lets the log go where the disk has no room for a piece, s
   await scheduler.run(40_000);
   deepEqual(changes.filter(({ position }) => position === settled), []);
   await scheduler.run(100_000);
-  deepEqual(changes.at(-1), { position: settled });
+  deepEqual(changes.at(-1), { position: settled, discardedThrough: settled });
   end.abort();
   await running;
 });
