@@ -71,6 +71,13 @@ export const keyExamples: Examples = {
     url: "/v1/undo/transactions?after=1m",
     response: { transactions: [{ versionstamp, keyCount: 2 }], cursor: null },
   },
+  findUniqueConflicts: {
+    url: "/v1/undo/conflicts?prefix=greeting",
+    body: {
+      writes: [{ keyBase64: "Z3JlZXRpbmc=", valueBase64: "aGVsbG8=", contentType: "text/plain" }],
+    },
+    response: { conflicts: [], indexed: false },
+  },
   recordUndo: {
     url: "/v1/undo/events?prefix=greeting",
     body: { summary: "finished: reverted 1 key, skipped 0" },

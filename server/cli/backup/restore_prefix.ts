@@ -39,6 +39,7 @@ import {
 import { exactEntries } from "./exact_entries.ts";
 import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
 import { JobRestore, mayBeJob } from "./restore_jobs.ts";
+import { findTakenValues } from "./taken_values.ts";
 import { remainingTtl } from "../import/import_line.ts";
 
 /** Options of a restore into the running cluster. */
@@ -92,8 +93,6 @@ export async function restorePrefix(
   const found = await writeDifferences(path, { past, client, options });
   const { deleted, changed, expired } = found;
   const counts = { deleted, changed, new: found.new, expired };
-  await showDifferences(io, path, { counts, options, origin: past.origin });
-  for (const notice of noticesOf(found)) io.writeError(`${notice}\n`);
   const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
     "deleted",
     "changed",
@@ -101,6 +100,17 @@ export async function restorePrefix(
     ...(options.renewTtl === true ? ["expired" as const] : []),
   ]);
   const total = [...wanted].reduce((sum, kind) => sum + counts[kind], 0);
+  const isPreviewed = options.diff === true || (options.yes !== true && io.isInputTerminal);
+  const target = prefixText(options.intoPrefix ?? options.prefix, options.keyBase64);
+  const taken = !isPreviewed || total === 0 ? new Set<string>() : await findTakenValues(client, {
+    range: rangeOf(target, options.isExactKey),
+    async *writes() {
+      for await (const one of differencesIn(path)) if (wanted.has(one.kind)) yield one;
+    },
+    warn: (text) => io.writeError(`warning: ${text}\n`),
+  });
+  await showDifferences(io, path, { counts, options, taken, origin: past.origin });
+  for (const notice of noticesOf(found)) io.writeError(`${notice}\n`);
   if (options.output !== "json" && options.intoPrefix === undefined && changed > 0) {
     io.writeError(
       `the restore overwrites ${counted(changed, "key")} that changed since, whoever wrote them; ` +
@@ -252,7 +262,9 @@ async function writeDifferences(
 async function showDifferences(
   io: CliIo,
   path: string,
-  { counts, options, origin }: {
+  { counts, options, taken, origin }: {
+    /** The keys whose unique value is taken, in base64. */
+    readonly taken: ReadonlySet<string>;
     readonly origin: PastKeys["origin"];
     readonly counts: Readonly<Record<ChangeKind, number>>;
     readonly options: PrefixOptions;
@@ -262,8 +274,10 @@ async function showDifferences(
   if (isJson && options.diff !== true) return;
   const rows: string[][] = [];
   for await (const { kind, keyBase64, then, now } of differencesIn(path)) {
-    if (isJson) await printJson(io, { change: kind, ...keyDetails(atob(keyBase64)), then, now });
-    else if (
+    if (isJson) {
+      const conflict = taken.has(keyBase64) && { notUnique: true };
+      await printJson(io, { change: kind, ...keyDetails(atob(keyBase64)), then, now, ...conflict });
+    } else if (
       rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
         shownCountMax
     ) break;
@@ -278,6 +292,11 @@ async function showDifferences(
     `${grouped(count)} ${changeTexts[kind as ChangeKind]}`
   );
   await io.write(`${numbers.join(", ")}${shown}\n`);
+  if (taken.size === 0) return;
+  await io.write(`will skip ${grouped(taken.size)} whose unique value is taken:\n`);
+  for (const keyBase64 of taken.values().take(shownCountMax)) {
+    await io.write(`  ${visible(shownKey({ keyBase64 }))}\n`);
+  }
 }
 
 /** Writes the values of then back, in as few transactions as possible. */

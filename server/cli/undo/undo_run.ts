@@ -6,6 +6,7 @@
 import { prefixRange } from "../../node/definitions.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { type ArchiveOptions, keyFileOptions } from "../backup/archive_options.ts";
+import { findTakenValues } from "../backup/taken_values.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes, usageError } from "../support/cli_error.ts";
 import { type KeyFormOptions, prefixText, withQuery } from "../support/key_argument.ts";
@@ -45,6 +46,7 @@ export async function runUndo(io: CliIo, options: UndoOptions): Promise<void> {
   context.endProgress();
   const { ledger } = plan;
   const { selection, tally } = ledger;
+  await skipTakenValues(context, ledger);
   if (tally.selectedCount > 0 && !isJson) await printPreview(io, plan);
   for (const warning of warningsOf(ledger)) context.warn(warning);
   if (tally.selectedCount === 0) throw noMatchError(ledger);
@@ -106,6 +108,16 @@ function prefixEnd(prefix: string, { keyFormat }: KeyFormOptions): string | unde
   // This byte continues the last part of a tuple; see `tupleEnd`.
   if (keyFormat === "tuple" && prefix.endsWith("\0")) return `${prefix}\xff`;
   return prefixRange(prefix).end;
+}
+
+async function skipTakenValues(context: UndoContext, ledger: Ledger): Promise<void> {
+  const taken = await findTakenValues(context.client, {
+    range: rangeQuery(ledger.selection.request.range),
+    writes: () =>
+      ledger.keys(["pending"]).map(({ key, target }) => ({ keyBase64: btoa(key), value: target })),
+    warn: (text) => context.warn(text),
+  });
+  for (const keyBase64 of taken) ledger.settle(atob(keyBase64), "not_unique");
 }
 
 function confirm(io: CliIo, keyCount: number): void {

@@ -31,6 +31,7 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+import { uniqueConflictsRoute } from "./unique_conflicts.ts";
 
 const writeCountMax = 2_000;
 const pageSizeBytesMax = 4 * 1_048_576;
@@ -195,6 +196,7 @@ export const undoRoutes = tagged("Backup", [
       return exchange.answerObject({ recorded });
     },
   }),
+  uniqueConflictsRoute,
 ]);
 
 /** The snapshot of a list of writes, and the position of its next page. */

@@ -136,6 +136,11 @@ export interface RangeReadTypes {
   writes: { request: WritesQuestion; result: WritesPage };
   /** A page of the retained commits. */
   commits: { request: CommitsQuestion; result: CommitsPage };
+  /** The keys that last took some values of unique indexes. */
+  claimOwners: {
+    request: { readonly names: readonly string[] };
+    result: readonly (readonly [name: string, owner: string])[];
+  };
 }
 
 /** The name of a range read. */

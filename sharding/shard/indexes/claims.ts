@@ -107,7 +107,16 @@ export function claimsIn(
   key: string,
   document: Document | undefined,
 ): Claims {
-  return finishSteps(named(heldIn(indexes, key, document)));
+  return finishSteps(claimsInSteps(indexes, key, document));
+}
+
+/** The same with pauses. */
+export function claimsInSteps(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  document: Document | undefined,
+): Steps<Claims> {
+  return named(heldIn(indexes, key, document));
 }
 
 function* heldOf(

@@ -5,6 +5,7 @@
  */
 import type { RangeReadName, RangeRequest, RangeResult } from "../api/database.ts";
 import { catalogRead } from "./catalog.ts";
+import { claimOwnersRead } from "./claim_owners.ts";
 import { conflictsRead } from "./conflicts.ts";
 import type { ShardCall } from "./dispatcher.ts";
 import { getCall, historyRead, recordRead, remembersRead } from "./key.ts";
@@ -24,6 +25,7 @@ export const rangeReads: {
   leases: leasesRead,
   writes: writesRead,
   commits: commitsRead,
+  claimOwners: claimOwnersRead,
 };
 
 /** The reads that have a method of their own. */

@@ -235,3 +235,29 @@ Deno.test("undo names the alternative for a server of an earlier release", () =>
       );
     },
   ));
+
+test("the previews of undo and restore show the keys whose unique value is taken", async (db) => {
+  await db.write(users(6, (email) => ({ email })));
+  await db.text("index create u/ email --unique");
+  const since = await db.mark();
+  await db.write({ "u/0": { email: 1 }, "u/1": { email: 0 }, "u/5": null });
+  const until = await db.write({ "u/2": null, "u/3": { email: 2 }, "u/4": null });
+  // u/3 cannot go back, so it keeps the value of u/2. That of u/4 is released again.
+  await db.write({ "u/again": { email: 3 }, "u/brief": { email: 4 } });
+  await db.write({ "u/brief": { email: 9 } });
+  const keysWith = async (field: string, line: string, as = db): Promise<string[]> =>
+    (await as.json(line)).filter((one) => field in one).map(({ key }) => key);
+  const undo = `undo --since ${since} --until ${until}`;
+  const restore = `restore --prefix u/ --to ${since} --diff`;
+  deepEqual(await keysWith("reason", `${undo} -p u/ --diff`), ["u/2", "u/3"]);
+  deepEqual(await keysWith("reason", `${undo} -k u/3 --diff`), ["u/3"]);
+  deepEqual(await keysWith("notUnique", restore), ["u/2", "u/3"]);
+  deepEqual(await keysWith("notUnique", `${restore} --delete-new`), []);
+  match(await db.text(restore), /will skip 2 whose unique/);
+  const limited = await withToken(db, "limited --write u/3");
+  deepEqual(await keysWith("reason", `${undo} -k u/3 --diff`, limited), []);
+  const refused = await limited.text(`${undo} -k u/3 -y`, 3);
+  match(refused, /skipped u\/3: .*unique/);
+  doesNotMatch(refused, /again/);
+  match(await db.text(`${undo} -p u/ -y`, 3), /4 keys to restore[^]*reverted 4/);
+}, { accessToken, shards: 2 });
