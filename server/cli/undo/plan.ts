@@ -9,6 +9,7 @@
  */
 import { versionstampText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
+import { withQuery } from "../support/key_argument.ts";
 import { localTimeText, readMoment, withLocalTimes } from "../support/moment_argument.ts";
 import type { Token, Tokens } from "../support/responses.ts";
 import { moment } from "../support/verb_options.ts";
@@ -95,13 +96,12 @@ export async function planUndo(context: UndoContext, request: UndoRequest): Prom
   }
 }
 
-/** Returns the names of the caller's token and of those that it administers, by ID. */
+/** Returns the names of the caller's token and of those that it administers, also revoked ones, by ID. */
 async function readTokenNames({ client }: UndoContext): Promise<ReadonlyMap<string, string>> {
   const own = await client.json<Token>("/v1/token");
-  const { tokens = [] } = await client.json<Partial<Tokens>>("/v1/admin/tokens", {
-    accepted: [403],
-  });
-  return new Map([own, ...tokens].map(({ id, name }) => [id, name]));
+  const path = withQuery("/v1/admin/tokens", { ended: "true" });
+  const { tokens = [], ended = [] } = await client.json<Partial<Tokens>>(path, { accepted: [403] });
+  return new Map([own, ...tokens, ...ended].map(({ id, name }) => [id, name]));
 }
 
 async function readRetained(context: UndoContext, ledger: Ledger): Promise<number> {

@@ -6,7 +6,7 @@
 import { keyDetails } from "../../wire/keys.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { CliIo } from "../cli_io.ts";
-import { CliError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { localTimeText } from "../support/moment_argument.ts";
 import { counted, grouped, printJson, printTable, visible } from "../support/output.ts";
@@ -124,9 +124,17 @@ export function noMatchError({ tally: { groups }, selection }: Ledger): CliError
   const found = groups.length === 0
     ? "these keys have no writes in that period; check the prefix and the time"
     : `the writes in that period are ${groupsText(groups)}; check --op and --by, ` +
-      "which takes a token's name or ID (only the ID once it is revoked), never its secret";
+      "which takes a token's name or ID, never its secret";
   const since = localTimeText(selection.since);
   return new CliError("no_match", `No write after ${since} matches: ${found}`);
+}
+
+/** A revoked token's name can be given to its replacement, whose writes are probably correct. */
+export function checkOneToken({ tally, selection }: Ledger): void {
+  const selected = tally.groups.filter(({ isSelected }) => isSelected);
+  const ids = new Set(selected.map(({ token }) => token));
+  if (selection.request.by === undefined || ids.size <= 1) return;
+  throw usageError(`--by names ${ids.size} tokens, so give an ID: ${groupsText(selected)}`);
 }
 
 function groupsText(groups: readonly WriteGroup[]): string {

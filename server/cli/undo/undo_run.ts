@@ -18,6 +18,7 @@ import type { UndoContext } from "./context.ts";
 import type { Ledger } from "./ledger.ts";
 import { planUndo, type UndoPlan } from "./plan.ts";
 import {
+  checkOneToken,
   noMatchError,
   partialText,
   printJsonReport,
@@ -46,6 +47,7 @@ export async function runUndo(io: CliIo, options: UndoOptions): Promise<void> {
   context.endProgress();
   const { ledger } = plan;
   const { selection, tally } = ledger;
+  checkOneToken(ledger);
   await skipTakenValues(context, ledger);
   if (tally.selectedCount > 0 && !isJson) await printPreview(io, plan);
   for (const warning of warningsOf(ledger)) context.warn(warning);

@@ -115,7 +115,10 @@ const secretSchema = objectSchema("TokenSecret", {
 const common = { access: "token", forms: jsonOrMsgpack } as const;
 const problems = [...writeProblems, "refused"] as const;
 
-export const tokensSchema = objectSchema("Tokens", { tokens: listSchema(tokenSchema) });
+export const tokensSchema = objectSchema("Tokens", {
+  tokens: listSchema(tokenSchema),
+  "ended?": listSchema(objectSchema("EndedToken", { id: "string", name: "string" })),
+});
 
 /** Returns the routes of tokens. */
 export function tokenRoutes(authenticator: Authenticator) {
@@ -169,14 +172,17 @@ export function tokenRoutes(authenticator: Authenticator) {
       // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
       traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
       summary: "List the API-issued tokens that the caller administers, oldest first",
+      parameters: { ended: "Also name the latest revoked and expired tokens" },
+      query: { ended: flag },
       answer: tokensSchema,
       problems: ["no_leader", "stopping", "deadline_exceeded"],
-      async handle(exchange) {
+      async handle(exchange, { ended = false }) {
         checkIsAdmin(exchange.caller);
         const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
         const nowMicros = exchange.context.cluster.nowMicros();
         return unstored(exchange.answerObject({
           tokens: tokens.map((token) => madeObject(token, nowMicros)),
+          ...ended && { ended: endedTokensOf(exchange) },
         }));
       },
     }),
@@ -335,6 +341,18 @@ async function tokensOf(exchange: MainExchange): Promise<readonly MadeToken[]> {
   if (exchange.caller.isEnded === true) throw tokenEnded();
   const nowMicros = cluster.nowMicros();
   return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
+}
+
+/** Their permissions are not kept, so a limited caller sees those that it has issued. */
+function endedTokensOf(
+  { caller, context: { cluster } }: MainExchange,
+): { id: string; name: string }[] {
+  const { tokens, endedTokens = [] } = cluster.access;
+  const nowMicros = cluster.nowMicros();
+  const expired = tokens.filter((token) => (token.expiresAtMicros ?? Infinity) <= nowMicros);
+  return [...endedTokens, ...expired]
+    .filter(({ makers }) => caller.rights.isAll || makers.includes(caller.id))
+    .map(({ id, name }) => ({ id, name }));
 }
 
 function manages({ rights }: Caller, token: MadeToken): boolean {

@@ -76,6 +76,8 @@ export interface AccessState {
   readonly tokens: readonly MadeToken[];
   /** The ids of the last revoked tokens. */
   readonly revokedIds?: readonly string[];
+  /** The last revoked or expired tokens. Releases before 0.6.0 add none, so no command may depend on it. */
+  readonly endedTokens?: readonly Pick<MadeToken, "id" | "name" | "makers">[];
   /** In the order of their prefixes. */
   readonly quotas: readonly Quota[];
   readonly seals: readonly AuditSeal[];
@@ -123,6 +125,8 @@ export interface AccessRefusal {
 /** Limits of the state. */
 export const accessLimits = { tokenCount: 1_000, madeCount: 100, quotaCount: 256 } as const;
 
+const endedCountMax = 200;
+
 /** The state of a cluster that has never changed it. */
 export const emptyAccess: AccessState = { isClosed: false, tokens: [], quotas: [], seals: [] };
 
@@ -158,13 +162,22 @@ export function withAccess(
         ? living.filter((token) => !tokens.includes(token))
         : [];
       return {
-        ...state,
-        tokens,
+        ...withTokens(state, tokens),
         revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
         isClosed: state.isClosed || tokens.length > 0,
       };
     }
   }
+}
+
+/** Replaces the tokens, and keeps the names of those that are gone, because writes record only IDs. */
+export function withTokens(state: AccessState, tokens: readonly MadeToken[]): AccessState {
+  const ids = new Set(tokens.map(({ id }) => id));
+  const ended = state.tokens.filter(({ id }) => !ids.has(id))
+    .map(({ id, name, makers }) => ({ id, name, makers }));
+  if (ended.length === 0) return { ...state, tokens };
+  const endedTokens = [...state.endedTokens ?? [], ...ended].slice(-endedCountMax);
+  return { ...state, tokens, endedTokens };
 }
 
 function changedTokens(

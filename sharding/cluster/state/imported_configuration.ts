@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { accessLimits, type AccessState, type MadeToken, type Quota } from "./access_state.ts";
+import {
+  accessLimits,
+  type AccessState,
+  type MadeToken,
+  type Quota,
+  withTokens,
+} from "./access_state.ts";
 import type { PolicyHandover } from "./archive_state.ts";
 import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
 
@@ -84,8 +90,7 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
   return {
     settings: { ...nothingImported.settings, ...Object.fromEntries(values) },
     access: {
-      ...access,
-      tokens,
+      ...withTokens(access, tokens),
       isClosed: access.isClosed || tokens.length > 0,
       revokedIds: [...revoked].slice(-accessLimits.tokenCount),
       quotas: sizes.map(([prefix, sizeBytesMax]) => ({ prefix, sizeBytesMax })),

@@ -51,7 +51,11 @@ test("undo reverts the selected writes, and skips a key with another write since
   });
   const [{ id }] = await script.json("token whoami");
   await db.text(`token revoke ${id}`);
-  match(await db.text(`${undo} -y`, 1), new RegExp(`no_match: .*by ${id}.*revoked`));
+  match(await db.text(`${undo} --diff`), /1 key to restore, 1 to delete/);
+  const tenant = await withToken(db, "tenant --admin u/");
+  match(await tenant.text(`${undo} --diff`, 1), new RegExp(`no_match: .*by ${id}`));
+  await (await withToken(db, "script --write u/")).write({ "u/4": "better" });
+  match(await db.text(`${undo} -y`, 2), new RegExp(`names 2 tokens.*${id}`));
   match(await db.text(`${undo.replace("script", id)} -y`, 3), /reverted 2/);
 }, { accessToken });
 
