@@ -29,6 +29,7 @@ import {
   decodeTombstone,
   decodeValue,
   type KeyRange,
+  roleFlagsOf,
   type StoredEntry,
   treeRange,
   userKeyOf,
@@ -239,7 +240,9 @@ async function visitWrites(
       : decodeTombstone(source, valueStart, valueEnd).writer;
     visit(
       { key: userKeyOf(key), version, kind, ...writerNames(writer) },
-      kind === "put" ? decodeValue(source.subarray(valueStart, valueEnd), version) : undefined,
+      kind === "put"
+        ? { ...decodeValue(source.subarray(valueStart, valueEnd), version), ...roleFlagsOf(writer) }
+        : undefined,
     );
   }
 }

@@ -23,7 +23,7 @@ const conflictCountMax = 100_000;
 export async function findTakenValues(
   client: Pick<ServerCalls, "json">,
   { range, writes, warn }: {
-    readonly range: Partial<Record<"prefix" | "start" | "end", Uint8Array>>;
+    readonly range: Readonly<Record<string, Uint8Array | undefined>>;
     readonly writes: () => Iterable<PlannedWrite> | AsyncIterable<PlannedWrite>;
     readonly warn: (text: string) => void;
   },

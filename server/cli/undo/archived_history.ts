@@ -4,7 +4,8 @@
  * @module
  */
 import { archivedKeys, openLog } from "../../node/lifecycle.ts";
-import type { StoredValue } from "../../node/mod.ts";
+import type { StoredEntry } from "../../node/mod.ts";
+import { withRoleType } from "../../queues/formats/role_type.ts";
 import { findMoment, type OpenArchive } from "../backup/archive_moment.ts";
 import { CliError } from "../support/cli_error.ts";
 import { localTimeText } from "../support/moment_argument.ts";
@@ -27,7 +28,7 @@ export async function openArchivedHistory(
         const { key, version, kind: op, token, label } = write;
         if (op !== "drop" && version <= until) ledger.countKeys(version, 1);
         if (!isInRange(key) && !(op === "drop" && start.startsWith(key))) return;
-        ledger.addWrite(key, { version, op, token, label }, value && valueOf(value));
+        ledger.addWrite(key, { version, op, token, label }, value && valueOf({ ...value, key }));
       });
       if (gap !== undefined) {
         throw new CliError(
@@ -48,7 +49,8 @@ export async function openArchivedHistory(
   };
 }
 
-function valueOf({ version, bytes, contentType, expiresAt, lease }: StoredValue): PastValue {
+function valueOf(entry: StoredEntry): PastValue {
+  const { version, bytes, contentType, expiresAt, lease } = withRoleType(entry);
   const isLeased = lease !== undefined;
   return { version, valueBase64: bytes.toBase64(), contentType, expiresAt, isLeased };
 }

@@ -9,13 +9,14 @@ import { createHash } from "node:crypto";
 import { DatabaseSync, type SQLInputValue, type StatementSync } from "node:sqlite";
 import { isCompanion } from "../../queues/formats/job_copy.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
+import { roleInType } from "../../queues/formats/role_type.ts";
 import type { ExactEntry } from "../backup/exact_entries.ts";
 import { isLockEntry } from "../support/lock_entry.ts";
 import { type KeyEvent, KeyReplay, type Outcome, type ValueSummary } from "./key_replay.ts";
 import { parseLabel, type Selection, type Write } from "./selection.ts";
 import { WriteTally } from "./tally.ts";
 
-/** A value from the retained history or the archive. */
+/** A value from the retained history or the archive. Its content type includes its role (`role_type.ts`). */
 export type PastValue = Omit<ExactEntry, "key" | "versionstamp"> & { readonly version: number };
 
 /** A key with a selected write. */
@@ -49,6 +50,7 @@ const schema = `PRAGMA temp_store = FILE; PRAGMA temp.cache_size = -16384; BEGIN
   CREATE TEMP TABLE versions (key TEXT, version REAL, role TEXT, digest TEXT, expiresAt REAL,
     owner TEXT, contentType TEXT, valueBase64 TEXT, UNIQUE (key, version));
   CREATE TEMP TABLE commits (version INTEGER PRIMARY KEY, keyCount INTEGER);
+  CREATE TEMP TABLE items (key TEXT, prefix TEXT, name TEXT, payload TEXT, role TEXT);
   CREATE TEMP TABLE plan (key TEXT PRIMARY KEY, outcome TEXT, last REAL, current REAL,
     currentExpiresAt REAL, target REAL) WITHOUT ROWID`;
 
@@ -58,6 +60,8 @@ const selectPlan = `SELECT plan.*, version, expiresAt, contentType, valueBase64 
 export class Ledger {
   readonly selection: Selection;
   readonly tally: WriteTally;
+  /** False if `countKeys` has missed commits. */
+  knowsCommitSizes = true;
   readonly #database = new DatabaseSync(":memory:");
   readonly #statements = new Map<string, StatementSync>();
   readonly #drops: (KeyEvent & { readonly prefix: string })[] = [];
@@ -99,6 +103,7 @@ export class Ledger {
 
   /** Decides about every key, once the history is complete. */
   decide(now: number, onKey: () => void): void {
+    this.#markQueuedCopies();
     const newestFirst = this.#drops.toSorted((left, right) => right.version - left.version);
     const rows = this.#rows<VersionRow>(
       "SELECT key, version, role, digest, expiresAt, owner FROM versions ORDER BY key, version",
@@ -183,7 +188,30 @@ export class Ledger {
     this.#database.close();
   }
 
+  /**
+   * A copy, such as `paid/{jobId}`, is ordinary data unless it may have been taken, or is a moved job. A take deletes it
+   * and writes a job under the same prefix. If that job may be outside the range, only the size of the commit tells.
+   */
+  #markQueuedCopies(): void {
+    const mark = "UPDATE items SET role = 'job' WHERE role = 'copy' AND";
+    this.#sql(`${mark} prefix IN (SELECT prefix FROM items WHERE role = 'job')`).run();
+    this.#sql(`${mark} prefix < ? AND EXISTS (
+      SELECT 1 FROM versions LEFT JOIN commits USING (version)
+      WHERE versions.key = items.key AND digest IS NULL AND coalesce(keyCount, ?) > 1)`)
+      .run(hexOf(this.selection.request.range.start), this.knowsCommitSizes ? 1 : 2);
+    this.#database.exec(`
+      ${mark} name || payload IN (SELECT name || payload FROM items WHERE role = 'job');
+      UPDATE versions SET owner = 'job' WHERE owner IS NULL AND contentType LIKE '%;ankylo-copy'
+        AND key IN (SELECT key FROM items WHERE role = 'job')`);
+  }
+
   #insert(key: string, { version, role }: Omit<KeyEvent, "value">, value?: PastValue): void {
+    if (value !== undefined && isItemKey(key)) {
+      const end = key.lastIndexOf("/") + 1;
+      const payload = digestOf({ ...value, contentType: "" });
+      this.#sql("INSERT INTO items VALUES (?, ?, ?, ?, ?)")
+        .run(hexOf(key), hexOf(key.slice(0, end)), key.slice(end), payload, roleInType(value));
+    }
     this.#sql("INSERT OR IGNORE INTO versions VALUES (?, ?, ?, ?, ?, ?, ?, ?)").run(
       hexOf(key),
       version,
@@ -217,9 +245,10 @@ function plannedKeyOf(row: PlanRow): PlannedKey {
   };
 }
 
-/** Any key with the name of a job may be delivered, and its acknowledgement looks like any other delete. */
+/** The acknowledgement of a job looks like any other delete, so no job is restored. */
 function ownerOf(key: string, value: PastValue): ValueSummary["owner"] {
-  if (isItemKey(key) || isCompanion(key, value.contentType)) return "job";
+  if (isItemKey(key) && roleInType(value) === "job") return "job";
+  if (isCompanion(key, value.contentType)) return "job";
   if (value.isLeased) return "leased";
   return isLockEntry(value) ? "lock" : null;
 }

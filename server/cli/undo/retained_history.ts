@@ -78,7 +78,8 @@ export async function copyDroppedKeys(context: UndoContext, ledger: Ledger): Pro
   for (const prefix of new Set(ledger.droppedPrefixes)) {
     const keys = { ...rangeQuery(range), prefix: latin1Bytes(prefix) };
     const path = withQuery("/v1/kv", { ...keys, at: versionstampText(since), exact: "true" });
-    for await (const { key, versionstamp, ...value } of exactEntries(context.client.lines(path))) {
+    const lines = context.client.lines(path, { withRoleTypes: true });
+    for await (const { key, versionstamp, ...value } of exactEntries(lines)) {
       ledger.addBase(key, { ...value, version: versionOf(versionstamp) });
       context.progress("dropped keys read", ++count);
     }
@@ -103,6 +104,7 @@ export async function copyTransactions(
     }
   } catch (error) {
     if (!isVacuumed(error)) throw error;
+    ledger.knowsCommitSizes = false;
     context.warn(
       "cannot tell whether the selected transactions also wrote other keys: " +
         "a retention rule does not keep that information",

@@ -7,7 +7,11 @@
  *
  * @module
  */
+import type { ItemRole } from "../../node/mod.ts";
+import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
+import { rolePreference } from "../../wire/preferences.ts";
+import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { remainingTtl } from "../import/import_line.ts";
 import { CliError } from "../support/cli_error.ts";
@@ -113,6 +117,9 @@ export class Reverter {
   async #commit(given: Step): Promise<CliError | undefined> {
     const { client, clock } = this.#context;
     const { ledger, version } = this.#plan;
+    const [role, otherRole] = rolesOf(given);
+    if (otherRole !== undefined) return new CliError("failed", "A request declares only one role");
+    const headers: Record<string, string> = role ? { prefer: rolePreference + role } : {};
     for (let step = given; step.length > 0; step = this.#stillPending(step)) {
       const now = this.#offsetMicros + clock.monotonicMs() * 1_000;
       const absent = step.filter(({ current }) => this.#checksRanges && current === undefined);
@@ -122,7 +129,7 @@ export class Reverter {
         label: ledger.selection.label(ledger.tally.last),
       };
       try {
-        const { versionstamp } = await client.json("/v1/txn", { method: "POST", json });
+        const { versionstamp } = await client.json("/v1/txn", { method: "POST", headers, json });
         this.last = versionOf(String(versionstamp));
         this.first = Math.min(this.first, this.last);
         this.revertedCount += step.length;
@@ -194,6 +201,13 @@ function halvesOf(step: Step): readonly Step[] {
   return [step.slice(0, middle), step.slice(middle)];
 }
 
+/** Returns the roles of the restored keys that are named after a job. */
+function rolesOf(step: Step): ReadonlySet<ItemRole> {
+  return new Set(
+    step.flatMap(({ key, target }) => target && isItemKey(key) ? [roleInType(target)] : []),
+  );
+}
+
 function checkOf({ key, current }: PlannedKey, now: number): object {
   const live = liveAt(current, now);
   return { keyBase64: btoa(key), versionstamp: live ? versionstampText(live.version) : null };
@@ -215,7 +229,7 @@ function rangeChecksOf(step: Step, version: number): object[] {
 function mutationOf({ key, target }: PlannedKey, now: number): object {
   const live = liveAt(target, now);
   if (live === undefined) return { op: "delete", keyBase64: btoa(key) };
-  const { valueBase64, contentType, expiresAt } = live;
+  const { valueBase64, contentType, expiresAt } = isItemKey(key) ? withoutRoleType(live) : live;
   const ttl = expiresAt === null
     ? undefined
     : remainingTtl(Math.max(ttlMsMin, (expiresAt - now) / 1_000));

@@ -9,7 +9,7 @@ import { cutRange, readsOf } from "../../access/cut.ts";
 import { answerInSlices, jsonAnswer } from "../../middleware/large_messages.ts";
 import { readProblems, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { StoredValue } from "../../node/mod.ts";
+import type { StoredEntry, StoredValue } from "../../node/mod.ts";
 import {
   integerText,
   moment,
@@ -20,6 +20,7 @@ import {
 } from "../../wire/fields.ts";
 import { keyShown } from "../../wire/keys.ts";
 import { rangeQuery, readRange } from "../../wire/parameters.ts";
+import { withRoleType } from "../../queues/formats/role_type.ts";
 import type { TypeOf } from "../../wire/schema_types.ts";
 import {
   described,
@@ -43,7 +44,10 @@ const dayMicros = 86_400_000_000;
 const valueSchema = objectSchema("PastValue", {
   versionstamp,
   valueBase64: "string",
-  contentType: "string",
+  contentType: described(
+    "string",
+    "With the role of a key that is named after a job, as in exports",
+  ),
   expiresAt,
   leased: "boolean",
 });
@@ -129,8 +133,8 @@ export const undoRoutes = tagged("Backup", [
           versionstamp: versionstampText(version),
           token,
           label,
-          written: value && valueObject(value),
-          base: base && valueObject(base),
+          written: value && valueObject({ ...value, key }),
+          base: base && valueObject({ ...base, key }),
         })
       );
       return answerInSlices(exchange, {
@@ -227,11 +231,11 @@ function sizeOf(
   return key.length + (value?.bytes.length ?? 0) + (base?.bytes.length ?? 0);
 }
 
-function valueObject(value: StoredValue): TypeOf<typeof valueSchema> {
+function valueObject(value: StoredEntry): TypeOf<typeof valueSchema> {
   return {
     versionstamp: versionstampText(value.version),
     valueBase64: value.bytes.toBase64(),
-    contentType: value.contentType,
+    contentType: withRoleType(value).contentType,
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
     leased: value.lease !== undefined,
   };

@@ -54,8 +54,8 @@ export const uniqueConflictsRoute = route({
     const { value: body } = await readLargeMessage(exchange, transactionSizeBytesMax);
     const writes = await runSteps(
       mapInSteps(
-        [...readFields(bodyFields, body).writes.entries()],
-        ([place, write]) => readFields(writeFields, write, `writes[${place}]`),
+        readFields(bodyFields, body).writes,
+        (write, place) => readFields(writeFields, write, `writes[${place}]`),
       ),
       clock,
     );

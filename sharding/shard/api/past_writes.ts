@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { RoleFlags } from "../model/item_role.ts";
 import type { StoredValue, WriterNames } from "../model/value.ts";
 
 /** A position among writes, which are sorted by key and then newest first. */
@@ -21,9 +22,9 @@ export interface WritesQuestion {
 
 /** A put, or without a value a delete. */
 export interface PastWrite extends WritePosition, WriterNames {
-  readonly value?: StoredValue;
+  readonly value?: StoredValue & RoleFlags;
   /** The value that the key had at `after`. Only its first write on a page has it. */
-  readonly base?: StoredValue;
+  readonly base?: StoredValue & RoleFlags;
 }
 
 /** A page of writes. It may be empty although more follow. */

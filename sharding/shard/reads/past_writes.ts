@@ -27,6 +27,7 @@ import { contains, oldestRecorded } from "../commands/range_check.ts";
 import { ChangeKind, changesOf } from "../model/change_record.ts";
 import { ShardError } from "../model/errors.ts";
 import { checkDeadline } from "../model/failures.ts";
+import { roleFlagsOf } from "../model/item_role.ts";
 import { commonRange, prefixRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
@@ -146,16 +147,21 @@ async function readTree(
     // Early releases wrote a tombstone for an expiry.
     if (tombstone?.isExpired) continue;
     const writer = writerNames(tombstone?.writer ?? valueWriter(source, valueStart, valueEnd));
-    const value = tombstone ? undefined : decodeValue(source.slice(valueStart, valueEnd), version);
+    const value = tombstone ? undefined : valueIn(source.slice(valueStart, valueEnd), version);
     const base = writes.at(-1)?.key === key ? undefined : await task.lookup(() => {
       const found = tree.get(treeKey, after);
-      return found && decodeValue(found.bytes.slice(), found.version);
+      return found && valueIn(found.bytes.slice(), found.version);
     });
     writes.push({ key, version, ...writer, ...value && { value }, ...base && { base } });
     sizeBytes += writeOverheadBytes + key.length + (value?.bytes.length ?? 0) +
       (base?.bytes.length ?? 0);
   }
   return page;
+}
+
+function valueIn(envelope: Uint8Array, version: number): PastWrite["value"] {
+  const flags = roleFlagsOf(valueWriter(envelope, 0, envelope.length));
+  return { ...decodeValue(envelope, version), ...flags };
 }
 
 function splitWrites(request: WritesRequest, partCount: number): WritesRequest {

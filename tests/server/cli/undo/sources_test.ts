@@ -48,7 +48,8 @@ Deno.test("undo reads the archive beyond the retention period, but not across a 
       const db = new Commands(run);
       await backedUp(db);
       await db.text("partition set u/p/ --by segment");
-      const before = { ...users(50, (at) => at), "u/p/a/1": 1 };
+      const [{ id }] = await db.json("queue add mail hello");
+      const before = { ...users(50, (at) => at), [`u/p/a/${id}`]: 1 };
       await db.write(before);
       await db.text("restore-point create before");
       since = await db.mark();

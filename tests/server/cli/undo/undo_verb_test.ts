@@ -265,3 +265,33 @@ test("the previews of undo and restore show the keys whose unique value is taken
   doesNotMatch(refused, /again/);
   match(await db.text(`${undo} -p u/ -y`, 3), /4 keys to restore[^]*reverted 4/);
 }, { accessToken, shards: 2 });
+
+test("undo reverts data that is named after a job, but no copy that is a job", async (db, url) => {
+  const take = async (queue: string): Promise<boolean> => {
+    const response = await fetch(`${url}/v1/queue/${queue}/take`, { method: "POST" });
+    await response.bytes();
+    ok(response.ok);
+    return response.status === 200;
+  };
+  const add = async (queue: string): Promise<string> =>
+    (await db.json(`queue add ${queue} 7`))[0].id;
+  const [id, moved] = [await add("u/mail"), await add("u/from")];
+  ok(await take("u/mail"));
+  const [paid, sent, receipt, taken] = ["paid", "sent", "mail", "next"].map((at) =>
+    `u/${at}/${id}`
+  );
+  await db.write({ [paid]: 1, [sent]: 1, [receipt]: 2, [taken]: 3 });
+  const since = await db.mark();
+  await db.write({ [sent]: null });
+  await db.write({ [paid]: null, [receipt]: null, [`u/wrong/${id}`]: 4 });
+  await db.write({ [`u/from/${moved}`]: null, [`u/to/${moved}`]: 7 });
+  ok(await take("u/next"));
+  match(await db.text(`undo -k ${taken} --since ${since} -y`, 3), /belongs to a job/);
+  match(await db.text(`undo -k ${sent} --since ${since} -y`), /reverted 1 key/);
+  match(await db.text(`undo -p u/ --since ${since} -y`, 3), /reverted 3 keys/);
+  match(await db.text(`undo -p u/ --since ${since} -y`, 3), /4 already/);
+  match(await db.text(`export ${paid}`), /json;ankylo-copy"/);
+  match(await db.text(`export ${receipt}`), /json;ankylo-plain"/);
+  deepEqual([await take("u/next"), await take("u/mail")], [false, false]);
+  ok(await take("u/to"));
+});
