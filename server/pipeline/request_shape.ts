@@ -40,7 +40,7 @@ export function shapeOf(route: RouteDescription, exchange: Exchange): Shape {
     const end = route.path.endsWith("{queue}") ? "/" : "";
     return { pattern: patternOfKey(decoded(path.slice(open)) + end), detail: "" };
   }
-  if (route.path === "/v1/kv" || /(?:^|&)(?:prefix|key)=/.test(query)) {
+  if (route.path === "/v1/kv" || /(?:^|&)(?:prefix|key|start)=/.test(query)) {
     return shapeOfQuery(exchange);
   }
   const accessed = touched === undefined ? [] : accessedBy(touched).slice(0, keyCountMax);

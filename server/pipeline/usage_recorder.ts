@@ -19,6 +19,7 @@ import {
   type Totals,
 } from "../telemetry/request_statistics.ts";
 import type { RequestUsage, WastefulQuery } from "../telemetry/request_usage.ts";
+import { EditCosts } from "./edit_costs.ts";
 import { type Shape, shapeOf } from "./request_shape.ts";
 
 /** The shapes of a larger batch are estimated from this many of its operations. */
@@ -28,6 +29,7 @@ const wastefulLengthMax = 1_000;
 export class UsageRecorder {
   readonly statistics: RequestStatistics = new RequestStatistics();
   readonly #sampler: HotKeys;
+  readonly #edits = new EditCosts();
 
   constructor(sampler: HotKeys) {
     this.#sampler = sampler;
@@ -58,6 +60,7 @@ export class UsageRecorder {
     const calls = status === 503 && exchange.request instanceof PassedRequest ? 0 : weight;
     const timeMs = calls *
       Math.max(0, nowMs - startedAtMs - resources.waitedMs - resources.queuedMs);
+    if (status < 300) this.#recordEdits(route, exchange, weight);
     if (touched !== undefined && "asked" in touched && touched.asked.length > 0) {
       for (const { shape, count, failedCount } of partsOf(touched)) {
         const share = count / touched.asked.length;
@@ -74,6 +77,24 @@ export class UsageRecorder {
     totals.refusals = isFailure(status) ? calls : 0;
     this.statistics.add(id, totals, nowMs);
     if (usage.isStreamed) this.#follow(id, exchange);
+  }
+
+  #recordEdits(route: RouteDescription, exchange: Exchange, weight: number): void {
+    const { touched, context: { clock } } = exchange;
+    this.#edits.estimate(exchange, ({ op, key }, cost) => {
+      const shape = touched !== undefined && "asked" in touched
+        ? { pattern: patternOfKey(key), detail: op }
+        : shapeOf(route, exchange);
+      const totals = {
+        cost: weight * cost,
+        calls: 0,
+        timeMs: 0,
+        examined: 0,
+        bytes: 0,
+        refusals: 0,
+      };
+      this.statistics.add(idOf(route, exchange, shape), totals, clock.monotonicMs());
+    });
   }
 
   /** Records the work of a stream as it happens. */

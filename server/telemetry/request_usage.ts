@@ -23,9 +23,15 @@ const costs = {
   keyWrite: 15,
   streamChunk: 10,
   transferredByte: 1 / 200,
+  rewrittenByte: 1 / 100,
   examinedByte: 1 / 1_000,
   interruptedStep: 2_000,
 } as const;
+
+/** Returns the cost of reading stored values and writing them again. */
+export function rewriteCost(sizeBytes: number): number {
+  return sizeBytes * costs.rewrittenByte;
+}
 
 /** Tells whether a query has discarded most of many entries. */
 export function isWasteful(

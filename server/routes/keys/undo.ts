@@ -117,6 +117,7 @@ export const undoRoutes = tagged("Backup", [
         isCut: (page) => page.next !== undefined && page.writes.length < limit,
         sizeOf: (page) => sumBy(page.writes, sizeOf),
       });
+      exchange.usage.scanned(writes.length);
       const rest = {
         drops: drops.map(({ prefix, version }) => ({
           prefixBase64: btoa(prefix),
@@ -164,6 +165,7 @@ export const undoRoutes = tagged("Backup", [
       const at = await database.fresh({ deadlineMs });
       const request = { range, after: query.after ?? at, limit: examinedChangeCountMax };
       const page = await readsOf(exchange).read("commits", request, { deadlineMs, at });
+      exchange.usage.scanned(sumBy(page.commits, ([, keyCount]) => keyCount));
       return exchange.answerObject({
         transactions: page.commits.filter(([, keyCount]) => keyCount > 1)
           .map(([version, keyCount]) => ({ versionstamp: versionstampText(version), keyCount })),

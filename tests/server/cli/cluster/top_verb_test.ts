@@ -5,7 +5,7 @@ import { Nodes } from "../../../conformance/nodes.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { Gateway, prefix } from "../../etcd/gateway_client.ts";
 import { message, textKey } from "../../kv_connect/kv_client.ts";
-import { withStub } from "../harness.ts";
+import { withNode, withStub } from "../harness.ts";
 
 const orderCount = 2_000;
 const scanCount = 100;
@@ -126,3 +126,24 @@ Deno.test("top names the version that it needs", async () => {
 function times(count: number, call: (at: number) => Promise<unknown>): Promise<unknown> {
   return Promise.all(Array.from({ length: count }, (_, at) => call(at)));
 }
+
+Deno.test("top ranks small edits of a large value above more edits of a small one", () =>
+  withNode(async (run, { url }) => {
+    const send = async (method: string, path: string, json: object): Promise<void> => {
+      const headers = { "content-type": "application/json" };
+      const response = await fetch(url + path, { method, headers, body: JSON.stringify(json) });
+      equal(response.ok, true, await response.text());
+    };
+    await send("PUT", "/v1/kv/large/1", { text: "x".repeat(200_000) });
+    await send("PUT", "/v1/kv/small/1", {});
+    const edits = [{ op: "merge", key: "large/1", value: { at: 1 } }];
+    await send("PATCH", "/v1/kv/large/1", { at: 0 });
+    await send("POST", "/v1/batch", { operations: edits });
+    await send("POST", "/v1/txn", { mutations: edits });
+    for (let at = 0; at < 10; at++) await send("PATCH", "/v1/kv/small/1", { at });
+    const { requests }: Top = JSON.parse((await run(["top", "--limit", "3", "-o", "json"])).stdout);
+    deepEqual(
+      requests.map((row) => `${row.operation} ${row.shape}`).sort(),
+      ["patchKey large/*", "runBatch large/* merge", "runTransaction large/*"],
+    );
+  }));
