@@ -195,6 +195,8 @@ class NodeServer implements Server {
 
     const assembly = await this.#open({ credentials, certificates, setup, archives }, plan);
     const workerCount = await this.#prepareListeners(assembly, plan);
+    // `onFatal` has reported the failure, and requests must keep getting 503.
+    if (this.#hasFailed) return;
     this.#handle = assembly.handle;
     this.#listeners.beginServing(assembly);
     this.#watchCredentials(assembly, { credentials, health: certificates });

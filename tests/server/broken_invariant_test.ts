@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, notEqual } from "node:assert/strict";
+import { Listeners } from "../../server/listeners.ts";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { brokenInvariant } from "../../storage/env/mod.ts";
 import { allowInvariants } from "../support/invariants.ts";
@@ -54,6 +55,21 @@ Deno.test("a request in progress never keeps a broken server running", async () 
     server.fetch(new Request(`${server.url}/v1/kv/later`, { method: "PUT", body: "1" }));
   equal((await write()).status, 503);
   await server.stop();
+});
+
+Deno.test("a server that fails at the end of its startup never serves", async () => {
+  using _allowed = allowInvariants(/planted/);
+  await using stack = new AsyncDisposableStack();
+  const { startWorkers } = Listeners.prototype;
+  stack.defer(() => void (Listeners.prototype.startWorkers = startWorkers));
+  Listeners.prototype.startWorkers = () => {
+    brokenInvariant("planted");
+    return Promise.resolve(0);
+  };
+  const server = await startServer(stack, { onFatal: () => {} });
+  const response = await server.fetch(new Request("http://127.0.0.1/v1/kv/later"));
+  match(await response.text(), /the node has failed/);
+  equal(response.status, 503);
 });
 
 Deno.test("a swallowed invariant in a data thread is fatal", async () => {
