@@ -36,6 +36,8 @@ interface Slot<Write> {
   isFinished: boolean;
   /** Set if its failure forbids all later writes: the error that they get. */
   barrier?: Error;
+  /** Set while it waits for earlier writes to be submitted. */
+  submit?: () => void;
   /** Set while it waits. Without `write`, it cannot be pipelined. */
   waiter?: {
     readonly write: Write | undefined;
@@ -45,6 +47,11 @@ interface Slot<Write> {
 
 /** The position of a write in its queue. */
 export interface Turn<Write> {
+  /**
+   * Calls `submit` once every earlier write has been submitted or has finished. A write pause waits for the writes
+   * that have passed the serving gate, so none of them may wait for one that the gate still holds back.
+   */
+  submitInOrder<Result>(submit: () => Promise<Result>): Promise<Result>;
   /** Returns whether all earlier writes have finished, and none of them forbids this one. */
   mayStart(): boolean;
   /** Returns whether later writes are in the queue. */
@@ -66,6 +73,8 @@ export class KeyQueue<Write> {
   readonly #slots: Slot<Write>[] = [];
   /** The position of the first unfinished write. */
   #head = 0;
+  /** The position of the first write that has neither been submitted nor finished. */
+  #submittedEnd = 0;
   /** The error for all remaining writes, once a finished one has forbidden them. */
   #barrier: Error | undefined;
   #pipeline: Pipeline<Write> | undefined;
@@ -79,10 +88,16 @@ export class KeyQueue<Write> {
 
   /** Adds a write to the queue, and calls `start` at once. The write is finished when that has settled. */
   async run<Result>(start: (turn: Turn<Write>) => Promise<Result>): Promise<Result> {
-    const slot: Slot<Write> = { isFinished: false, barrier: undefined, waiter: undefined };
+    const slot: Slot<Write> = {
+      isFinished: false,
+      barrier: undefined,
+      submit: undefined,
+      waiter: undefined,
+    };
     const position = this.#slots.push(slot) - 1;
     try {
       return await start({
+        submitInOrder: (submit) => this.#submitInOrder(position, submit),
         mayStart: () => position === this.#head && this.#barrier === undefined,
         hasSuccessors: () => position < this.#slots.length - 1,
         wait: (write) => this.#wait(position, write),
@@ -95,6 +110,26 @@ export class KeyQueue<Write> {
       slot.isFinished = true;
       this.#advanceHead();
       this.#fillPipeline();
+      this.#submitReady();
+    }
+  }
+
+  #submitInOrder<Result>(position: number, submit: () => Promise<Result>): Promise<Result> {
+    if (position < this.#submittedEnd) return submit();
+    const { promise, resolve } = Promise.withResolvers<Result>();
+    this.#slots[position].submit = () => resolve(Promise.try(submit));
+    this.#submitReady();
+    return promise;
+  }
+
+  #submitReady(): void {
+    while (this.#submittedEnd < this.#slots.length) {
+      const slot = this.#slots[this.#submittedEnd];
+      const { submit, isFinished } = slot;
+      if (submit === undefined && !isFinished) return;
+      this.#submittedEnd++;
+      slot.submit = undefined;
+      submit?.();
     }
   }
 

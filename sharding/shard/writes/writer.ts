@@ -210,9 +210,10 @@ export class CommandWriter {
     if (past !== undefined) checkKept(replica.abandoned, past.version);
     // A generated identity exists only in this offer, and an attempt may have committed under it.
     const hasGeneratedIdentity = offer.isRemembered && options.request === undefined;
-    return hasGeneratedIdentity
-      ? this.#withRepair(options, () => leader.run(offer, options))
-      : leader.run(offer, options);
+    if (turn === undefined && !hasGeneratedIdentity) return leader.run(offer, options);
+    const run = (): Promise<CommandResult> => leader.run(offer, options);
+    const submit = hasGeneratedIdentity ? () => this.#withRepair(options, run) : run;
+    return turn === undefined ? submit() : turn.submitInOrder(submit);
   }
 
   /**

@@ -1,4 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
+import { WritePause } from "../../../../server/backup/archiving/write_pause.ts";
 import { NodeServingGate } from "../../../../server/node/serving_gate.ts";
 import { MergedLeader } from "../../../../sharding/router/merged_leader.ts";
 import type { BatchOperation } from "../../../../sharding/shard/api/database.ts";
@@ -118,4 +119,40 @@ Deno.test("a hot key takes few round trips if each operation is a command", asyn
       }
     });
   }
+});
+
+Deno.test("no running write waits for one that a write pause holds back", async () => {
+  const sites = new Sites(1);
+  await sites.run(async () => {
+    const site = await sites.open("east", { ...shapes[0], peerDelayMs: 2 });
+    await sites.clock.sleep(10_000);
+    const [member] = site.members.values();
+    const request = { id: "11".repeat(16), fingerprint: "22".repeat(16) };
+    const granted = await member.node.database.lease(
+      { op: "grant", lease: "0".repeat(8), token: "", ttlMs: 60_000, request },
+      { deadlineMs: member.clock.monotonicMs() + 10_000 },
+    );
+    ok(granted.outcome === "done");
+
+    using stack = new DisposableStack();
+    const admitted = Promise.withResolvers<WritePause>();
+    const { track } = WritePause.prototype;
+    stack.defer(() => void (WritePause.prototype.track = track));
+    WritePause.prototype.track = function (this: WritePause, write): void {
+      admitted.resolve(this);
+      track.call(this, write);
+    };
+    const batch = checkOrder(member, [
+      { op: "set", key: "k", value },
+      { op: "set", key: "k", value: { ...value, lease: granted.id } },
+      { op: "set", key: "k", value },
+    ]);
+    const pause = await admitted.promise;
+    await sites.clock.sleep(1);
+    pause.set(2, { nodeIds: [2], durationMs: 2_000 });
+    await sites.clock.sleep(1_000);
+    const { isPaused, isWriting } = pause;
+    await batch;
+    deepEqual({ isPaused, isWriting }, { isPaused: true, isWriting: false });
+  });
 });
