@@ -51,11 +51,16 @@ const schema = `PRAGMA temp_store = FILE; PRAGMA temp.cache_size = -16384; BEGIN
     owner TEXT, contentType TEXT, valueBase64 TEXT, UNIQUE (key, version));
   CREATE TEMP TABLE commits (version INTEGER PRIMARY KEY, keyCount INTEGER);
   CREATE TEMP TABLE items (key TEXT, prefix TEXT, name TEXT, payload TEXT, role TEXT);
+  CREATE INDEX temp.itemsByName ON items (name);
   CREATE TEMP TABLE plan (key TEXT PRIMARY KEY, outcome TEXT, last REAL, current REAL,
     currentExpiresAt REAL, target REAL) WITHOUT ROWID`;
 
 const selectPlan = `SELECT plan.*, version, expiresAt, contentType, valueBase64 FROM plan
   LEFT JOIN versions ON versions.key = plan.key AND version = target`;
+
+/** Selects from `plan` the copies that would be deleted. */
+const isDeletedCopy = `outcome = 'pending' AND target IS NULL AND EXISTS (SELECT 1 FROM versions
+  WHERE versions.key = plan.key AND version = plan.current AND contentType LIKE '%;ankylo-copy')`;
 
 export class Ledger {
   readonly selection: Selection;
@@ -142,6 +147,23 @@ export class Ledger {
   deletionCount(): number {
     const text = "SELECT count(*) AS count FROM plan WHERE outcome = 'pending' AND target IS NULL";
     return Number(this.#sql(text).get()?.count);
+  }
+
+  /** Tells whether the plan deletes a copy, which may be a job that was moved into the range. */
+  deletesCopies(): boolean {
+    return this.#sql(`SELECT 1 FROM plan WHERE ${isDeletedCopy} LIMIT 1`).get() !== undefined;
+  }
+
+  /** Skips the deletion of the copies that have the name and the payload of an item outside the range. */
+  keepCopiesOf(key: string, { valueBase64 }: Pick<PastValue, "valueBase64">): void {
+    this.#sql(`UPDATE plan SET outcome = 'job'
+      WHERE key IN (SELECT key FROM items WHERE name = ? AND payload = ?) AND ${isDeletedCopy}`)
+      .run(key.slice(key.lastIndexOf("/") + 1), digestOf({ valueBase64, contentType: "" }));
+  }
+
+  /** Skips the deletion of every copy. */
+  keepAllCopies(): void {
+    this.#sql(`UPDATE plan SET outcome = 'job' WHERE ${isDeletedCopy}`).run();
   }
 
   /** Yields the keys with some outcomes, in order. */
@@ -253,7 +275,9 @@ function ownerOf(key: string, value: PastValue): ValueSummary["owner"] {
   return isLockEntry(value) ? "lock" : null;
 }
 
-function digestOf({ contentType, valueBase64 }: PastValue): string {
+function digestOf(
+  { contentType, valueBase64 }: Pick<PastValue, "contentType" | "valueBase64">,
+): string {
   return createHash("sha256").update(`${contentType}\n${valueBase64}`).digest("base64");
 }
 

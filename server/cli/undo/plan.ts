@@ -15,6 +15,7 @@ import type { Token, Tokens } from "../support/responses.ts";
 import { moment } from "../support/verb_options.ts";
 import type { ArchivedHistory, UndoContext } from "./context.ts";
 import { Ledger } from "./ledger.ts";
+import { skipMovedJobs } from "./moved_jobs.ts";
 import {
   copyDroppedKeys,
   copyTransactions,
@@ -83,6 +84,7 @@ export async function planUndo(context: UndoContext, request: UndoRequest): Prom
     const through = await read(ledger);
     let count = 0;
     ledger.decide(Math.max(now, through), () => context.progress("keys compared", ++count));
+    await skipMovedJobs(context, ledger);
     unfinished.move();
     return { ledger, source, version: through, [Symbol.dispose]: () => ledger[Symbol.dispose]() };
   };

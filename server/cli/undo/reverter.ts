@@ -90,27 +90,46 @@ export class Reverter {
     if (rest.length > 1) {
       for (const half of halvesOf(rest)) await this.#revert(half);
     } else if (error.code === "not_unique") {
-      await this.#revertWithHolders(rest[0], error);
+      await this.#revertAfterHolders(rest[0].key);
     } else {
-      if (!this.#hasWarnedOfRefusal) this.#context.warn(`${error.code}: ${error.message}`);
-      this.#hasWarnedOfRefusal = true;
-      this.#settle(rest, "refused");
+      this.#skip(rest, error);
     }
   }
 
-  /** The key that has taken a unique value may be reverted too, as after a swap. They are then written together. */
-  async #revertWithHolders(planned: PlannedKey, conflict: CliError): Promise<void> {
-    const step = [planned];
-    let error: CliError | undefined = conflict;
-    while (error?.code === "not_unique" && step.length < rangeCheckCountMax) {
-      const { key, keyBase64 } = error.cause as Refusal;
-      const holder = this.#plan.ledger.pending(prefixText(key ?? keyBase64, key === undefined));
-      if (holder === undefined || step.some((one) => one.key === holder.key)) break;
-      step.push(holder);
-      this.#hasReordered = true;
-      error = await this.#commit(this.#stillPending(step));
+  /**
+   * The key that has taken a unique value may be reverted too. It then goes first, as does the holder of its own value,
+   * and so on. Keys that wait for each other, as after a swap, are written together.
+   */
+  async #revertAfterHolders(first: string): Promise<void> {
+    const { ledger } = this.#plan;
+    /** Each group of keys waits for the next. */
+    const groups = [[first]];
+    const visited = new Set([first]);
+    while (groups.length > 0) {
+      const group = groups[groups.length - 1];
+      const step = group.flatMap((key) => ledger.pending(key) ?? []);
+      const error = await this.#commit(step);
+      const holder = error && holderOf(error);
+      if (holder === undefined || group.includes(holder) || !ledger.pending(holder)) {
+        if (error !== undefined) this.#skip(this.#stillPending(step), error);
+        groups.pop();
+      } else if (visited.has(holder)) {
+        const cycle = groups.splice(groups.findLastIndex((keys) => keys.includes(holder))).flat();
+        if (cycle.length <= stepCountMax) groups.push(cycle);
+        else this.#settle(cycle.map((key) => ({ key })), "not_unique");
+      } else {
+        this.#hasReordered = true;
+        visited.add(holder);
+        groups.push([holder]);
+      }
     }
-    this.#settle(this.#stillPending([planned]), "not_unique");
+  }
+
+  #skip(step: Step, error: CliError): void {
+    if (error.code === "not_unique") return this.#settle(step, "not_unique");
+    if (!this.#hasWarnedOfRefusal) this.#context.warn(`${error.code}: ${error.message}`);
+    this.#hasWarnedOfRefusal = true;
+    this.#settle(step, "refused");
   }
 
   /** Commits a step without the keys that have changed. Returns the error if the rest is refused. */
@@ -170,7 +189,7 @@ export class Reverter {
     return step.filter(({ key }) => this.#plan.ledger.pending(key) !== undefined);
   }
 
-  #settle(step: Step, outcome: Outcome): void {
+  #settle(step: readonly Pick<PlannedKey, "key">[], outcome: Outcome): void {
     for (const { key } of step) this.#plan.ledger.settle(key, outcome);
     this.#context.progress("keys", this.#settledCount += step.length, this.#total);
   }
@@ -193,6 +212,13 @@ function* stepsOf(keys: Iterable<PlannedKey>): Generator<Step> {
     step.push(planned);
   }
   yield step;
+}
+
+/** Returns the key that has a unique value, if that is the cause of an error and the token may read it. */
+function holderOf({ code, cause }: CliError): string | undefined {
+  if (code !== "not_unique") return undefined;
+  const { key, keyBase64 } = cause as Refusal;
+  return prefixText(key ?? keyBase64, key === undefined) || undefined;
 }
 
 function halvesOf(step: Step): readonly Step[] {

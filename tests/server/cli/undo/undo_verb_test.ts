@@ -295,3 +295,31 @@ test("undo reverts data that is named after a job, but no copy that is a job", a
   deepEqual([await take("u/next"), await take("u/mail")], [false, false]);
   ok(await take("u/to"));
 });
+
+test("undo never deletes a job that was moved into its range", async (db) => {
+  const ids: string[] = [];
+  for (const queue of ["a", "z", "z"]) ids.push((await db.json(`queue add ${queue} 7`))[0].id);
+  const limited = await withToken(db, "limited --write u/");
+  const undo = `undo -p u/ --since ${await db.mark()}`;
+  await db.write({ [`a/${ids[0]}`]: null, [`u/to/${ids[0]}`]: 7 });
+  await db.write({ [`u/to/${ids[1]}`]: 7 });
+  await db.write({ [`z/${ids[1]}`]: null });
+  await db.write({ [`z/${ids[2]}`]: null, [`u/paid/${ids[2]}`]: 8 });
+  match(await limited.text(`${undo} -y`, 3), /reverted 0 keys[^]*cannot tell.*moved jobs/);
+  match(await db.text(`${undo} -y`, 3), /reverted 1 key/);
+  deepEqual(await db.values(), { [`u/to/${ids[0]}`]: 7, [`u/to/${ids[1]}`]: 7 });
+}, { accessToken });
+
+test("undo reverts unique values that were moved along a chain or a cycle", async (db) => {
+  // The padding of the first key ends the first transaction of the undo.
+  const count = 110;
+  const before = users(count, (email) => ({ email, pad: "x".repeat(email === 0 ? 1_600_000 : 0) }));
+  await db.write(before);
+  await db.text("index create u/ email --unique");
+  for (const firstEmail of [-1, count - 1]) {
+    const since = await db.mark();
+    await db.write(users(count, (at) => ({ email: at === 0 ? firstEmail : at - 1 })));
+    match(await db.text(`undo -p u/ --since ${since} -y`), /reverted 110 keys/);
+    deepEqual(await db.values(), before);
+  }
+}, { valueSizeMax: "2MiB" });
