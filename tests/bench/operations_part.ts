@@ -45,8 +45,10 @@ export async function runOperationsPart(settings: RunSettings, samples: Samples)
     settings.onStep(load.name);
     await Promise.all(contenders.map((contender) => run(contender, load, warmUpSeconds)));
     for (let round = 0; round < settings.repetitionCount; round++) {
-      // A node's background work slows the next one, so the order alternates.
-      for (const contender of round % 2 === 0 ? contenders : contenders.toReversed()) {
+      // A node's background work continues after its turn, so each node takes every position. If the order were
+      // reversed instead, all but the middle one would run twice in a row, and pay for their own backlog.
+      const first = round % contenders.length;
+      for (const contender of [...contenders.slice(first), ...contenders.slice(0, first)]) {
         const { system, server: { pid } } = contender;
         const startSeconds = cpuSeconds(pid);
         const result = await run(contender, load, roundSeconds);
