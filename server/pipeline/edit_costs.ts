@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { SeededRandom } from "../../storage/env/mod.ts";
 import type { Touched } from "../access/audit_notes.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { traitsOf } from "../node/mod.ts";
@@ -20,6 +21,8 @@ const runningCountMax = 4;
 const measureMsMax = 1_000;
 
 export class EditCosts {
+  /** The seed is fixed, because the choice causes a read, and simulations must be reproducible. */
+  readonly #random = new SeededRandom(1);
   #runningCount = 0;
 
   /** Reports the cost of all edits of a request, with the one that stands for them. */
@@ -28,7 +31,7 @@ export class EditCosts {
     if (touched === undefined || this.#runningCount >= runningCountMax) return;
     const edits = writesOf(touched).filter(rewritesValue);
     if (edits.length === 0) return;
-    const edit = edits[Math.floor(Math.random() * edits.length)];
+    const edit = edits[this.#random.below(edits.length)];
     // The cost would reveal the size of a forbidden key.
     if (!caller.rights.has("read", edit.key)) return;
     const deadlineMs = clock.monotonicMs() + measureMsMax;

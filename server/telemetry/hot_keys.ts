@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { SeededRandom } from "../../storage/env/mod.ts";
 import {
   type Command,
   footprint,
@@ -43,7 +44,7 @@ export class HotKeys {
   #exactUntilMs = -Infinity;
 
   /** @param random Returns a number from 0 to before 1. */
-  constructor(random: () => number = Math.random) {
+  constructor(random: () => number = fixedSequence()) {
     this.#random = random;
   }
 
@@ -104,4 +105,10 @@ function keysOf(command: Command): readonly string[] {
 function prefixesOf(keys: readonly string[]): Iterable<string> {
   const prefixes = keys.map((key) => key.slice(0, key.indexOf("/") + 1));
   return new Set(prefixes.filter((prefix) => prefix !== ""));
+}
+
+/** A sampled request can cause a read (`edit_costs.ts`), and simulations must be reproducible. */
+function fixedSequence(): () => number {
+  const random = new SeededRandom(1);
+  return () => random.fraction();
 }
