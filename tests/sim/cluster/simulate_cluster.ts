@@ -243,8 +243,11 @@ async function simulateBusy(
   const hasEveryWorkload = swarm.workloads.length === workloadNames.length;
   const losesShard = hasEveryWorkload || random.fork("leaderless").below(4) === 0;
   if (losesShard && kind.quietMsMax < Infinity && !hasOneShard(kind)) {
+    const { previousProtocol = Infinity } = nemesis.members[0].world;
     await upgrade(run, rareWays);
     rareWays[Symbol.dispose]();
+    // Read locks from before this upgrade have no expiry, so their transactions must end before the fault begins.
+    if (previousProtocol < protocolSince.expiringReadLocks) await scheduler.run(10_000);
     leaderlessCount = await outlastLeaderlessShard(nemesis, stage.notes);
     await scheduler.until(serving(run), mendedMsMax);
     if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
