@@ -24,6 +24,7 @@ const retryWindowMs = 300_000;
 const concurrency = 16;
 /** A batch reports the failures of its operations in its body. */
 const failedOperation = /"status":[45]/;
+const transientStatus = /"status":(429|503|504)/;
 
 /** The acknowledged writes of a run. */
 export class LateRetries {
@@ -66,11 +67,13 @@ export class LateRetries {
     { primary, isLost }: { readonly primary: Site; readonly isLost: IsLost },
   ): Promise<void> {
     let text = "";
+    const settled: unknown[] = [];
     await this.#sites.until(async () => {
       const url = drawOne(this.#sites.random, urlsOf(primary)) + target;
       const response = await this.#network.fetch(url, init);
       text = await response.text();
-      const isTransient = /"status":(429|503|504)/.test(`"status":${response.status} ${text}`);
+      if (response.ok && target.startsWith("/v1/batch")) text = withSettled(text, settled);
+      const isTransient = transientStatus.test(`"status":${response.status} ${text}`);
       return !isTransient || text.includes("retry_scope_changed");
     }, 60_000);
     const kept = versions.filter((version) => !isLost(version));
@@ -79,6 +82,18 @@ export class LateRetries {
     const isRefused = text.includes("retry_scope_changed");
     ok(isRefused && versionsIn(text).every((version) => kept.includes(version)), message);
   }
+}
+
+/**
+ * Completes a batch's response with the results of earlier attempts, as the clients do. While a fault refuses random
+ * proposals, hardly any attempt of a long batch succeeds as a whole. An operation's version must never change.
+ */
+function withSettled(text: string, settled: unknown[]): string {
+  const results = JSON.parse(text).results.map((result: { status: number }, at: number) => {
+    if (result.status === 200) deepEqual(result, settled[at] ??= result);
+    return transientStatus.test(JSON.stringify(result)) ? settled[at] ?? result : result;
+  });
+  return JSON.stringify({ results });
 }
 
 function versionsIn(text: string): number[] {
