@@ -4,6 +4,7 @@
  * @module
  */
 import { transactionCheckCountMax } from "../../wire/limits.ts";
+import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
 import type { UniqueConflicts } from "../support/responses.ts";
@@ -33,6 +34,7 @@ export async function findTakenValues(
     client.json<UniqueConflicts>(path, {
       method: "POST",
       json: { writes: puts },
+      headers: bulkTimeout,
       isReadOnly: true,
     });
   const conflicts: UniqueConflicts["conflicts"][number][] = [];

@@ -6,6 +6,7 @@
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { parseTime, parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { exactEntries } from "../backup/exact_entries.ts";
+import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";
 import { withQuery } from "../support/key_argument.ts";
 import type { PastTransactions, PastWrites } from "../support/responses.ts";
@@ -16,7 +17,7 @@ import type { UndoRequest } from "./selection.ts";
 type Range = UndoRequest["range"];
 
 /** A standby lacks the latest writes, so a plan from its history would be incomplete. */
-const onPrimary = { headers: { prefer: "role=primary" } } as const;
+const onPrimary = { headers: { ...bulkTimeout, prefer: "role=primary" } } as const;
 
 /** The cursor of a list pins its version for a minute. */
 const pinEveryMs = 20_000;
@@ -67,7 +68,7 @@ export async function copyWrites(
     if (clock.monotonicMs() - pinnedAtMs < pinEveryMs) continue;
     pinnedAtMs = clock.monotonicMs();
     const pin = { ...rangeQuery(range), at: after, limit: "1", keys_only: "true" };
-    await client.json(withQuery("/v1/kv", pin), { accepted: [410, 504] });
+    await client.json(withQuery("/v1/kv", pin), { headers: bulkTimeout, accepted: [410, 504] });
   }
 }
 

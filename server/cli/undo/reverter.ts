@@ -14,6 +14,7 @@ import { rolePreference } from "../../wire/preferences.ts";
 import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { remainingTtl } from "../import/import_line.ts";
+import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";
 import { prefixText } from "../support/key_argument.ts";
 import type { UndoContext } from "./context.ts";
@@ -138,7 +139,8 @@ export class Reverter {
     const { ledger, version } = this.#plan;
     const [role, otherRole] = rolesOf(given);
     if (otherRole !== undefined) return new CliError("failed", "A request declares only one role");
-    const headers: Record<string, string> = role ? { prefer: rolePreference + role } : {};
+    const headers: Record<string, string> = { ...bulkTimeout };
+    if (role) headers.prefer = rolePreference + role;
     for (let step = given; step.length > 0; step = this.#stillPending(step)) {
       const now = this.#offsetMicros + clock.monotonicMs() * 1_000;
       const absent = step.filter(({ current }) => this.#checksRanges && current === undefined);
