@@ -2,7 +2,8 @@
  * Opens the parts of a node in order, and notes how to close them:
  *
  * 1. the lock of the folder;
- * 2. the channel to other nodes, the keys (`cluster/folder_keys.ts`) and the node's identity (`cluster/founding.ts`);
+ * 2. the channel to other nodes, the keys (`sharding/cluster/directory/folder_keys.ts`) and the node's identity
+ *    (`sharding/cluster/bootstrap/founding.ts`);
  * 3. the folders, the node log, and the trees of the shards as of their last flush;
  * 4. the meta group and the groups of the shards;
  * 5. the services: watches, the administration of the cluster, the work on each shard (`shard.ts`), and

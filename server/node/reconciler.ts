@@ -1,5 +1,5 @@
 /**
- * Runs the reconciliation after a forced recovery (`cluster/reconciliation_state.ts`), on the leader of the first
+ * Runs the reconciliation after a forced recovery (`cluster/state/reconciliation_state.ts`), on the leader of the first
  * shard. Each attempt compares the shards again, so any node can continue after a crash at any step.
  *
  * Invariants:

@@ -2,7 +2,7 @@
  * Sorted runs of entries as one sequence. Entries that several runs have come once for each, the newest
  * run first.
  *
- * `lsm/merge_cursor.ts` could do it too, a tenth slower: it copies each entry, and it also goes back.
+ * `reads/merge_cursor.ts` could do it too, a tenth slower: it copies each entry, and it also goes back.
  *
  * @module
  */

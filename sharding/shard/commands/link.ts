@@ -4,7 +4,7 @@
  * ```
  * varint version of the settings
  * varint count of states:  varint length, name | varint version that it must have, or 0 | varint length, bytes
- * varint count of changes: key | u32 length, change (link/change.ts)
+ * varint count of changes: key | u32 length, change (conflicts/change.ts)
  * ```
  *
  * A **state** is an entry that belongs to the key "". Its bytes mean nothing here. It has what the cluster knows, so

@@ -1,5 +1,5 @@
 /**
- * Decides which commands a leader must hold back after a forced recovery (`cluster/reconciliation_state.ts`).
+ * Decides which commands a leader must hold back after a forced recovery (`cluster/state/reconciliation_state.ts`).
  *
  * An ordinary build of a unique index admits a duplicate and then fails. Applications rely on an index that was
  * ready, so new values under it wait until its rebuild has ended. Deletes and reads never wait for a rebuild.

@@ -18,7 +18,7 @@
  *  11 blocked:           nothing
  *  12 decided:           u8 1 by this attempt, 0 by another | result, to the end
  *  13 not_unique:        varint length, key | varint length, field [0, values] | [declaration, to the end]
- *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
+ *  14 unclaimed:         notes (claim_plan.ts) | [declaration, to the end]
  *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
  *                        | of the reasons of leases: varint length, lease
  *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result

@@ -76,7 +76,7 @@ for (const isSilent of [false, true]) {
     }));
 }
 
-Deno.test("R7: a quiet leader that was replaced does not read on its own", () =>
+Deno.test("a quiet leader that was replaced does not read on its own", () =>
   TestCluster.run(quiet, async (cluster) => {
     await cluster.propose("a");
     await fallAsleep(cluster);
@@ -97,7 +97,7 @@ Deno.test("R7: a quiet leader that was replaced does not read on its own", () =>
   }));
 
 // Guarantee: AVL-1
-Deno.test("R15: two data nodes and a witness survive the loss of either data node", async () => {
+Deno.test("two data nodes and a witness survive the loss of either data node", async () => {
   for (const lost of [1, 2]) {
     await TestCluster.run({ count: 3, witnesses: [3], seed: lost }, async (cluster) => {
       await cluster.propose("a");
@@ -112,7 +112,7 @@ Deno.test("R15: two data nodes and a witness survive the loss of either data nod
   }
 });
 
-Deno.test("R15: what a data node and the witness agreed on is brought to the other data node", () =>
+Deno.test("what a data node and the witness agreed on is brought to the other data node", () =>
   TestCluster.run({
     count: 3,
     witnesses: [3],
@@ -145,7 +145,7 @@ Deno.test("R15: what a data node and the witness agreed on is brought to the oth
     equal((await cluster.settled()).length, 101);
   }));
 
-Deno.test("R15: a witness alone decides nothing, and loses nothing", () =>
+Deno.test("a witness alone decides nothing, and loses nothing", () =>
   TestCluster.run({ count: 3, witnesses: [3] }, async (cluster) => {
     await cluster.propose("a");
     const first = await cluster.led();
@@ -185,7 +185,7 @@ Deno.test("a witness that is far behind is given a place in the log, and no data
   }));
 
 // Guarantee: DUR-6
-Deno.test("R16: a member whose log is damaged takes no part, and nobody without the entry leads", () =>
+Deno.test("a member whose log is damaged takes no part, and nobody without the entry leads", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     await cluster.propose("first");
     await cluster.settled();
@@ -280,7 +280,7 @@ Deno.test("a message for a group that is not here is dropped and counted", async
   await log.close();
 });
 
-Deno.test("R15: a data node that took another's place survives, with the witness, the loss of the last old one", () =>
+Deno.test("a data node that took another's place survives, with the witness, the loss of the last old one", () =>
   TestCluster.run({
     count: 3,
     witnesses: [3],

@@ -97,7 +97,7 @@ Deno.test("records that come during an append share the next one", async () => {
   deepEqual(told, ["to 1", "to 2", "to 3"]);
 });
 
-Deno.test("R13: no message leaves before the records in front of it are durable", async () => {
+Deno.test("no message leaves before the records in front of it are durable", async () => {
   const { log, persistence, told } = open();
   persistence.push(ready([], 1));
   deepEqual(told, ["to 1"]);
@@ -110,7 +110,7 @@ Deno.test("R13: no message leaves before the records in front of it are durable"
   equal(log.appends.length, 1);
 });
 
-Deno.test("R1: a new term and a vote are durable before a message names them", async () => {
+Deno.test("a new term and a vote are durable before a message names them", async () => {
   const { log, persistence, told } = open();
   persistence.push(ready([], 1, { term: 2, commit: 0 }));
   await settle();

@@ -87,7 +87,7 @@ Deno.test("proposals go on while a follower is gone, and it catches up from the 
   }));
 
 for (const [at, damage] of damages.entries()) {
-  Deno.test(`R13: all machines lose power at once (damage ${at}): what was acknowledged is there`, () =>
+  Deno.test(`all machines lose power at once (damage ${at}): what was acknowledged is there`, () =>
     TestCluster.run({ count: 3, seed: at + 1, syncMs: 3 }, async (cluster) => {
       const acknowledged = new Set<string>();
       for (let round = 0; round < 4; round++) {
@@ -109,7 +109,7 @@ for (const [at, damage] of damages.entries()) {
     }));
 }
 
-Deno.test("R13: a leader counts itself only once its own log is durable", () =>
+Deno.test("a leader counts itself only once its own log is durable", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     const leader = await cluster.led();
     const [follower, other] = cluster.running.filter((node) => node !== leader);
@@ -133,7 +133,7 @@ Deno.test("R13: a leader counts itself only once its own log is durable", () =>
     cluster.hub.heal();
   }));
 
-Deno.test("R13: an entry that a majority has is not applied where it is not durable yet", () =>
+Deno.test("an entry that a majority has is not applied where it is not durable yet", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     const leader = await cluster.led();
     const [slow] = cluster.running.filter((node) => node !== leader);
@@ -147,7 +147,7 @@ Deno.test("R13: an entry that a majority has is not applied where it is not dura
     deepEqual(await cluster.settled(), ["a", "b"]);
   }));
 
-Deno.test("R7: a leader that was stopped for a while reads nothing on its own when it goes on", () =>
+Deno.test("a leader that was stopped for a while reads nothing on its own when it goes on", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     const leader = await cluster.led();
     await cluster.propose("a");
@@ -176,7 +176,7 @@ Deno.test("R7: a leader that was stopped for a while reads nothing on its own wh
     }
   }));
 
-Deno.test("R7: a leader without lease reads by asking a majority, and none without one", () =>
+Deno.test("a leader without lease reads by asking a majority, and none without one", () =>
   TestCluster.run({ count: 3, options: { isLeaseOn: false } }, async (cluster) => {
     const leader = await cluster.led();
     await cluster.propose("a");
@@ -327,7 +327,7 @@ Deno.test("messages that are lost, doubled and overtaken cost time, and nothing 
     }
   }));
 
-Deno.test("R7: a leader with a longer election time-out than the others reads nothing that is stale", async () => {
+Deno.test("a leader with a longer election time-out than the others reads nothing that is stale", async () => {
   const options: { -readonly [Key in keyof RaftGroupOptions]?: RaftGroupOptions[Key] } = {
     electionTimeoutMs: 2_000,
     heartbeatMs: 50,

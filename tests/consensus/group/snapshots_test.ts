@@ -51,7 +51,7 @@ Deno.test("a follower that the log cannot bring up any more gets a raft snapshot
     equal(follower.group.statistics().installedCount, 0);
   }));
 
-Deno.test("R11: a member that is killed at any step of a raft snapshot is whole, and catches up", async () => {
+Deno.test("a member that is killed at any step of a raft snapshot is whole, and catches up", async () => {
   for (const [at, damage] of damages.entries()) {
     for (const step of ["write", "install"] as const) {
       await TestCluster.run({ ...small, seed: at + 1 }, async (cluster) => {
@@ -73,7 +73,7 @@ Deno.test("R11: a member that is killed at any step of a raft snapshot is whole,
   }
 });
 
-Deno.test("R11: between installing and hearing of it, a crash leaves the new machine and its log", async () => {
+Deno.test("between installing and hearing of it, a crash leaves the new machine and its log", async () => {
   for (const [at, damage] of damages.entries()) {
     await TestCluster.run({ ...small, seed: at + 1 }, async (cluster) => {
       const follower = await leaveBehind(cluster);
@@ -103,7 +103,7 @@ Deno.test("R11: between installing and hearing of it, a crash leaves the new mac
   }
 });
 
-Deno.test("R11: a raft snapshot is resumed under a new leader, where it offers the same", () =>
+Deno.test("a raft snapshot is resumed under a new leader, where it offers the same", () =>
   TestCluster.run({ ...small, snapshot: { bytesPerSecondMax: 4_000 } }, async (cluster) => {
     const follower = await leaveBehind(cluster);
     await cluster.settled();
@@ -120,7 +120,7 @@ Deno.test("R11: a raft snapshot is resumed under a new leader, where it offers t
     ok(follower.machine.receivedBytes <= sizeBytes, "nothing came twice");
   }));
 
-Deno.test("R11: a raft snapshot that comes too late replaces no newer state", () =>
+Deno.test("a raft snapshot that comes too late replaces no newer state", () =>
   TestCluster.run({ ...small, snapshot: { bytesPerSecondMax: 20_000 } }, async (cluster) => {
     const follower = await leaveBehind(cluster);
     await cluster.start(follower.nodeId);
@@ -202,7 +202,7 @@ Deno.test("a member that comes to lead while it is being repaired takes writes a
     equal(await repairing, "given up");
   }));
 
-Deno.test("R17: a leader with a stopped follower holds no more in memory than it may", () =>
+Deno.test("a leader with a stopped follower holds no more in memory than it may", () =>
   TestCluster.run({
     ...small,
     options: {
@@ -289,7 +289,7 @@ Deno.test("a raft snapshot that ends within entries that were never committed re
     equal(old.group.statistics().installedCount, 1);
   }));
 
-Deno.test("R12: a proposal that is within a repaired machine's raft snapshot is not said to be dropped", () =>
+Deno.test("a proposal that is within a repaired machine's raft snapshot is not said to be dropped", () =>
   TestCluster.run({ count: 3, options: { entryPaceMs: 0 } }, async (cluster) => {
     await cluster.propose("first");
     await cluster.settled();

@@ -73,7 +73,7 @@ Deno.test("entries behind a raft snapshot in use stay, whatever the log's size",
 });
 
 for (const role of ["leader", "follower"] as const) {
-  Deno.test(`R15: with a witness a ${role} keeps what a data voter has not durable`, () => {
+  Deno.test(`with a witness a ${role} keeps what a data voter has not durable`, () => {
     const { state, truncation, truncated } = open();
     state.role = role;
     state.membership = { ...state.membership, witnesses: [3] };

@@ -187,7 +187,7 @@ for (const isWitness of [false, true]) {
   );
 }
 
-Deno.test("R1: a vote that becomes durable while a segment goes is not written over by the one before", async () => {
+Deno.test("a vote that becomes durable while a segment goes is not written over by the one before", async () => {
   const disk = new FaultDisk();
   const { log } = await openLog(disk);
   await log.append([{ kind: "hardState", groupId: 2, hardState: { term: 1, vote: 1, commit: 0 } }]);

@@ -246,7 +246,7 @@ Deno.test("TcpTransport closes whoever does not finish the handshake in time", a
   await a.transport.close();
 });
 
-Deno.test("R17: what waits for a peer that does not read is bounded, and others go on", async () => {
+Deno.test("what waits for a peer that does not read is bounded, and others go on", async () => {
   const queueSizeBytesMax = 4 * 1_048_576;
   const b = await tcpNode(2, { queueSizeBytesMax });
   const c = await tcpNode(3);

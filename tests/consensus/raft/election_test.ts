@@ -6,7 +6,7 @@ function three(options = {}) {
   return new RaftCluster({ membership: membership([1, 2, 3]), options });
 }
 
-Deno.test("R1: a vote is sent only once term and vote are durable", () => {
+Deno.test("a vote is sent only once term and vote are durable", () => {
   const cluster = three();
   cluster.member(2).isHeld = true;
   cluster.tick(1);
@@ -17,7 +17,7 @@ Deno.test("R1: a vote is sent only once term and vote are durable", () => {
   ok(ready.messagesAfterPersist.some(({ kind }) => kind === "voteResponse"));
 });
 
-Deno.test("R1: a voter that crashes before its vote is durable has not sent it, and may vote again", () => {
+Deno.test("a voter that crashes before its vote is durable has not sent it, and may vote again", () => {
   const cluster = three();
   cluster.member(3).isHeld = true;
   cluster.tick(1);
@@ -32,7 +32,7 @@ Deno.test("R1: a voter that crashes before its vote is durable has not sent it, 
   equal(cluster.member(3).log.hardState?.vote ?? 0, 0);
 });
 
-Deno.test("R1: a candidate asks for votes once its log is durable, not before", () => {
+Deno.test("a candidate asks for votes once its log is durable, not before", () => {
   const cluster = three();
   cluster.seed(1, { terms: [1] });
   cluster.member(1).isHeld = true;
@@ -56,7 +56,7 @@ Deno.test("tickElection() has a reluctant member stand only after three timeouts
   deepEqual(roles, ["follower", "follower", "follower", "preCandidate"]);
 });
 
-Deno.test("R5: a voter that was cut off for 30 s comes back without a new term or leader", () => {
+Deno.test("a voter that was cut off for 30 s comes back without a new term or leader", () => {
   const cluster = three();
   cluster.elect(1);
   cluster.isolate(3);
@@ -68,7 +68,7 @@ Deno.test("R5: a voter that was cut off for 30 s comes back without a new term o
   equal(cluster.node(3).leaderId, 1);
 });
 
-Deno.test("R5: a removed voter that does not know of its removal disturbs no other member", () => {
+Deno.test("a removed voter that does not know of its removal disturbs no other member", () => {
   const cluster = three();
   cluster.elect(1);
   cluster.isolate(3);
@@ -92,7 +92,7 @@ const graphs: { name: string; links: readonly (readonly [number, number])[] }[] 
 
 for (const { name, links } of graphs) {
   // Guarantee: AVL-1
-  Deno.test(`R6: five voters connected as ${name} have a leader that serves within 10 s`, () => {
+  Deno.test(`five voters connected as ${name} have a leader that serves within 10 s`, () => {
     for (const first of [1, 2, 3, 4, 5]) {
       const cluster = new RaftCluster({ membership: membership([1, 2, 3, 4, 5]) });
       cluster.elect(first);

@@ -25,7 +25,7 @@ function offerOf(index: number, indexTerm: number): SnapshotOffer {
   return { kind: "snapshot", from: 1, to: 2, term: 2, index, indexTerm, membership: voters };
 }
 
-Deno.test("R10: a committed entry is never replaced", () => {
+Deno.test("a committed entry is never replaced", () => {
   const cluster = new RaftCluster({ membership: voters });
   const { node } = cluster.member(2);
   const entries = [1, 2, 3].map((index) => entryOf(index, 1));
@@ -40,7 +40,7 @@ Deno.test("R10: a committed entry is never replaced", () => {
   equal(node.termOf(2), 1);
 });
 
-Deno.test("R10: a leader that would replace a committed entry stops this member", () => {
+Deno.test("a leader that would replace a committed entry stops this member", () => {
   const cluster = new RaftCluster({ membership: voters });
   const { node } = cluster.member(2);
   node.step(appendOf({ entries: [entryOf(1, 1), entryOf(2, 1)], commitIndex: 2 }), 0);
@@ -49,7 +49,7 @@ Deno.test("R10: a leader that would replace a committed entry stops this member"
   throws(() => node.step(wrong, 0), expectedInvariant());
 });
 
-Deno.test("R10: an old append that comes late removes nothing behind it", () => {
+Deno.test("an old append that comes late removes nothing behind it", () => {
   const cluster = new RaftCluster({ membership: voters });
   const { node } = cluster.member(2);
   node.step(appendOf({ entries: [1, 2, 3].map((index) => entryOf(index, 1)) }), 0);
@@ -57,7 +57,7 @@ Deno.test("R10: an old append that comes late removes nothing behind it", () => 
   equal(node.lastIndex, 3);
 });
 
-Deno.test("R11: an offered snapshot is ignored if its entry is in the log", () => {
+Deno.test("an offered snapshot is ignored if its entry is in the log", () => {
   const cluster = new RaftCluster({ membership: voters });
   cluster.seed(2, { terms: [1, 1, 2, 2], term: 2 });
   const { node } = cluster.member(2);
@@ -69,7 +69,7 @@ Deno.test("R11: an offered snapshot is ignored if its entry is in the log", () =
   ok(answer.kind === "appendResponse" && answer.isAccepted && answer.matchIndex === 3);
 });
 
-Deno.test("R11: of two offers the newer one holds, and an old one is not handed out", () => {
+Deno.test("of two offers the newer one holds, and an old one is not handed out", () => {
   const cluster = new RaftCluster({ membership: voters });
   const { node } = cluster.member(2);
   node.step(offerOf(5, 1), 0);
@@ -84,7 +84,7 @@ Deno.test("R11: of two offers the newer one holds, and an old one is not handed 
   equal(cluster.member(2).offer, undefined);
 });
 
-Deno.test("R11: a snapshot older than the commit index changes nothing", () => {
+Deno.test("a snapshot older than the commit index changes nothing", () => {
   const cluster = new RaftCluster({ membership: voters });
   cluster.seed(2, { terms: [1, 1, 2, 2], term: 2 });
   const { node } = cluster.member(2);
@@ -107,7 +107,7 @@ Deno.test("a snapshot replaces a longer divergent log, which must still be store
   throws(() => cluster.member(3).node.snapshotInstalled(snapshot, 0), expectedInvariant());
 });
 
-Deno.test("R11: a snapshot brings its membership and its term along", () => {
+Deno.test("a snapshot brings its membership and its term along", () => {
   const cluster = new RaftCluster({ membership: voters });
   cluster.seed(2, { terms: [1, 1], term: 1 });
   const { node } = cluster.member(2);

@@ -79,7 +79,7 @@ for (
     witnesses: [2],
   }]
 ) {
-  Deno.test(`R7: a ${who} that an operator forced hands over once an older lease is over`, () => {
+  Deno.test(`a ${who} that an operator forced hands over once an older lease is over`, () => {
     const cluster = new RaftCluster({ membership: membership([1, 2, 3], { witnesses }) });
     cluster.elect(1);
     cluster.tick(1);

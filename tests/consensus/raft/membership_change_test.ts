@@ -16,7 +16,7 @@ const schedules = [
 ];
 
 for (const { name, first, second } of schedules) {
-  Deno.test(`R3: no two leaders come from changes that pass each other: ${name}`, () => {
+  Deno.test(`no two leaders come from changes that pass each other: ${name}`, () => {
     const cluster = new RaftCluster({ membership: membership([1, 2, 3, 4]), others: [5, 6] });
     cluster.elect(1);
     // Leader 1 appends its change and reaches nobody of the others that are voters.

@@ -103,7 +103,7 @@ const joint: Membership = {
   witnesses: [],
 };
 
-Deno.test("R4: quorumValue() needs both halves, and neither learners nor strangers count", () => {
+Deno.test("quorumValue() needs both halves, and neither learners nor strangers count", () => {
   const has = new Map<number, number>();
   const value = () => quorumValue(joint, (id) => has.get(id) ?? 0);
   for (const id of [6, 7, 8, 9]) has.set(id, 10);
@@ -114,7 +114,7 @@ Deno.test("R4: quorumValue() needs both halves, and neither learners nor strange
   equal(value(), 8);
 });
 
-Deno.test("R4: voteOutcome() needs both halves, and neither learners nor strangers count", () => {
+Deno.test("voteOutcome() needs both halves, and neither learners nor strangers count", () => {
   const votes = new Map([[1, true], [4, true], [6, true], [7, true], [8, true]]);
   equal(voteOutcome(joint, votes), "open");
   votes.set(2, true);

@@ -121,8 +121,8 @@ Deno.test("RaftLog.restart() holds nothing but the snapshot's place", () => {
   equal(log.membershipIndex, 9);
 });
 
-// R10: a log that is cut at both ends, in any order, is equal to a plain list.
-Deno.test("R10: RaftLog equals a list under appends, replacements, storing and truncation", () => {
+// A log that is cut at both ends, in any order, is equal to a plain list.
+Deno.test("RaftLog equals a list under appends, replacements, storing and truncation", () => {
   for (let seed = 0; seed < 300; seed++) {
     const random = new SeededRandom(seed);
     const { log, stored } = open(new MemoryLog(membership([1])), random.below(2) * 150);

@@ -10,7 +10,7 @@ function three() {
   return cluster;
 }
 
-Deno.test("R18: a clock that goes back an hour causes no election, and no term", () => {
+Deno.test("a clock that goes back an hour causes no election, and no term", () => {
   const cluster = three();
   cluster.run(1_000);
   const hourMs = 3_600_000;
@@ -20,7 +20,7 @@ Deno.test("R18: a clock that goes back an hour causes no election, and no term",
   deepEqual([1, 2, 3].map((id) => cluster.node(id).term), [1, 1, 1]);
 });
 
-Deno.test("R18: time comes with inputs only: the core asks no clock", async () => {
+Deno.test("time comes with inputs only: the core asks no clock", async () => {
   const folder = new URL("../../../consensus/raft/", import.meta.url);
   for await (const { name } of Deno.readDir(folder)) {
     const text = await Deno.readTextFile(new URL(name, folder));

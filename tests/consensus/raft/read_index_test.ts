@@ -10,7 +10,7 @@ function three() {
 }
 
 // Guarantee: CON-1
-Deno.test("R8: a read at a new leader waits for the first commit of its term", () => {
+Deno.test("a read at a new leader waits for the first commit of its term", () => {
   const cluster = three();
   cluster.propose(1, "a");
   cluster.settle();
@@ -32,7 +32,7 @@ Deno.test("R8: a read at a new leader waits for the first commit of its term", (
   deepEqual(cluster.member(2).reads, [{ context: 71, index: 3 }]);
 });
 
-Deno.test("R9: answers to an older round, late or doubled, confirm no newer read", () => {
+Deno.test("answers to an older round, late or doubled, confirm no newer read", () => {
   const cluster = three();
   cluster.node(1).readIndex(71, cluster.nowMs);
   cluster.pump(1);
@@ -61,7 +61,7 @@ Deno.test("R9: answers to an older round, late or doubled, confirm no newer read
   ]);
 });
 
-Deno.test("R9: a context that is used again is answered once for each time it was asked", () => {
+Deno.test("a context that is used again is answered once for each time it was asked", () => {
   const cluster = three();
   cluster.node(1).readIndex(7, cluster.nowMs);
   cluster.pump(1);
@@ -71,7 +71,7 @@ Deno.test("R9: a context that is used again is answered once for each time it wa
   deepEqual(cluster.member(1).reads, [{ context: 7, index: 1 }, { context: 7, index: 1 }]);
 });
 
-Deno.test("R9: a deposed leader confirms nothing with answers from its own time", () => {
+Deno.test("a deposed leader confirms nothing with answers from its own time", () => {
   const cluster = three();
   cluster.node(1).readIndex(71, cluster.nowMs);
   cluster.pump(1);

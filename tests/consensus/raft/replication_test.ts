@@ -98,7 +98,7 @@ Deno.test("unreachable() returns to probing, and sends lost entries again", () =
   equal(cluster.node(2).lastIndex, 2);
 });
 
-Deno.test("R2: an entry of an older term is not committed by being on a majority", () => {
+Deno.test("an entry of an older term is not committed by being on a majority", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.seed(1, { terms: [1, 2], term: 2 });
   cluster.seed(2, { terms: [1, 2], term: 2 });
@@ -128,7 +128,7 @@ Deno.test("R2: an entry of an older term is not committed by being on a majority
   equal(cluster.node(1).commitIndex, 3, "its own entry brings them along");
 });
 
-Deno.test("R4: an entry under a joint membership needs both halves", () => {
+Deno.test("an entry under a joint membership needs both halves", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]), others: [4, 5] });
   cluster.elect(1);
   cluster.isolate(2);
@@ -148,7 +148,7 @@ Deno.test("R4: an entry under a joint membership needs both halves", () => {
 });
 
 // Guarantee: DUR-1
-Deno.test("R13: the leader counts itself once its own log is durable, and applies nothing before", () => {
+Deno.test("the leader counts itself once its own log is durable, and applies nothing before", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.elect(1);
   cluster.isolate(3);
@@ -162,7 +162,7 @@ Deno.test("R13: the leader counts itself once its own log is durable, and applie
 });
 
 // Guarantee: DUR-1
-Deno.test("R13: a follower's entries count once it has stored them", () => {
+Deno.test("a follower's entries count once it has stored them", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.elect(1);
   cluster.isolate(3);
@@ -176,7 +176,7 @@ Deno.test("R13: a follower's entries count once it has stored them", () => {
   equal(cluster.node(1).commitIndex, 2);
 });
 
-Deno.test("R13: entries that all members lose at once were not committed", () => {
+Deno.test("entries that all members lose at once were not committed", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.elect(1);
   for (const id of [1, 2, 3]) cluster.member(id).isHeld = true;
@@ -191,7 +191,7 @@ Deno.test("R13: entries that all members lose at once were not committed", () =>
 });
 
 // Guarantee: DUR-1
-Deno.test("R15: learners do not count, however many have an entry", () => {
+Deno.test("learners do not count, however many have an entry", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3], { learners: [4, 5, 6] }) });
   cluster.elect(1);
   cluster.isolate(2);
@@ -202,7 +202,7 @@ Deno.test("R15: learners do not count, however many have an entry", () => {
   equal(cluster.node(1).commitIndex, 1);
 });
 
-Deno.test("R15: a witness without data voters commits nothing, serves nothing, and loses nothing", () => {
+Deno.test("a witness without data voters commits nothing, serves nothing, and loses nothing", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3], { witnesses: [3] }) });
   cluster.elect(1);
   cluster.propose(1, "a");
@@ -266,7 +266,7 @@ Deno.test("pump() splits entries that are larger than an append", () => {
   equal(appendsTo(cluster, 2).length, 4);
 });
 
-Deno.test("R17: a leader sends a bounded amount to a follower that does not answer", () => {
+Deno.test("a leader sends a bounded amount to a follower that does not answer", () => {
   const options = { inFlightCountMax: 64, inFlightSizeBytesMax: 10_000, appendSizeBytesMax: 1_000 };
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]), options });
   cluster.elect(1);

@@ -245,9 +245,9 @@ Deno.test("Leader.run() lets what frees room pass on a full disk, here and from 
   deepEqual(first.applied, ["delete", "delete"]);
 });
 
-// R12: a retry or a network that doubles frames must not apply a command twice.
+// A retry or a network that doubles frames must not apply a command twice.
 // Guarantee: REQ-1
-Deno.test("R12: an answer that is lost leaves the outcome unknown, and the command is not offered again", async () => {
+Deno.test("an answer that is lost leaves the outcome unknown, and the command is not offered again", async () => {
   await using given = await open();
   const { members: [first], put, fixture } = given;
   fixture.hub.cut("n1", "n2", { isOneWay: true });
@@ -258,7 +258,7 @@ Deno.test("R12: an answer that is lost leaves the outcome unknown, and the comma
 });
 
 // Guarantee: REQ-2
-Deno.test("R12: a remembered command whose answer was lost is offered again and applied once", async () => {
+Deno.test("a remembered command whose answer was lost is offered again and applied once", async () => {
   await using given = await open();
   const { members: [first, second], put, fixture } = given;
   first.before = () => {
@@ -270,7 +270,7 @@ Deno.test("R12: a remembered command whose answer was lost is offered again and 
   equal(second.leader.counts.retriedCount > 0, true);
 });
 
-Deno.test("R12: a frame that the network doubles is applied once", async () => {
+Deno.test("a frame that the network doubles is applied once", async () => {
   await using given = await open();
   const { members: [first], put, fixture } = given;
   const follower = fixture.hub.nodes.get("n2");

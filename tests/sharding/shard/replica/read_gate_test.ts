@@ -135,9 +135,9 @@ Deno.test("ReadGate.versionNow() is for a leader with a lease only, and asks nob
   deepEqual(fixture.gate.counts, { localCount: 1, confirmedCount: 0, askedCount: 0 });
 });
 
-// R8: a leader that was cut off does not know that another one leads.
+// A leader that was cut off does not know that another one leads.
 // Guarantee: CON-1
-Deno.test("R8: a stale leader without a lease lets no read through until a quorum has confirmed it", async () => {
+Deno.test("a stale leader without a lease lets no read through until a quorum has confirmed it", async () => {
   const fixture = new Fixture();
   fixture.group.isLeader = true;
   const refused = Promise.withResolvers<void>();
@@ -156,8 +156,8 @@ Deno.test("R8: a stale leader without a lease lets no read through until a quoru
   deepEqual(fixture.asked, [0]);
 });
 
-// R9: what was answered before the read came says nothing about it.
-Deno.test("R9: a read never uses a question that left before it came", async () => {
+// What was answered before the read came says nothing about it.
+Deno.test("a read never uses a question that left before it came", async () => {
   const fixture = new Fixture();
   fixture.replica.appliedIndex = 20;
   const first = Promise.withResolvers<ClosedMark>();

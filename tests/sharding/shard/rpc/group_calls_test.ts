@@ -131,8 +131,8 @@ Deno.test("GroupCalls.atLeader() waits for the old leader where a second attempt
   deepEqual(heard, ["1/2 a"]);
 });
 
-// R12: a retry must not do twice what was done, nor say that it was not.
-Deno.test("R12: GroupCalls.atLeader() repeats what may have been done only where that does no harm", async () => {
+// A retry must not do twice what was done, nor say that it was not.
+Deno.test("GroupCalls.atLeader() repeats what may have been done only where that does no harm", async () => {
   await using given = await open();
   const { fixture, ask, behaviour, heard } = given;
   const [, second] = fixture.nodes;
