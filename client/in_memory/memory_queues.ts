@@ -89,7 +89,7 @@ export class MemoryQueues {
       one.op === "ack" && !this.#roles.isItem(keyOf(one)) ? [at] : []
     );
     if (failedAcks.length > 0) {
-      const detail = "Cannot commit: the item was acknowledged, cancelled or redelivered";
+      const detail = "Cannot commit: the job was acknowledged, cancelled or redelivered";
       throw refusal(409, "delivery_lost", detail, { ok: false, failedAcks });
     }
     const plan: Plan = {

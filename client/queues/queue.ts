@@ -165,7 +165,7 @@ export function ackOf(target: object, item?: Named): Delivery {
   if (delivery) return delivery;
   throw new AnkyloError(
     "invalid",
-    "Cannot acknowledge: pass a handler's job, an item from take(), or a queue and an item's ID",
+    "Cannot acknowledge: pass a handler's job, one from take(), or a queue and a job's current id",
   );
 }
 

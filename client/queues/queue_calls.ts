@@ -390,7 +390,7 @@ function itemOf(shown: ShownItem): QueueItem {
 /** An acknowledgment with any other text would delete a key that is no item. */
 function checkedId(id: string): string {
   if (/^(dead\/)?[\da-f]{16}-[\da-f]{8}-\d\d$/.test(id)) return id;
-  throw new AnkyloError("invalid", `Cannot use ${id}: it is not the ID of a queue item`);
+  throw new AnkyloError("invalid", `Cannot use ${id}: it is not the "id" field of a job`);
 }
 
 function rejectsField(error: unknown, field: string): boolean {

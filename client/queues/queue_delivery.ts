@@ -102,7 +102,7 @@ export class Delivery {
   extend(lease: Duration | undefined, options: Timed): Promise<string> {
     return Delivery.#exclusively([this], options, async (timed) => {
       if (this.isAcknowledged) {
-        const message = "Cannot extend the lease: the item was acknowledged";
+        const message = "Cannot extend the lease: the job was acknowledged";
         throw new AnkyloError("gone", message, { code: "not_found" });
       }
       timed.signal?.throwIfAborted();

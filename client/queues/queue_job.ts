@@ -237,7 +237,7 @@ export class JobRun implements DeliveryObserver {
     // A stop does not wait for the takes of other workers.
     const sender = isRepeated || stopping.aborted ? calls : takes;
     if (await delivery.ack({ endsAt }, sender) || isRepeated) return undefined;
-    const message = "Cannot acknowledge the item: it was redelivered or cancelled";
+    const message = "Cannot acknowledge the job: it was redelivered or cancelled";
     return new AnkyloError("gone", message, { code: "not_found" });
   }
 

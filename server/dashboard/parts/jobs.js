@@ -66,9 +66,9 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
     return htm`<button disabled=${isReadOnly || isBusy} onClick=${click}>${text}</button>`;
   };
   const redrive = (text, id) =>
-    button(text, !id && `Move all dead items back to ${shown}?`, async () => {
+    button(text, !id && `Move all dead jobs back to ${shown}?`, async () => {
       const total = await inPages(`${path}/redrive`, { id }, "redriven");
-      return `${many(total, "item")} moved back to ${shown}`;
+      return `${many(total, "job")} moved back to ${shown}`;
     });
   const purge = (state) =>
     button(`Purge ${state}`, `Delete all ${state} jobs of ${shown}?`, async () => {
@@ -105,7 +105,7 @@ export function Jobs({ query, isReadOnly, say, onChange }) {
     ${list("Jobs", next, purge("waiting"), state, due, tries, cancel)}
     ${
     list(
-      "Dead items",
+      "Dead jobs",
       dead,
       [redrive("Redrive all"), " ", purge("dead")],
       { ...due, title: "Died" },

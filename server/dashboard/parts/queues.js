@@ -34,7 +34,7 @@ export function Queues({ query, who, isStandby, say }) {
     depth("Remote", "remote", "wide"),
     depth("Refused", "refused"),
     figures("Oldest", ({ oldestAgeMs }) => duration(oldestAgeMs)),
-    figures("Dead", ({ name, dead }) => dead ? open(many(dead, "item"), name) : 0),
+    figures("Dead", ({ name, dead }) => dead ? open(many(dead, "job"), name) : 0),
   ];
   return htm`<${Section} title="Queues" end=${after && link("First page", to({ after: "" }))}>
       <${Listing} problem=${problem} rows=${value?.queues} columns=${columns}

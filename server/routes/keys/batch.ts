@@ -103,7 +103,7 @@ const result = {
       status,
       "deleted?": "boolean",
       "value?": described("number", "Result of add, min or max"),
-      "id?": described("string", "ID of an enqueued item"),
+      "id?": described("string", "Current ID of an enqueued job"),
       "jobId?": described("string", "ID of an enqueued job"),
       "added?": described("boolean", "False if a job with that ID is waiting or running"),
       "outcome?": outcome,

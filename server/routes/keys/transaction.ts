@@ -106,7 +106,7 @@ const committed = objectSchema("Committed", {
     listSchema({ type: ["number", "boolean"] }),
     "In mutation order: the result of add, min and max, and whether touch found the key",
   ),
-  "ids?": described(listSchema({ type: "string" }), "The IDs of the enqueued items, in order"),
+  "ids?": described(listSchema({ type: "string" }), "Current IDs of the enqueued jobs, in order"),
   "jobIds?": described(listSchema({ type: ["string", "null"] }), "The IDs of those jobs"),
   "added?": described(
     listSchema({ type: "boolean" }),

@@ -222,6 +222,6 @@ function jobExists(key: string): RequestError {
 
 function managedKey(key: string): RequestError {
   const message = `Cannot restore ${keyShown(key)}: a queue maintains this key; ` +
-    "it is restored with the item of its job";
+    "it is restored together with its job";
   return new RequestError("refused", message, { reason: "job_record", ...keyDetails(key) });
 }

@@ -101,7 +101,7 @@ export function checkEnqueuePath(exchange: Exchange, body: Uint8Array): void {
   const guess = exact ?? (content === "job" ? undefined : near);
   if (guess === undefined) return;
   if (content === "item" || (content === "nothing" && guess.hasItemId)) {
-    const message = `Cannot enqueue to ${excerpt(name)}: the request refers to an existing item`;
+    const message = `Cannot enqueue to ${excerpt(name)}: the request refers to an existing job`;
     throw new RequestError("invalid_request", `${message}; ${adviceOf(guess)}`);
   }
   const confirmation = content === "job" ? "; if the name is right, write its slashes as %2F" : "";

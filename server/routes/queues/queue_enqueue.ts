@@ -392,7 +392,7 @@ async function runOnQueues(
     throw new RequestError("job_not_waiting", message, { ok: false, failedCancels });
   }
   if (result.outcome !== "name_taken") throw refusalOf(result, { command: transaction });
-  const message = "Cannot enqueue: another item has drawn the same ID; nothing was written, " +
+  const message = "Cannot enqueue: another job has drawn the same ID; nothing was written, " +
     "so send the request again with a new Idempotency-Key";
   throw new RequestError("check_failed", message, { ok: false, failedChecks: [] });
 }

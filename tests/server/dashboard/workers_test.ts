@@ -81,7 +81,7 @@ Deno.test({
         await page.goto(`${node.url}/#/workers`);
         await page.fill("input[name=token]", secret);
         await page.keyboard.press("Enter");
-        await page.getByRole("link", { name: "3 items" }).click();
+        await page.getByRole("link", { name: "3 jobs" }).click();
         await sees(page, "td", `SMTP said ${markup}`);
         return page;
       };
@@ -106,13 +106,13 @@ Deno.test({
         await sees(page, "a", `service/${markup}/5`);
         equal(await page.locator("main img").count(), 0);
       });
-      await test.step("dead items are redriven one by one, or all after a confirmation", async () => {
+      await test.step("dead jobs are redriven one by one, or all after a confirmation", async () => {
         await page.getByRole("button", { name: "Redrive", exact: true }).first().click();
-        await sees(page, ".toast", "1 item moved back");
-        await sees(page, "a", "2 items");
+        await sees(page, ".toast", "1 job moved back");
+        await sees(page, "a", "2 jobs");
         page.once("dialog", (dialog) => void dialog.accept());
         await page.getByRole("button", { name: "Redrive all" }).click();
-        await sees(page, "p", "No dead items");
+        await sees(page, "p", "No dead jobs");
         equal((await api("GET", `queue/${name}`)).ready, 3);
       });
       await test.step("a job is found by its ID, and cancelled after a confirmation", async () => {
