@@ -81,4 +81,7 @@ done
 
 export ANKYLO_CGROUP_LIMITS="$limits"
 export ANKYLO_CGROUP_CPU="$quotas"
+# Deno raises the soft limit to the hard one when it starts.
+ANKYLO_OPEN_FILE_LIMIT=$(ulimit -Hn)
+export ANKYLO_OPEN_FILE_LIMIT
 exec "$@"

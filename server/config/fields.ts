@@ -148,7 +148,7 @@ const storageFields = [
     kind: "integer",
     description:
       `file descriptors for SSTables; by default ${tableFileCountDefault}, or up to a quarter of ` +
-      "the open file limit on Linux with --allow-all",
+      "the open file limit on Linux",
     bounds: [32, 1_000_000],
   },
   {
