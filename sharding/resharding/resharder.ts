@@ -96,6 +96,8 @@ export class Resharder {
   #lastFailure = "the worker was replaced";
   /** The targets with which this node went on last, and how far they were then. It does not try there twice. */
   #resumedAt = "";
+  /** Keeps the versions of a failed attempt for the next one. A long copy outlasts the retention period. */
+  #retryHold: Disposable | undefined;
   #throttling:
     | {
       readonly epoch: number;
@@ -131,6 +133,7 @@ export class Resharder {
     this.#unthrottle();
     this.#attempt?.aborter.abort();
     await Promise.all([this.#looking, this.#working, this.#reclaiming]);
+    this.#retryHold?.[Symbol.dispose]();
   }
 
   async #lookForEver(): Promise<void> {
@@ -145,7 +148,11 @@ export class Resharder {
         onFatal,
       )
         .finally(() => this.#reclaiming = undefined);
-      this.#working ??= this.#work(state).catch(onFatal).finally(() => this.#working = undefined);
+      if (this.#working !== undefined) continue;
+      // An attempt that resumes takes its own hold before it first waits.
+      using _held = this.#retryHold;
+      this.#retryHold = undefined;
+      this.#working = this.#work(state).catch(onFatal).finally(() => this.#working = undefined);
     }
   }
 
@@ -275,6 +282,9 @@ export class Resharder {
       const attempt = job.attemptCount + 1;
       await copyShards({ ...this.#config, sources, targets, targetOf, epoch, attempt, signal });
     } catch (error) {
+      if (!signal.aborted && sources.every(({ replica }) => replica.isServing)) {
+        this.#retryHold = holdToResume({ sources, targets });
+      }
       for (const { engine, repair } of sources) if (engine.damage) repair.met(error);
       const failure = toShardError(error);
       const isLasting = failure instanceof ShardError && lastingCodes.has(failure.code);

@@ -112,6 +112,13 @@ const cededMsMax = 3_000;
 /** The same in commit latencies, if that is longer. */
 const cededCommitCountMax = 12;
 const againMs = 20;
+/** The time for which a piece is repeated while its target is busy, such as with a large compaction. */
+const busyMsMax = 300_000;
+const busyCodes: ReadonlySet<string> = new Set([
+  "overloaded",
+  "deadline_exceeded",
+  "outcome_unknown",
+]);
 
 /**
  * Fills the targets, and leaves the sources ceded.
@@ -145,6 +152,7 @@ class ShardCopy implements Disposable {
   /** All up to it is in the targets. */
   #copied = 0;
   #endMs = Infinity;
+  #isDisposed = false;
   /** Bytes that the current round has copied, and `#writtenBytes` at its start. */
   #roundBytes = 0;
   #writtenBytesBefore: number;
@@ -157,7 +165,7 @@ class ShardCopy implements Disposable {
         clock: config.clock,
         pieceSizeBytes: config.pieceSizeBytes,
         number: config.attempt * pieceCountMax,
-        send: (command) => this.#offer(leader, command),
+        send: (command) => this.#offerPiece(leader, command),
         writeShare: () => this.#backlogBytes / Math.max(1, this.#roundBytes),
       })
     );
@@ -187,6 +195,7 @@ class ShardCopy implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    this.#isDisposed = true;
     this.#holds?.[Symbol.dispose]();
   }
 
@@ -361,6 +370,22 @@ class ShardCopy implements Disposable {
 
   async #send(leader: Pick<Leader, "runStep">, command: Reshard): Promise<void> {
     if (!await this.#offer(leader, command)) throw refusal(command);
+  }
+
+  /** As `#offer`, but outlasts a busy target unless clients wait. A job has few attempts, whatever its size. */
+  async #offerPiece(leader: Pick<Leader, "runStep">, command: Reshard): Promise<boolean> {
+    const { clock, signal } = this.#config;
+    const endMs = clock.monotonicMs() + busyMsMax;
+    for (;;) {
+      try {
+        return await this.#offer(leader, command);
+      } catch (error) {
+        const isBusy = error instanceof ShardError && busyCodes.has(error.code);
+        const mayWait = this.#endMs === Infinity && !this.#isDisposed;
+        if (!isBusy || !mayWait || clock.monotonicMs() >= endMs) throw error;
+      }
+      await pause(againMs, { clock, signal });
+    }
   }
 
   /** Returns false if the shard refuses the step. */

@@ -7,7 +7,7 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { combinations, withShare } from "../../support/share.ts";
-import { all, keys, reshard, servingAt, textsAt } from "./resharded_cluster.ts";
+import { all, keys, order, reshard, servingAt, textsAt } from "./resharded_cluster.ts";
 
 interface Interruption {
   /** The first round copies the stored data, and the second the writes since then. */
@@ -81,3 +81,52 @@ Deno.test(
     }
   }),
 );
+
+/** Splits a shard whose pieces fail as long as the disturbance lasts, while a client writes. Returns the attempts. */
+async function splitDisturbed(
+  code: ShardError["code"],
+  { durationMs, isApplied = false }: { readonly durationMs: number; readonly isApplied?: boolean },
+): Promise<number> {
+  await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 100 });
+  await cluster.world.scheduler.until(fill(cluster, "0"));
+  const waiting = Promise.withResolvers<void>();
+  let [openCount, pieceCount, isOver] = [0, 0, false];
+  const { runStep } = Leader.prototype;
+  Leader.prototype.runStep = async function (offer, options) {
+    const out = new ByteWriter(64);
+    if (offer.isStep) offer.encode(out);
+    const { command } = offer.isStep ? decodeCommand(out.view(), 0, out.length) : {};
+    const step = command?.kind === "reshard" ? command.step : undefined;
+    if (step === "open") openCount++;
+    if (step !== "copy" || ++pieceCount <= 2 || isOver) return runStep.call(this, offer, options);
+    if (isApplied) await runStep.call(this, offer, options);
+    await waiting.promise;
+    throw new ShardError(code, "The test disturbs the copy");
+  };
+  try {
+    await order(cluster, { kind: "split", shard: 1 });
+    await cluster.until(() => pieceCount > 2);
+    await cluster.put(keys[0], "0");
+    await cluster.run(durationMs);
+    isOver = true;
+    waiting.resolve();
+    // Each write moves the watermark as far as the holds allow.
+    for (let count = 0; count < 10; count++) await cluster.put(keys[0], "0");
+    await cluster.until(() => servingAt(cluster).length === 2);
+  } finally {
+    Leader.prototype.runStep = runStep;
+  }
+  deepEqual(servingAt(cluster), [2, 3], "It kept its first targets");
+  deepEqual((await textsAt(cluster)).map((text) => text.trim()), all("0"));
+  return openCount / 2;
+}
+
+Deno.test("A split spends no attempt on a target that is busy for a while", async () => {
+  equal(await splitDisturbed("overloaded", { durationMs: 11_000 }), 1);
+  equal(await splitDisturbed("deadline_exceeded", { durationMs: 11_000 }), 1);
+  equal(await splitDisturbed("outcome_unknown", { durationMs: 11_000, isApplied: true }), 1);
+});
+
+Deno.test("A split resumes a copy that has outlasted the retention period", async () => {
+  equal(await splitDisturbed("no_leader", { durationMs: 90_000 }), 2);
+});
