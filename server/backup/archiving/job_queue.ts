@@ -2,6 +2,9 @@
  * Runs the jobs of an archive one at a time, and keeps the record of each kind: its counts, its last failure, and how
  * long the scheduler must wait before running it again.
  *
+ * The exception is that a backup does not wait for a verification, which may read all data. The two share no objects:
+ * a verification reads only a complete backup.
+ *
  * @module
  */
 import type { JobState } from "../../../storage/env/mod.ts";
@@ -9,7 +12,7 @@ import { ShardError } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
 import type { JobCounts, JobProgress, JobStatistics } from "./archive_admin.ts";
 import type { TimelineContext } from "./archive_context.ts";
-import { type JobKind, jobKinds } from "./schedule.ts";
+import { backupKinds, type JobKind, jobKinds } from "./schedule.ts";
 
 export type ProgressListener = (progress: JobProgress) => void;
 
@@ -52,7 +55,9 @@ export class JobQueue {
     notBeforeMs: 0,
   }));
   #drained: Promise<unknown> = Promise.resolve();
-  #running: JobStatistics["job"];
+  #drainedExceptVerification: Promise<unknown> = Promise.resolve();
+  /** In the order in which they have started. */
+  readonly #running = new Map<JobKind, JobStatistics["job"]>();
 
   constructor(context: TimelineContext, execute: Execute) {
     this.#context = context;
@@ -65,12 +70,13 @@ export class JobQueue {
   }
 
   get statistics(): Pick<JobStatistics, "job" | "jobs"> {
-    return { job: this.#running, jobs: byKind((kind) => this.#records[kind].counts) };
+    const job = [...this.#running.values()].at(-1);
+    return { job, jobs: byKind((kind) => this.#records[kind].counts) };
   }
 
   stateOf(kind: JobKind): JobState {
-    const job = this.#running;
-    const position = job?.kind === kind ? `${job.startedAtMs} ${job.doneBytes}` : undefined;
+    const job = this.#running.get(kind);
+    const position = job && `${job.startedAtMs} ${job.doneBytes}`;
     return { failure: this.#records[kind].failure?.reason, position };
   }
 
@@ -87,8 +93,12 @@ export class JobQueue {
   run(kind: JobKind, onProgress?: ProgressListener): Promise<object> {
     const record = this.#records[kind];
     if (record.run === undefined) {
-      record.run = { result: this.#drained.then(() => this.#runNow(kind)), listeners: [] };
-      this.#drained = record.run.result.catch(() => {});
+      const isBackup = backupKinds.some((backupKind) => backupKind === kind);
+      const turn = isBackup ? this.#drainedExceptVerification : this.#drained;
+      record.run = { result: turn.then(() => this.#runNow(kind)), listeners: [] };
+      const ended = record.run.result.catch(() => {});
+      this.#drained = this.#drained.then(() => ended);
+      if (kind !== "verify") this.#drainedExceptVerification = ended;
     }
     if (onProgress !== undefined) record.run.listeners.push(onProgress);
     return record.run.result;
@@ -100,7 +110,7 @@ export class JobQueue {
     const startedMs = clock.monotonicMs();
     const startedAtMs = Math.floor(clock.wallMicros() / 1_000);
     const onProgress: ProgressListener = (progress) => {
-      this.#running = { kind, startedAtMs, ...progress };
+      this.#running.set(kind, { kind, startedAtMs, ...progress });
       for (const listener of record.run?.listeners ?? []) listener(progress);
     };
     onProgress({ doneBytes: 0, totalBytes: 0 });
@@ -124,7 +134,7 @@ export class JobQueue {
       if (!signal.aborted) this.#recordFailure(kind, error);
       throw error;
     } finally {
-      this.#running = undefined;
+      this.#running.delete(kind);
       record.run = undefined;
     }
   }

@@ -31,7 +31,7 @@ export interface BackupSchedule extends Pick<BackupPolicy, "keepMs" | "keepFullC
 }
 
 /** Kinds of backups, from the smallest to the largest. */
-const backupKinds = ["incremental", "differential", "full"] as const;
+export const backupKinds = ["incremental", "differential", "full"] as const;
 
 /** The kinds of jobs, as named in metrics and logs. `gather` is log consolidation. */
 export const jobKinds = [...backupKinds, "verify", "expire", "gather", "drill"] as const;

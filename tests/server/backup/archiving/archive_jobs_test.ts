@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { ArchiveJobs } from "../../../../server/backup/archiving/archive_jobs.ts";
+import { JobQueue } from "../../../../server/backup/archiving/job_queue.ts";
 import type { BackupSchedule } from "../../../../server/backup/archiving/schedule.ts";
 import { readInventory } from "../../../../storage/archive/inventory.ts";
 import { ArchiveError } from "../../../../storage/archive/object_store.ts";
@@ -382,4 +383,21 @@ Deno.test("ArchiveJobs expires nothing while the window is unknown or unconfirme
   deepEqual(await expire(), [4, false]);
   policy.schedule = byHand;
   deepEqual(await expire(), [2, false]);
+});
+
+Deno.test("A backup does not wait for a verification, but expiry does", async () => {
+  await using driven = await DrivenArchive.open();
+  const verification = Promise.withResolvers<object>();
+  const started: string[] = [];
+  const queue = new JobQueue(driven.work, (kind) => {
+    started.push(kind);
+    return kind === "verify" ? verification.promise : Promise.resolve({});
+  });
+  const kinds = ["verify", "incremental", "expire", "full"] as const;
+  const results = kinds.map((kind) => queue.run(kind));
+  await driven.clock.yield();
+  deepEqual([started, queue.statistics.job?.kind], [["verify", "incremental"], "verify"]);
+  verification.resolve({});
+  await Promise.all(results);
+  deepEqual([started, queue.statistics.job], [kinds, undefined]);
 });
