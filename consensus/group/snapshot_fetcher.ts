@@ -56,6 +56,8 @@ interface FetchTask {
   readonly wish: SnapshotWish;
   readonly signal: AbortSignal;
   failureCount: number;
+  /** The start of the fetch, or its last progress report. */
+  reportedAtMs: number;
 }
 
 interface Target {
@@ -63,6 +65,8 @@ interface Target {
   /** Bytes received of each part. */
   readonly received: number[];
 }
+
+const reportMs = 10_000;
 
 /** Fetches raft snapshots for all groups of a node. */
 export class SnapshotFetcher {
@@ -85,7 +89,8 @@ export class SnapshotFetcher {
    * @throws {ConsensusError} `unreachable`, `refused`, `stopped`. @throws {StorageError} of the sink.
    */
   async fetch(wish: SnapshotWish, signal: AbortSignal): Promise<FetchedSnapshot> {
-    const task: FetchTask = { wish, signal, failureCount: 0 };
+    const reportedAtMs = this.#host.clock.monotonicMs();
+    const task: FetchTask = { wish, signal, failureCount: 0, reportedAtMs };
     let offer = await this.#open(task);
     let target: Target | undefined;
     try {
@@ -154,9 +159,25 @@ export class SnapshotFetcher {
         task.failureCount = 0;
         this.fetchedBytes += bytes.length;
         received[part] += bytes.length;
+        this.#reportProgress(task, { received, parts });
       }
     }
     return true;
+  }
+
+  #reportProgress(
+    task: FetchTask,
+    { received, parts }: Pick<Target, "received"> & Pick<SnapshotAnswer, "parts">,
+  ): void {
+    const { clock, logger } = this.#host;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - task.reportedAtMs < reportMs) return;
+    task.reportedAtMs = nowMs;
+    logger.log("info", "raft_snapshot_progress", {
+      groupId: task.wish.groupId,
+      doneBytes: received.reduce((sum, sizeBytes) => sum + sizeBytes, 0),
+      totalBytes: parts.reduce((sum, sizeBytes) => sum + sizeBytes, 0),
+    });
   }
 
   /** Reads one chunk; undefined if the other side refuses. */

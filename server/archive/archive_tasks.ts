@@ -154,7 +154,7 @@ export async function runArchiveTask(
         own: tools.past,
       });
       const { timeline: { folder }, version } = await targets.resolve(at);
-      const request = { store, clock, name, timeline: folder.slice(0, -1), version };
+      const request = { store, clock, name, timeline: folder.slice(0, -1), version, onProgress };
       const { sizeBytes } = await createLongTermBackup({ ...request, scratch: tools.scratch() });
       return { name, time: timeText(version), sizeBytes };
     }

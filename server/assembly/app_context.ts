@@ -86,7 +86,7 @@ function nodeServices(options: AssembleOptions, inputs: ContextInputs): AppConte
     certificates: options.certificates,
     whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
     check: (onProgress) => node.check(onProgress),
-    checkIndexes: () => node.checkIndexes(),
+    checkIndexes: (onProgress) => node.checkIndexes(onProgress),
     lockWaits: () => node.lockWaits(),
     indexFigures: (versions) => node.indexFigures(versions),
     prefixBytes: (prefixes) => node.prefixBytes(prefixes),

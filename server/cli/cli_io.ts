@@ -24,6 +24,8 @@ export interface CliIo {
   /** Writes to stderr. */
   writeError(text: string): void;
   readonly progressStream: TerminalStream;
+  /** The time between two lines of progress if stderr is not a terminal. Without it, none are written. */
+  readonly progressIntervalMs?: number;
   /** False also once the terminal is gone. */
   readonly isInputTerminal: boolean;
   readonly isOutputTerminal: boolean;
@@ -56,6 +58,7 @@ export function processIo(): CliIo {
     get progressStream() {
       return process.stderr;
     },
+    progressIntervalMs: 10_000,
     get isInputTerminal() {
       return Deno.stdin.isTerminal();
     },

@@ -68,7 +68,8 @@ const threadWork = {
   release: ({ database }: Context, id: string) => database.releaseHolder(id),
   check: ({ node }: Context, _: undefined, tell: Tell) =>
     node.check(({ checkedBytes: doneBytes, totalBytes }) => tell({ doneBytes, totalBytes })),
-  checkIndexes: ({ node }: Context, _: undefined) => node.checkIndexes(),
+  checkIndexes: ({ node }: Context, _: undefined, tell: Tell) =>
+    node.checkIndexes(({ checkedBytes: doneBytes, totalBytes }) => tell({ doneBytes, totalBytes })),
   vacuum: ({ node }: Context, request: VacuumRequest, onProgress: Tell) =>
     node.vacuum({ ...request, onProgress }).catch(ignore(ShardError, "no_shard")),
   vacuumReport: ({ node }: Context, request: VacuumRequest, onProgress: Tell) =>
@@ -183,8 +184,10 @@ export function checkMachine(context: Context, onProgress: Tell): Promise<object
 }
 
 /** Compares indexes and keys in all threads. */
-export async function checkMachineIndexes(context: Context) {
-  return joinedIndexChecks([...(await askThreads(context, "checkIndexes")).values()]);
+export async function checkMachineIndexes(context: Context, onProgress?: Tell) {
+  return joinedIndexChecks([
+    ...(await askThreads(context, "checkIndexes", { onProgress })).values(),
+  ]);
 }
 
 /** Vacuums all threads, which share the speed. @throws {ShardError} `no_shard`. */

@@ -74,7 +74,7 @@ const table = {
   incremental_backup: { title: "The incremental backup", stallMs: 10 * minuteMs },
   differential_backup: { title: "The differential backup", stallMs: 10 * minuteMs },
   backup_verification: { title: "Backup verification", stallMs: 10 * minuteMs },
-  // These three report no progress for most of their work.
+  // These report no progress, or for a drill none while it hashes placed shards.
   backup_expiry: { title: "Deleting old backups", stallMs: 60 * minuteMs },
   segment_merge: { title: "Merging archive segments", stallMs: 60 * minuteMs },
   restore_drill: { title: "The restore drill", stallMs: 60 * minuteMs },

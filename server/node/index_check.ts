@@ -6,6 +6,7 @@
 import { DiskError, silentLogger } from "../../storage/env/mod.ts";
 import {
   BlockCache,
+  type CheckProgress,
   Engine,
   InlineCompactionExecutor,
   MemoryBudget,
@@ -32,10 +33,13 @@ import type { ShardParts } from "./shard.ts";
 const attemptCountMax = 8;
 const spanMsMax = 10_000;
 const folderCacheBytes = 67_108_864;
+/** The checked bytes between two progress reports. */
+const reportedSizeBytes = 65_536;
 
 /** Compares indexes and keys on a running node. @throws {ShardError} */
 export async function checkNodeIndexes(
   parts: Pick<NodeParts, "shards" | "router" | "clock">,
+  onProgress?: (progress: CheckProgress) => void,
 ): Promise<IndexCheckReport> {
   const { clock, router } = parts;
   const readSpan: SpanReader = async (treeKey, at) => {
@@ -48,7 +52,7 @@ export async function checkNodeIndexes(
   for (let count = 1;; count++) {
     const replicas = parts.shards.map(({ replica }) => replica);
     try {
-      return await checkIndexes(replicas, clock, readSpan);
+      return await checkIndexes(replicas, clock, readSpan, byteCounter(onProgress));
     } catch (error) {
       // A shard that was moved, split or merged meanwhile is closed here. Check those that serve now.
       const hasChanged = replicas.some(({ isServing }) => !isServing);
@@ -64,14 +68,26 @@ export async function checkNodeIndexes(
  * @throws {DiskError} if there is no such folder.
  */
 export async function checkFolderIndexes(
-  request: Omit<FolderCheckRequest, "onProgress">,
+  request: FolderCheckRequest,
 ): Promise<IndexCheckReport> {
   await using opened = new AsyncDisposableStack();
   const shards = await openFolderShards(request, opened);
   return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
     const shard = shards.find(({ has }) => has(treeKey.slice(1)));
     return Promise.resolve(shard && spanOf(shard.replica, treeKey));
-  });
+  }, byteCounter(request.onProgress));
+}
+
+/** Returns a function that adds up the checked bytes. The size of the live keys is unknown, so the total is 0. */
+function byteCounter(onProgress?: (progress: CheckProgress) => void): (sizeBytes: number) => void {
+  let checkedBytes = 0;
+  let nextReportBytes = 0;
+  return (sizeBytes) => {
+    checkedBytes += sizeBytes;
+    if (checkedBytes < nextReportBytes) return;
+    nextReportBytes = checkedBytes + reportedSizeBytes;
+    onProgress?.({ checkedBytes, totalBytes: 0 });
+  };
 }
 
 /** Locks a closed data folder, and opens the shards of all its threads read-only. */

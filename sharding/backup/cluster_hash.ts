@@ -37,9 +37,11 @@ export interface HashSources extends Pick<ReadContext, "replica" | "clock"> {
   readonly scratch: { readonly disk: Disk };
   readonly logger: Logger;
   readonly signal: AbortSignal;
+  /** Receives the size of each key with its value, except for the cluster's placed shards. */
+  onHashed?(sizeBytes: number): void;
 }
 
-interface HashContext extends ReadContext {
+interface HashContext extends ReadContext, Pick<HashSources, "onHashed"> {
   isWanted(): boolean;
 }
 
@@ -84,9 +86,18 @@ function pin(version: number, { replica }: HashContext): SnapshotHold {
 }
 
 function hashLocal(version: number, context: HashContext): Promise<StateHash> {
-  const { replica: { store }, clock, deadlineMs, isWanted } = context;
+  const { replica: { store }, clock, deadlineMs, isWanted, onHashed } = context;
   const hold = () => pin(version, context);
-  return hashState({ store, clock, version, deadlineMs, pauseMs: hashPauseMs, isWanted, hold });
+  return hashState({
+    store,
+    clock,
+    version,
+    deadlineMs,
+    pauseMs: hashPauseMs,
+    isWanted,
+    hold,
+    onHashed,
+  });
 }
 
 async function hashPlaced(
@@ -107,17 +118,17 @@ async function hashPlaced(
 
 /** Hashes the state of the cluster. */
 export async function hashCluster(
-  { replica, placed, clock, signal }: HashSources,
+  { replica, placed, clock, signal, onHashed }: HashSources,
   version: number,
   isWanted: () => boolean,
 ): Promise<StateHash> {
   const context = { replica, placed: placed?.reads, clock, signal, isWanted, deadlineMs: Infinity };
-  return await dispatch(hashRead, version, context);
+  return await dispatch(hashRead, version, { ...context, onHashed });
 }
 
 /** Hashes the state of a restored folder, which nobody else has open. */
 export async function hashFolder(
-  { scratch: { disk }, clock, logger, signal }: HashSources,
+  { scratch: { disk }, clock, logger, signal, onHashed }: HashSources,
   { dataDirectory, layout, version }: {
     readonly dataDirectory: string;
     readonly layout: ShardLayout;
@@ -148,6 +159,7 @@ export async function hashFolder(
     deadlineMs: Infinity,
     pauseMs: hashPauseMs,
     isWanted: () => !signal.aborted,
+    onHashed,
     // Nothing vacuums these trees, so no pin is needed.
     hold: () => ({ id: "", version, isEnded: false, release: () => {} }),
   });

@@ -79,7 +79,16 @@ export async function takeIncrementalBackup(
     return { fallbackReason: "there is not enough disk space to merge the log since then" };
   }
   const { cluster } = await fetchManifest(segmentName(full), store);
-  const route = await fetchRoute({ store, folder, from, to }, request);
+  // The input counts once for its download, and once for the merge.
+  let readBytes = 0;
+  const report = (doneBytes: number): void => {
+    readBytes = doneBytes;
+    request.onProgress?.({ readBytes, totalBytes: Math.max(readBytes, 2 * totalBytes) });
+  };
+  const route = await fetchRoute({ store, folder, from, to }, {
+    ...request,
+    onProgress: (done) => report(done.readBytes),
+  });
   let written: readonly TableMeta[] = [];
   try {
     const { reached, leftOut, metadata, changes } = route;
@@ -90,7 +99,7 @@ export async function takeIncrementalBackup(
         fallbackReason: leftOut.length === 0 ? gap : `the log is corrupt: ${leftOut.join("; ")}`,
       };
     }
-    written = await newestWrites(route, request);
+    written = await newestWrites(route, request, (sizeBytes) => report(readBytes + sizeBytes));
     const segment = { folder, from, to, job };
     const tables: ArchivedTable[] = [];
     await inParallel(written, putCountMax, async (meta) => {
@@ -117,9 +126,10 @@ export async function takeIncrementalBackup(
 async function newestWrites(
   { steps, changes }: FetchedRoute,
   { scratch, clock, signal }: IncrementalBackupRequest,
+  onMerged: (sizeBytes: number) => void,
 ): Promise<readonly TableMeta[]> {
   const options = { scratch, clock, signal, threadShare: jobThreadShare, keeps: "newest" } as const;
-  const merge = await SegmentMerge.open(steps, { ...options, drops: changes?.drops });
+  const merge = await SegmentMerge.open(steps, { ...options, drops: changes?.drops, onMerged });
   const treeOptions = { ...treeOptionsDefault, table: archivedTableOptions };
   const writes = await merge.write(options, treeOptions);
   try {

@@ -30,6 +30,7 @@ export interface LongTermBackupRequest extends VerifyOptions {
   /** The timeline whose history has the version. */
   readonly timeline: string;
   readonly version: number;
+  onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
 }
 
 /** A completed long-term backup. */
@@ -79,6 +80,7 @@ async function copyRoute(history: History, request: LongTermBackupRequest): Prom
   const { store, timeline, version } = request;
   const copied = new Set<string>();
   const unusable = new Set<string>();
+  let doneBytes = 0;
   for (;;) {
     const route = await planRoute(
       { store, folder: `${timeline}/`, from: 0, to: version },
@@ -89,8 +91,13 @@ async function copyRoute(history: History, request: LongTermBackupRequest): Prom
       history.findIndex(({ folder }) => folder === route.steps[0].folder),
     );
     await checkNameIsFree(parts, request);
+    // A table counts once for its copy, and once for the verification.
+    const onBytes = (sizeBytes: number): void => {
+      doneBytes += sizeBytes;
+      request.onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, 2 * route.totalBytes) });
+    };
     for (const segment of route.steps.filter((step) => !copied.has(segmentName(step)))) {
-      const outcome = await copySegment(segment, request) ? copied : unusable;
+      const outcome = await copySegment(segment, { ...request, onBytes }) ? copied : unusable;
       outcome.add(segmentName(segment));
     }
     if (route.steps.every((step) => copied.has(segmentName(step)))) return parts;
@@ -130,7 +137,10 @@ async function copySegment(segment: Segment, request: LongTermBackupRequest): Pr
   const tables = manifest?.tables.map((table) => table.name) ?? [];
   // A log segment is a single object. A backup becomes visible with its manifest, so that comes last.
   const lastFile = isLog ? "" : "manifest.json";
-  await inParallel(tables, copyCountMax, copyFile);
+  await inParallel(manifest?.tables ?? [], copyCountMax, async (table) => {
+    await copyFile(table.name);
+    request.onBytes?.(table.meta.sizeBytes);
+  });
   await copyFile(lastFile);
   const problems = await verifySegment({ ...request, segment: copy });
   if (problems.length === 0) return true;

@@ -47,6 +47,8 @@ export interface MergeOptions {
   /** The tree keys to read. By default, user keys and the records of links and leases. */
   readonly range?: Bounds;
   readonly signal?: AbortSignal;
+  /** Receives the size of the keys and values merged since the last call, for progress reports. */
+  onMerged?(sizeBytes: number): void;
 }
 
 /** The maximum number of runs in one merge. */
@@ -57,6 +59,9 @@ export const jobThreadShare = 0.25;
 
 /** The number of entries between two checks of whether to yield the thread. */
 export const entriesPerStep = 128;
+
+/** The merged bytes between two progress reports. */
+const reportedSizeBytes = 262_144;
 
 /** Sorted tables that do not overlap, and the versions (after, to] that are read from them. */
 interface Run {
@@ -74,10 +79,12 @@ export class SegmentMerge {
   readonly #keepsNewest: boolean;
   readonly #drops: readonly Drop[];
   readonly #onClose: () => void;
+  readonly #onMerged: MergeOptions["onMerged"];
+  #unreportedBytes = 0;
 
   private constructor(
     runs: readonly Run[],
-    { scratch, keeps, drops = [], range = carriedKeys }: MergeOptions,
+    { scratch, keeps, drops = [], range = carriedKeys, onMerged }: MergeOptions,
     onClose: () => void,
   ) {
     const cursors: SegmentRun[] = [];
@@ -96,6 +103,7 @@ export class SegmentMerge {
     this.#keepsNewest = keeps === "newest";
     this.#drops = drops;
     this.#onClose = onClose;
+    this.#onMerged = onMerged;
     this.cursor = this.#merge.cursor;
   }
 
@@ -157,6 +165,7 @@ export class SegmentMerge {
     if (cursor === undefined) return;
     const { key, version } = cursor;
     do {
+      this.#unreportedBytes += key.length + cursor.valueEnd - cursor.valueStart;
       merge.next();
       cursor = merge.cursor;
     } while (
@@ -164,6 +173,9 @@ export class SegmentMerge {
       cursor.key === key
     );
     this.cursor = cursor;
+    if (cursor !== undefined && this.#unreportedBytes < reportedSizeBytes) return;
+    this.#onMerged?.(this.#unreportedBytes);
+    this.#unreportedBytes = 0;
   }
 
   /** Closes all files. It may be called twice. */

@@ -59,6 +59,8 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FetchRouteOpti
   readonly isExactKey?: boolean;
   /** The options of the new trees, including `table.expiryFlag`. */
   readonly options: TreeOptions;
+  /** Receives the progress after the download; see `MergeOptions`. */
+  onMerged?(sizeBytes: number): void;
 }
 
 /** The rules for placing and transforming entries. An _envelope_ is a stored value with its header. */

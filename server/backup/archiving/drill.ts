@@ -35,6 +35,10 @@ import { runScratchJob } from "../scratch_job.ts";
 
 /** The fraction of the thread's time that the restore may use. */
 const restoreThreadShare = 0.25;
+/** A drill hashes the cluster, downloads, merges, and hashes the result. */
+const passCount = 4;
+/** The number of progress reports in a drill of the expected size. */
+const reportCount = 10_000;
 
 /**
  * Runs a drill.
@@ -52,13 +56,18 @@ export async function drill(
   const archiving = context.archived(version).then(() =>
     Math.round(clock.monotonicMs() - startedMs)
   );
+  const onBytes = byteCounter(context, onProgress);
   let isWanted = true;
   archiving.catch(() => isWanted = false);
   // Hashing pins the version. It stops if the backlog was discarded, because the disk may need that space.
-  const hashing = hashCluster(context, version, () => isWanted && !signal.aborted);
+  const hashing = hashCluster(
+    { ...context, onHashed: onBytes },
+    version,
+    () => isWanted && !signal.aborted,
+  );
   const [expected, rpoMs] = await Promise.all([hashing, archiving]);
   const target = { version, expected };
-  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(context, target, onProgress);
+  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(context, target, onBytes);
   const report: DrillReport = {
     version,
     atMs: Math.floor(clock.wallMicros() / 1_000),
@@ -81,11 +90,29 @@ export async function lastDrill(
   return last && await ifReadable(getMetadata<DrillReport>(store, last.name));
 }
 
+/** Returns a function that adds up the bytes of all passes. Their total is estimated from this node's tables. */
+function byteCounter(
+  context: ArchiveContext,
+  onProgress: (progress: JobProgress) => void,
+): (sizeBytes: number) => void {
+  const expectedBytes = passCount *
+    context.shards().reduce((sum, { engine }) => sum + engine.tableSizeBytes, 0);
+  let doneBytes = 0;
+  let reportedBytes = 0;
+  return (sizeBytes) => {
+    doneBytes += sizeBytes;
+    const totalBytes = Math.max(doneBytes, expectedBytes);
+    if (doneBytes - reportedBytes < totalBytes / reportCount) return;
+    reportedBytes = doneBytes;
+    onProgress({ doneBytes, totalBytes });
+  };
+}
+
 /** Restores a version into a scratch directory. The result has a `reason` if that fails or the hash differs. */
 async function restoreAndCompare(
   context: ArchiveContext,
   { version: to, expected }: { readonly version: number; readonly expected: StateHash },
-  onProgress: (progress: JobProgress) => void,
+  onBytes: (sizeBytes: number) => void,
 ): Promise<Pick<DrillReport, "rtoMs" | "reason" | "warnings">> {
   const { scratch: { disk, directory }, clock, random, logger, signal } = context;
   const dataDirectory = `${directory}/drill`;
@@ -104,6 +131,7 @@ async function restoreAndCompare(
       to,
       nowMicros: clock.wallMicros(),
     });
+    let downloadedBytes = 0;
     const request: RestoreRequest = {
       store,
       folder,
@@ -118,7 +146,11 @@ async function restoreAndCompare(
       sharesDiskWithNode: true,
       threadShare: restoreThreadShare,
       signal,
-      onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
+      onProgress({ readBytes }) {
+        onBytes(readBytes - downloadedBytes);
+        downloadedBytes = readBytes;
+      },
+      onMerged: onBytes,
     };
     const { layout, ...report } = await runScratchJob(() => restoreFolder(request), signal);
     const warnings = [
@@ -129,7 +161,7 @@ async function restoreAndCompare(
     ];
     const rtoMs = tookMs();
     const restored = await runScratchJob(
-      () => hashFolder(context, { dataDirectory, layout, version: to }),
+      () => hashFolder({ ...context, onHashed: onBytes }, { dataDirectory, layout, version: to }),
       signal,
     );
     if (restored.keyCount === expected.keyCount && restored.sum === expected.sum) {

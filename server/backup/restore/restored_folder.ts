@@ -89,6 +89,8 @@ export interface RestoreRequest extends Omit<ArchiveReadOptions, "scratchDirecto
   readonly sharesDiskWithNode?: boolean;
   /** The fraction of the thread's time that the restore may use; all of it by default. */
   readonly threadShare?: number;
+  /** After the download, receives the bytes merged into the new trees since the last call. */
+  onMerged?(sizeBytes: number): void;
 }
 
 /** The result of a restore. */

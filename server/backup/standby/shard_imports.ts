@@ -128,8 +128,9 @@ export class ShardImports {
     const { key, entry, kind, value } = write;
     // Throws for a value in the format of a newer release. Once in the Raft log, it would stop every replica.
     if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);
-    const doneBytes = progress.doneBytes + key.length + value.length;
-    progress.doneBytes = Math.min(doneBytes, progress.totalBytes);
+    progress.doneBytes += key.length + value.length;
+    // The total is of compressed tables. A count that stopped there would be taken for a stall.
+    progress.totalBytes = Math.max(progress.doneBytes, progress.totalBytes);
     await this.#feeds[map.shardOf(key)].add(write, indexCount);
   }
 

@@ -125,8 +125,10 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
 async function checkIndexesOffline(io: CliIo, options: CheckOptions): Promise<object> {
   const { checkFolderIndexes } = await import("../../node/lifecycle.ts");
   const { indexCheckObject } = await import("../../routes/admin/indexes.ts");
+  using progress = new Progress(io, { unit: "bytes", isDeferred: true });
   return indexCheckObject(
     await checkFolderIndexes({
+      onProgress: ({ checkedBytes }) => progress.update(checkedBytes),
       disk: diskOf(io, options),
       clock: new SystemClock(),
       dataDirectory: checkedDirectory(io, options.dataDir),

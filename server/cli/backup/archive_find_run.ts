@@ -59,7 +59,7 @@ export async function runFind(io: CliIo, options: FindOptions): Promise<void> {
     prefix: archive.past && `${archive.past}/`,
   });
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
-  const progress = new Progress(io, { unit: "bytes", total: 1 });
+  const progress = new Progress(io, { unit: "bytes" });
   const reading = {
     store: archive.store,
     disk: diskOf(io, options),

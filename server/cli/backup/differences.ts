@@ -65,11 +65,12 @@ const behindAll = "\u0100";
 export async function* differences(
   then: AsyncIterator<ExactEntry, void>,
   openNow: () => AsyncIterator<ExactEntry, void>,
-  { prefix, target, to, renews }: {
+  { prefix, target, to, renews, onKey }: {
     readonly prefix: string;
     readonly target: string;
     readonly to: number;
     readonly renews: boolean;
+    onKey?(): void;
   },
 ): AsyncGenerator<Difference, void, undefined> {
   const nowVersion = Date.now() * 1_000;
@@ -77,7 +78,7 @@ export async function* differences(
     const { done, value } = await side.next();
     return done === true ? undefined : value;
   };
-  // The archive is read first: a node cuts a stream off that nobody reads.
+  // The archive is read first: the present keys would be out of date after a long download.
   let old = await next(then);
   const now = openNow();
   let current = await next(now);
@@ -86,6 +87,7 @@ export async function* differences(
     const currentKey = current?.key ?? behindAll;
     const key = oldKey < currentKey ? oldKey : currentKey;
     if (key === behindAll) return;
+    onKey?.();
     const isOld = key === oldKey;
     const isCurrent = key === currentKey;
     const found = compared(isOld ? old : undefined, isCurrent ? current : undefined, nowVersion);

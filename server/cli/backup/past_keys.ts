@@ -59,7 +59,7 @@ export function keysInArchive(
 ): PastKeys {
   const { version } = moment;
   async function* entries(): AsyncGenerator<ExactEntry, void, undefined> {
-    using progress = new Progress(io, { unit: "bytes", total: 1 });
+    using progress = new Progress(io, { unit: "bytes" });
     const reading = {
       store: archive.store,
       folder: moment.past.folder,
@@ -72,6 +72,8 @@ export function keysInArchive(
     const prefix = prefixText(options.prefix, options.keyBase64);
     const state = { to: version, prefix, isExactKey: options.isExactKey };
     for await (const entry of archivedKeys(reading, state)) {
+      // The download is complete.
+      progress.stop();
       yield {
         key: entry.key,
         versionstamp: versionstampText(entry.version),

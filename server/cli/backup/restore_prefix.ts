@@ -20,6 +20,7 @@ import type { ItemRole } from "../../node/mod.ts";
 import { rolePreference } from "../../wire/preferences.ts";
 import { isItemKey } from "../../queues/formats/queue_item.ts";
 import { roleInType, withoutRoleType } from "../../queues/formats/role_type.ts";
+import { bulkTimeout } from "../support/bulk_timeout.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
@@ -90,7 +91,7 @@ export async function restorePrefix(
 ): Promise<void> {
   const client = rangeClientOf(io, options).retryOverload(io);
   const path = `${folder}/differences`;
-  const found = await writeDifferences(path, { past, client, options });
+  const found = await writeDifferences(io, path, { past, client, options });
   const { deleted, changed, expired } = found;
   const counts = { deleted, changed, new: found.new, expired };
   const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
@@ -188,6 +189,7 @@ function noticesOf(counts: Counts): string[] {
 
 /** Compares then and now, and writes each difference as a line. Returns their numbers. */
 async function writeDifferences(
+  io: CliIo,
   path: string,
   { past, client, options }: {
     readonly past: PastKeys;
@@ -214,7 +216,19 @@ async function writeDifferences(
     restoredLocks: 0,
   };
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
-  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`, { withRoleTypes: true }));
+  using phases = new DisposableStack();
+  let comparing: Progress | undefined;
+  // A stream would stand still during a long run of deleted keys. The node would close it, and vacuum its version.
+  const presentLines = async function* (): AsyncGenerator<string, void, undefined> {
+    const reading = phases.use(new Progress(io, { unit: "present keys read", isDeferred: true }));
+    const lines = client.lines(`/v1/kv${query}`, { withRoleTypes: true });
+    await writeLines(`${path}.present`, withProgress(lines, reading));
+    reading.stop();
+    comparing = phases.use(new Progress(io, { unit: "keys compared", isDeferred: true }));
+    yield* linesOf(`${path}.present`);
+  };
+  const now = exactEntries(presentLines());
+  const onKey = (): void => comparing?.add(1);
   const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
   const then = past.entries();
   using jobs = new JobRestore(client, {
@@ -227,7 +241,7 @@ async function writeDifferences(
     if (wasLock && (kind !== "expired" || moved.renews)) counts.restoredLocks++;
   };
   const compared = async function* () {
-    for await (const found of differences(then, openNow, moved)) {
+    for await (const found of differences(then, () => now, { ...moved, onKey })) {
       // This byte continues the last part of a tuple; see `tupleEnd`.
       if (options.keyFormat === "tuple" && atob(found.keyBase64)[target.length] === "\xff") {
         continue;
@@ -244,6 +258,7 @@ async function writeDifferences(
     await writeLines(path, compared());
   } finally {
     await then.return();
+    await now.return();
   }
   if (!jobs.hasJobs) return counts;
   const undecided = `${path}.undecided`;
@@ -256,6 +271,16 @@ async function writeDifferences(
   };
   await writeLines(path, decided());
   return counts;
+}
+
+async function* withProgress(
+  lines: AsyncIterable<string>,
+  progress: Progress,
+): AsyncGenerator<string, void, undefined> {
+  for await (const line of lines) {
+    progress.add(1);
+    yield line;
+  }
 }
 
 /** Prints the numbers of the differences, and the first of them; as JSON all of them. */
@@ -386,7 +411,7 @@ async function commitStep(
     }
     const answer = await client.json("/v1/txn", {
       method: "POST",
-      headers: { prefer: rolePreference + role },
+      headers: { ...bulkTimeout, prefer: rolePreference + role },
       json: { checks, mutations, label },
       accepted: [400, 409],
     });

@@ -97,7 +97,9 @@ async function restoreInto(
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const startMs = performance.now();
-  using progress = new Progress(io, { unit: "bytes", total: 1 });
+  using progress = new Progress(io, { unit: "bytes" });
+  using phases = new DisposableStack();
+  let merging: Progress | undefined;
   const report = await restoreFolder({
     store: archive.store,
     folder: moment.past.folder,
@@ -114,8 +116,14 @@ async function restoreInto(
     dataDirectory: givenPath(io, options.dataDir),
     nodeName: settingDefault("name"),
     onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
+    onMerged(sizeBytes) {
+      progress.stop();
+      merging ??= phases.use(new Progress(io, { unit: "bytes merged", isDeferred: true }));
+      merging.add(sizeBytes);
+    },
   });
   progress.stop();
+  merging?.stop();
   warnOfOwner(io, givenPath(io, options.dataDir));
   for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
   if (report.leasedCount > 0) io.writeError(`${leasedText(report.leasedCount)}\n`);

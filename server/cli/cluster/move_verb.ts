@@ -12,7 +12,7 @@ import { printJson, printTable, sizeText } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { ClusterStatus, MemberRow, ShardRow } from "../support/responses.ts";
-import { order, shardsOf, withJobOptions } from "./split_verb.ts";
+import { order, pollShards, shardsOf, withJobOptions } from "./split_verb.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -82,7 +82,7 @@ export function defineMove(move: Command, io: CliIo): void {
 /** Waits until a node that drains has no shard. @throws {CliError} if they stay. */
 export async function untilEmptied(io: CliIo, client: ServerCalls, name: string): Promise<void> {
   const held = async () =>
-    (await shardsOf(client)).filter(({ replicas }) =>
+    (await pollShards(io, client)).filter(({ replicas }) =>
       replicas.some(({ node, machine }) => node === name || machine === name)
     );
   let left = await held();
@@ -195,7 +195,7 @@ async function follow(io: CliIo, client: ServerCalls, moves: readonly MoveView[]
   using progress = new Progress(io, { unit: "shards", total: moves.length });
   const tellWaiting = waitingTeller(io);
   for (let lookCount = 1;; lookCount++) {
-    const shards = await shardsOf(client);
+    const shards = await pollShards(io, client);
     const left = moves.flatMap((move) => {
       // It may have been split or merged since.
       const { replicas } = shards.find(({ id }) => id === move.shard) ?? {};

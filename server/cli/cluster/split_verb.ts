@@ -9,6 +9,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import { reshardOutcomeOf } from "../../node/definitions.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
+import { poll } from "../support/job_follower.ts";
 import { printJson, sizeText } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -33,6 +34,8 @@ interface JobOptions extends ServerVerbOptions {
 type Verb = "split" | "merge";
 type Range = Pick<ShardRow, "start" | "end">;
 
+const shardsHint = { source: "`ankylo shards`" };
+const listedCountMax = 1_000;
 const lookMs = 200;
 const shardNumber = wholeNumber(1, Number.MAX_SAFE_INTEGER);
 
@@ -117,12 +120,12 @@ async function follow(
   const { verb, ranges } = job;
   using progress = new Progress(io, { unit: "bytes", total: 0 });
   for (let { after } = job;; await new Promise((resolve) => setTimeout(resolve, lookMs))) {
-    const shards = await shardsOf(client);
+    const shards = await pollShards(io, client);
     const made = shards.filter(({ start, end }) =>
       ranges.some((range) => range.start === start && range.end === end)
     );
     if (made.length === ranges.length) return made;
-    const events = await eventsOf(client, `limit=1000&after=${after}`);
+    const events = await poll(() => eventsOf(client, `limit=1000&after=${after}`), shardsHint);
     after = events.at(-1)?.sequence ?? after;
     const end = events.find((event) => event.kind === verb && outcomeOf(event) === "aborted");
     if (end !== undefined) {
@@ -146,7 +149,14 @@ export function order(
 
 /** Returns all shards. */
 export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]> {
-  return (await client.json<Shards>("/v1/shards")).shards;
+  const { count, shards } = await client.json<Shards>("/v1/shards");
+  const isCut = count > shards.length;
+  return isCut ? (await client.json<Shards>(`/v1/shards?limit=${listedCountMax}`)).shards : shards;
+}
+
+/** Returns all shards to a command that follows a job. Waits out an overload and temporary errors. */
+export function pollShards(io: CliIo, client: ServerCalls): Promise<readonly ShardRow[]> {
+  return poll(() => shardsOf(client.retryOverload(io)), shardsHint);
 }
 
 export async function eventsOf(

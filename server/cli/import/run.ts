@@ -39,6 +39,8 @@ interface Run {
 
 /** The interval at which the position is printed, so that it survives a crash. */
 const checkpointMs = 10_000;
+/** From this many records on, the search for repeated keys takes seconds, in which no progress can be shown. */
+const slowSortCountMin = 5_000_000;
 
 /** The live sources by URL scheme, without the colon. */
 const serverSources: ReadonlyMap<string, OpenServerSource> = new Map<string, OpenServerSource>([
@@ -206,7 +208,7 @@ async function transfer(
       ? ""
       : `; resume with ${isByLine ? "--skip-lines" : "--resume"} ${shellWord(position)}`;
   let fatal: unknown;
-  const bar = new Progress(io, source);
+  using bar = new Progress(io, source);
   // A followed source reports its own deletions, and would fill the set without limit.
   const seen = options.follow === true ? undefined : new KeySet();
   const boundHeap = heapBound();
@@ -229,7 +231,7 @@ async function transfer(
           `${io.isErrorTerminal ? "\r\x1b[K" : ""}${report.takeFailures()}checkpoint${hint()}\n`,
         );
       }
-      if (progress !== undefined) bar.update(progress, Math.max(source.total, progress));
+      if (progress !== undefined) bar.update(progress, source.total);
       if (options.follow === true) io.writeError(report.takeFailures());
     },
     onError(error) {
@@ -253,6 +255,7 @@ async function transfer(
       await pipeline.add(chunk);
       boundHeap();
       isFollowing ||= options.follow === true && chunk.flush === true;
+      if (isFollowing) bar.stop();
       // A followed source decides when to end, so that it can deliver its last changes.
       if (fatal !== undefined || (stop.signal.aborted && !isFollowing)) break;
     }
@@ -268,6 +271,7 @@ async function transfer(
   // An interrupted import should end promptly, and the resumed one covers the whole source.
   const isInterrupted = fatal instanceof CliError && fatal.code === "interrupted";
   if (seen !== undefined && !isInterrupted && source.rewritesKeys !== true) {
+    if (report.doneCount >= slowSortCountMin) log(io, "checking for repeated keys");
     reportRepeats(report, {
       repeats: pipeline.repeats(),
       replacedCountMin: pipeline.replacedCountMin,

@@ -128,10 +128,7 @@ export async function deleteRange(
       });
       deletedCount += Number(answer.deleted);
       versionstamp = answer.versionstamp;
-      progress.update(
-        deletedCount,
-        total === undefined ? undefined : Math.max(total, deletedCount),
-      );
+      progress.update(deletedCount);
       hasMore = answer.more === true;
     }
     if (end === undefined) break;

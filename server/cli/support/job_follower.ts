@@ -5,12 +5,12 @@
  *
  * @module
  */
-import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
+import { type Clock, SystemClock } from "../../../storage/env/definitions.ts";
 import { backoffMs } from "./backoff.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { Progress } from "./progress.ts";
-import type { ApiRequest, ServerCalls } from "./server_calls.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import { type PathFor, segment } from "./api_paths.ts";
 
 /** A job to start. */
@@ -55,7 +55,7 @@ export async function runJob<Result = Record<string, unknown>>(
   request: JobRequest,
 ): Promise<NoInfer<Result>> {
   const { path, name, method, body, clock = new SystemClock() } = request;
-  let job = method === "PUT"
+  let job: Record<string, unknown> = method === "PUT"
     ? await client.json(path, { method, json: body })
     : await client.json(path, { method: "POST", json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job as Result;
@@ -66,31 +66,35 @@ export async function runJob<Result = Record<string, unknown>>(
   using progress = new Progress(io, { unit: "bytes", total: 0 });
   while (job.state === "running") {
     await clock.sleep(pollMs);
-    job = await poll(client, `/v1/admin/jobs/${segment(String(job.id))}`, { clock, headers });
+    const source: PathFor<"GET"> = `/v1/admin/jobs/${segment(String(job.id))}`;
+    job = await poll(() => client.json(source, { headers }), { source, clock });
     const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
-    if (totalBytes > 0) progress.update(doneBytes, totalBytes);
+    if (doneBytes > 0 || totalBytes > 0) progress.update(doneBytes, totalBytes);
   }
   if (job.state === "done") return (job.result ?? {}) as Result;
   throw new CliError(`${name}_failed`, `The ${name} job failed: ${job.reason}`);
 }
 
-/** Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried. */
-async function poll(
-  client: ServerCalls,
-  path: PathFor<"GET">,
-  { clock, headers }: { readonly clock: PollClock } & Pick<ApiRequest, "headers">,
-): Promise<Record<string, unknown>> {
+/**
+ * Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried.
+ *
+ * @param options.source Where the user can look for that state.
+ */
+export async function poll<State>(
+  read: () => Promise<State>,
+  { source, clock = new SystemClock() }: { readonly source: string; readonly clock?: PollClock },
+): Promise<State> {
   const deadlineMs = clock.monotonicMs() + unavailableMsMax;
   for (let failureCount = 1;; failureCount++) {
     try {
-      return await client.json(path, { headers });
+      return await read();
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
       const { code, message, cause } = error;
       const isUnreachable = code === "unreachable";
       if (!isUnreachable && !temporaryStatuses.includes(Object(cause).status)) throw error;
       if (isUnreachable || clock.monotonicMs() >= deadlineMs) {
-        throw new CliError(code, `${message}; the job may still be running, see ${path}`, {
+        throw new CliError(code, `${message}; the job may still be running, see ${source}`, {
           cause,
         });
       }

@@ -1,10 +1,12 @@
 /**
- * Draws progress bars.
+ * Shows the progress of a command on stderr: as a bar on a terminal, and otherwise as a line at intervals.
  *
  * @module
  */
 import cliProgress from "cli-progress";
+import { ignoring } from "../../../storage/env/definitions.ts";
 import type { CliIo } from "../cli_io.ts";
+import { ageText, grouped, sizeText } from "./output.ts";
 
 /** The used part of cli-progress, which has no types. */
 interface Bar {
@@ -14,43 +16,100 @@ interface Bar {
   stop(): void;
 }
 
-/** A progress bar. Draws nothing if stderr is not a terminal. */
-export class Progress {
-  readonly #bar: Bar | undefined;
+/** Options of a {@linkcode Progress}. */
+export interface ProgressOptions {
+  /** Names the counted things, such as `keys` or `bytes merged`. */
+  readonly unit: string;
+  /** Their expected number; 0 or undefined while it is unknown. */
+  readonly total?: number;
+  /** Draws the bar only after the first interval, for a phase that is usually brief. */
+  readonly isDeferred?: boolean;
+}
 
-  /**
-   * Draws the bar.
-   *
-   * @param options `unit` names the counted things, `total` is their expected number. Without one,
-   * only a counter is drawn.
-   */
-  constructor(io: CliIo, options: { readonly unit: string; readonly total: number | undefined }) {
-    if (!io.isErrorTerminal) return;
-    const settings = {
-      format: options.total === undefined
-        ? `{value} ${options.unit} | {duration_formatted}`
-        : `{bar} {percentage}% | {value}/{total} ${options.unit} | {eta_formatted} left`,
-      stream: io.progressStream,
-      hideCursor: true,
-      gracefulExit: false,
-      fps: 5,
-    };
-    this.#bar = new cliProgress.SingleBar(settings, cliProgress.Presets.shades_classic) as Bar;
-    this.#bar.start(options.total ?? Number.MAX_SAFE_INTEGER, 0);
+const checkMs = 1_000;
+
+/** The progress of one phase of a command. Until something is counted, it shows the elapsed time. */
+export class Progress {
+  readonly #io: CliIo;
+  readonly #unit: string;
+  readonly #startMs: number = performance.now();
+  readonly #timer: ReturnType<typeof setInterval>;
+  #shownAtMs: number = this.#startMs;
+  #bar: Bar | undefined;
+  #value = 0;
+  #total: number;
+  #isStopped = false;
+
+  constructor(io: CliIo, { unit, total = 0, isDeferred = false }: ProgressOptions) {
+    this.#io = io;
+    this.#unit = unit;
+    this.#total = total;
+    if (io.isErrorTerminal && !isDeferred) this.#startBar();
+    this.#timer = setInterval(() => this.#showIfDue(), checkMs);
   }
 
   /** Sets the progress, and the total if it has changed. */
-  update(value: number, total?: number): void {
-    if (total !== undefined) this.#bar?.setTotal(total);
-    this.#bar?.update(Math.floor(value));
+  update(value: number, total: number = this.#total): void {
+    if (this.#isStopped) return;
+    this.#value = Math.floor(value);
+    this.#total = total > 0 ? Math.max(total, this.#value) : 0;
+    this.#bar?.setTotal(this.#total || Number.MAX_SAFE_INTEGER);
+    this.#bar?.update(this.#value);
+    // A busy command may give the timer no turn.
+    this.#showIfDue();
   }
 
-  /** Ends the drawing. */
+  /** Adds to the progress. */
+  add(count: number): void {
+    this.update(this.#value + count);
+  }
+
+  /** Ends the output. Later updates are ignored. */
   stop(): void {
+    this.#isStopped = true;
+    clearInterval(this.#timer);
     this.#bar?.stop();
   }
 
   [Symbol.dispose](): void {
     this.stop();
+  }
+
+  #showIfDue(): void {
+    const { progressIntervalMs = Infinity, isErrorTerminal } = this.#io;
+    if (this.#bar !== undefined || performance.now() - this.#shownAtMs < progressIntervalMs) return;
+    this.#shownAtMs = performance.now();
+    if (isErrorTerminal) return this.#startBar();
+    // A closed or full log must not end the work.
+    ignoring(Error, () => this.#io.writeError(`progress: ${this.#text()}\n`));
+  }
+
+  #startBar(): void {
+    const bar = `{bar} {percentage}% | {value}/{total} ${this.#unit} | {eta_formatted} left`;
+    const counter = `{value} ${this.#unit} | {duration_formatted}`;
+    const settings = {
+      format: (options: object, values: object, payload: object): string => {
+        const format = this.#total > 0 ? bar : counter;
+        return cliProgress.Format.Formatter({ ...options, format }, values, payload);
+      },
+      stream: this.#io.progressStream,
+      hideCursor: true,
+      gracefulExit: false,
+      fps: 5,
+    };
+    this.#bar = new cliProgress.SingleBar(settings, cliProgress.Presets.shades_classic) as Bar;
+    this.#bar.start(this.#total || Number.MAX_SAFE_INTEGER, this.#value);
+  }
+
+  #text(): string {
+    const [value, total] = [this.#value, this.#total];
+    const elapsed = `${ageText(performance.now() - this.#startMs)} elapsed`;
+    if (value === 0 && total === 0) return elapsed;
+    const isSize = this.#unit.startsWith("bytes");
+    const amount = isSize ? sizeText : grouped;
+    const unit = isSize ? this.#unit.slice("bytes".length) : ` ${this.#unit}`;
+    if (total === 0) return `${amount(value)}${unit}, ${elapsed}`;
+    const percent = Math.floor(100 * value / total);
+    return `${amount(value)} of ${amount(total)}${unit} (${percent}%), ${elapsed}`;
   }
 }

@@ -7,7 +7,6 @@ import { pageEntryCountMax, timeoutMsMax } from "../../wire/limits.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "./key_argument.ts";
-import { counted } from "./output.ts";
 import { Progress } from "./progress.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import type { Count } from "./responses.ts";
@@ -22,9 +21,6 @@ export interface CountedRange {
 }
 
 export type KeyCount = Pick<Count, "count" | "versionstamp">;
-
-/** Time between two progress lines if stderr is not a terminal. */
-const reportMs = 5_000;
 
 /**
  * Reads a range, and retries with the longest time limit if that times out. The first attempt has the
@@ -48,6 +44,7 @@ export async function readRange<Body = Record<string, unknown>>(
     if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
     const limit = `${timeoutMsMax / 60_000}m`;
     io.writeError(`the read timed out, retrying with a limit of ${limit}\n`);
+    using _elapsed = new Progress(io, { unit: "keys", isDeferred: true });
     return await client.json<Body>(path, { headers: { "ankylo-timeout": limit } });
   }
 }
@@ -76,7 +73,6 @@ export async function countRange(
   const brief = await countBriefly(client, range);
   if (brief !== undefined) return brief;
   using progress = new Progress(io, { unit: "keys counted", total: undefined });
-  let reportedMs = performance.now();
   let position: CountedRange | { readonly cursor: string } = range;
   let count = 0;
   for (;;) {
@@ -86,9 +82,6 @@ export async function countRange(
     if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
     position = { cursor: String(page.cursor) };
     client.retryOverload(io);
-    if (io.isErrorTerminal || performance.now() - reportedMs < reportMs) continue;
-    reportedMs = performance.now();
-    io.writeError(`counted ${counted(count, "key")} so far\n`);
   }
 }
 

@@ -136,7 +136,7 @@ async function drive(
     ? (options.seconds ?? secondsDefault) * 1_000
     : Infinity;
   const isTimed = options.requests === undefined;
-  const progress = new Progress(io, {
+  using progress = new Progress(io, {
     unit: isTimed ? "ms" : "requests",
     total: isTimed ? lengthMs : requestCountMax,
   });

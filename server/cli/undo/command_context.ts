@@ -7,14 +7,10 @@ import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { archiveOf, type ArchiveOptions, openArchive } from "../backup/archive_options.ts";
 import type { CliIo } from "../cli_io.ts";
 import { diskOf } from "../support/local_disk.ts";
-import { grouped } from "../support/output.ts";
 import { Progress } from "../support/progress.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf } from "../support/verb_options.ts";
 import type { ArchivedHistory, UndoContext } from "./context.ts";
-
-/** The time between two lines of progress without a terminal. */
-const lineEveryMs = 10_000;
 
 export class CommandContext implements UndoContext {
   readonly client: ServerCalls;
@@ -22,7 +18,6 @@ export class CommandContext implements UndoContext {
   readonly #io: CliIo;
   readonly #options: ArchiveOptions;
   #phase: { readonly unit: string; readonly bar: Progress } | undefined;
-  #lineAtMs: number = this.clock.monotonicMs();
   #folder: string | undefined;
 
   constructor(io: CliIo, options: ArchiveOptions) {
@@ -64,10 +59,6 @@ export class CommandContext implements UndoContext {
     if (this.#phase?.unit !== unit) this.endProgress();
     this.#phase ??= { unit, bar: new Progress(this.#io, { unit, total }) };
     this.#phase.bar.update(done, total);
-    if (this.#io.isErrorTerminal || this.clock.monotonicMs() - this.#lineAtMs < lineEveryMs) return;
-    this.#lineAtMs = this.clock.monotonicMs();
-    const share = total === undefined ? "" : ` of ${grouped(total)}`;
-    this.#io.writeError(`${grouped(done)}${share} ${unit}\n`);
   }
 
   endProgress(): void {

@@ -200,7 +200,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs) {
         jobs.start(exchange, {
           kind: "indexCheck",
           parameters: {},
-          run: async () => indexCheckObject(await checkMachineIndexes(context)),
+          run: async (onProgress) =>
+            indexCheckObject(await checkMachineIndexes(context, onProgress)),
         }),
     }),
   ]);

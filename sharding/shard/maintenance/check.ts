@@ -91,17 +91,26 @@ export function joinedIndexChecks(reports: readonly IndexCheckReport[]): IndexCh
  * Compares the indexes of replicas with their keys, one replica after the other. Lets other work run in between.
  *
  * @param readSpan Reads in all shards. Without it no claims are compared.
+ * @param onChecked Receives the size of each key or index entry with its value.
  * @throws {ShardError} `version_vacuumed` if the hold is ended. @throws {StorageError}
  */
 export async function checkIndexes(
   replicas: Iterable<CheckedReplica>,
   clock: Pick<Clock, "monotonicMs" | "yield">,
   readSpan?: SpanReader,
+  onChecked?: (sizeBytes: number) => void,
 ): Promise<IndexCheckReport> {
   const faults: IndexFault[] = [];
   const report = { shardCount: 0, keyCount: 0, entryCount: 0, faultCount: 0, faults };
   const note = (fault: IndexFault | undefined) => {
     if (fault !== undefined && ++report.faultCount <= namedCountMax) faults.push(fault);
+  };
+  const visit = (
+    fault: IndexFault | undefined,
+    { key, valueStart, valueEnd }: CursorEntry,
+  ): void => {
+    note(fault);
+    onChecked?.(key.length + valueEnd - valueStart);
   };
   for (const replica of replicas) {
     // The target of a split or merge receives its catalog after the index entries.
@@ -112,10 +121,10 @@ export async function checkIndexes(
       report.keyCount += await check.walk(
         index.prefix,
         (entry) => check.faultOfKey(index, entry),
-        note,
+        visit,
       );
     }
-    report.entryCount += await check.walk(indexSpace, ({ key }) => check.faultOfEntry(key), note);
+    report.entryCount += await check.walk(indexSpace, ({ key }) => check.faultOfEntry(key), visit);
     for await (const found of readSpan ? claimFaults(replica, readSpan) : []) {
       found.forEach(note);
       await clock.yield();
@@ -151,7 +160,7 @@ class ShardCheck implements Disposable {
   async walk(
     start: string,
     findFault: (entry: CursorEntry) => IndexFault | undefined,
-    note: (fault: IndexFault | undefined) => void,
+    note: (fault: IndexFault | undefined, entry: CursorEntry) => void,
   ): Promise<number> {
     const held = this.#held;
     let count = 0;
@@ -172,7 +181,7 @@ class ShardCheck implements Disposable {
           "Cannot check the indexes: the snapshot was released",
         );
       }
-      note(findFault(cursor));
+      note(findFault(cursor), cursor);
       count++;
       return true;
     });

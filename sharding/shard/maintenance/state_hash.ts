@@ -34,6 +34,8 @@ export interface StateHashOptions {
   isWanted(): boolean;
   /** Keeps the version readable. Called at most once, before the first pause. */
   hold(): SnapshotHold;
+  /** Receives the size of each key with its value. */
+  onHashed?(sizeBytes: number): void;
 }
 
 const sumEnd = 2 ** 52;
@@ -98,6 +100,7 @@ export async function hashState(options: StateHashOptions): Promise<StateHash> {
   const walk = { store, clock: pace, range, version, deadlineMs, hold, isUnordered: true };
   await walkRange(walk, (cursor) => {
     if (cursor.key[0] !== lockSpace) sum.add(cursor);
+    options.onHashed?.(cursor.key.length + cursor.valueEnd - cursor.valueStart);
     return true;
   });
   return sum.hash;

@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Bytes, latin1Decode, type Logger } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/log/mod.ts";
 import { ConsensusError } from "../../../consensus/errors.ts";
 import { PeerCallError } from "../../../consensus/peers/calls.ts";
@@ -60,7 +60,12 @@ function open(parts: string[] = ["0123456789", "", "abc"]) {
     },
   };
   const server = new SnapshotServer(host, { channel, groups: new Map([[2, group]]) });
-  const fetcher = new SnapshotFetcher(host, channel);
+  const logged: unknown[] = [];
+  const logger: Logger = {
+    ...host.logger,
+    log: (_level, _event, fields) => void logged.push(fields),
+  };
+  const fetcher = new SnapshotFetcher({ ...host, logger }, channel);
   const sinks: Sink[] = [];
   const wish: SnapshotWish = {
     groupId: 2,
@@ -75,7 +80,7 @@ function open(parts: string[] = ["0123456789", "", "abc"]) {
     },
   };
   const abort = new AbortController();
-  return { clock: host.clock, link, state, server, fetcher, sinks, wish, abort };
+  return { clock: host.clock, link, state, server, fetcher, sinks, wish, abort, logged };
 }
 
 /** Lets the retries of a fetch happen until it is over. */
@@ -249,4 +254,13 @@ Deno.test("a fetch that is given up releases its source, before its last chunk o
     equal(state.openCount, 0);
     server.close();
   }
+});
+
+Deno.test("a long fetch of a raft snapshot logs its progress", async () => {
+  const { clock, fetcher, wish, abort, server, logged } = open();
+  const sink = new Sink(3);
+  sink.onWrite = () => clock.jump(6_000);
+  await (await fetcher.fetch({ ...wish, receive: () => sink }, abort.signal)).release();
+  deepEqual(logged, [8, 13].map((doneBytes) => ({ groupId: 2, doneBytes, totalBytes: 13 })));
+  server.close();
 });

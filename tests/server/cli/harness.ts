@@ -23,6 +23,7 @@ export interface GivenIo {
   readonly environment?: Readonly<Record<string, string>>;
   readonly isTerminal?: boolean;
   readonly answer?: boolean;
+  readonly progressIntervalMs?: number;
 }
 
 /** Returns a terminal that keeps what is written to it. */
@@ -49,6 +50,7 @@ export function fakeIo(given: GivenIo = {}): { io: CliIo; outcome(exitCode: numb
         return true;
       },
     },
+    progressIntervalMs: given.progressIntervalMs,
     isInputTerminal: isTerminal,
     isOutputTerminal: isTerminal,
     isErrorTerminal: isTerminal,

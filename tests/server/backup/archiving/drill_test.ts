@@ -180,3 +180,16 @@ Deno.test(
     for (const seed of share.of(numbersTo(300))) await live(seed);
   }),
 );
+
+Deno.test("drill() reports rising progress, starting before the download", async () => {
+  await using driven = await archived();
+  const reports: number[] = [];
+  let earlyCount = 0;
+  const reopen = () => {
+    earlyCount = reports.length;
+    return Promise.resolve(driven.work.store);
+  };
+  await drill({ ...driven.work, reopen }, ({ doneBytes }) => reports.push(doneBytes));
+  ok(earlyCount > 0 && reports.length > 2 * earlyCount);
+  deepEqual(reports, reports.toSorted((left, right) => left - right));
+});

@@ -217,3 +217,10 @@ Deno.test("restore --key restores one key, and none that merely begins with it",
     equal(longest.exitCode, 0, longest.stderr);
   });
 });
+
+Deno.test("restore --prefix reads all present keys before it compares, so that their stream never idles", async () => {
+  await withCities(async (restore) => {
+    const { stderr } = await restore(["--diff"], { progressIntervalMs: 0 });
+    match(stderr, / 3 present keys read.* 1 keys compared/s);
+  });
+});
