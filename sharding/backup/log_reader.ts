@@ -8,7 +8,7 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import { type Clock, Slices } from "../../storage/env/mod.ts";
+import { type Clock, type SliceOptions, Slices } from "../../storage/env/mod.ts";
 import {
   type CatalogChanges,
   changesWithin,
@@ -64,8 +64,19 @@ const sizeBytesMax = 8_388_608;
 const writeCountMax = 65_536;
 const writesPerStep = 32;
 
-/** The share of the thread's time that log shipping may take from requests. */
-export const shippingThreadShare = 0.25;
+/** Log shipping is behind if the versions that wait for it span more than this. */
+const lagMicrosMax = 3_000_000;
+
+/**
+ * Returns how log shipping shares the thread with requests. Shipping a write costs less than committing it, so with
+ * half of the time it catches up however busy the writers are.
+ *
+ * @param waiting The versions that have yet to be shipped.
+ */
+export function shippingSlices(waiting: ChangeSpan): SliceOptions {
+  const isBehind = waiting.through - waiting.after > lagMicrosMax;
+  return isBehind ? { threadShare: 0.5, isShareGuaranteed: true } : { threadShare: 0.25 };
+}
 
 /** Returns the `share` that keeps a part within a size. */
 export function shareWithin(sizeBytes: number = Infinity): number {
@@ -166,7 +177,7 @@ async function withRecords(
   span: ChangeSpan,
   { replica, clock, share = 1 }: LogContext,
 ): Promise<LogPart> {
-  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  using task = new ReadTask({ slices: new Slices(clock, shippingSlices(span)) });
   const found = await readRecords(replica.store, {
     after: span.after,
     through: part.through,
@@ -185,7 +196,7 @@ async function readCommits(
   let sizeBytes = 0;
   let reached = after;
   let stepCount = 0;
-  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  using task = new ReadTask({ slices: new Slices(clock, shippingSlices({ after, through })) });
   const commits = new PeekingCommits(changesOf(store, { after, through }, task));
   const keyOf = ({ key, entry }: Change) => entry ?? treeKeyOf(key);
   const prefetch = ({ change, version }: VersionedChange) => store.entry(keyOf(change), version);

@@ -149,7 +149,7 @@ export {
   type LogReadOptions,
   readLog,
   shareWithin,
-  shippingThreadShare,
+  shippingSlices,
 } from "./log_reader.ts";
 export { changesOfTrees, pinForBackup, takeSnapshots } from "./tree_snapshots.ts";
 export type { LeasedTables } from "./placed_data.ts";

@@ -8,7 +8,7 @@
  */
 import { EntryKind } from "../model/cursor.ts";
 import { type RunCursor, RunMerge } from "../merge/run_merge.ts";
-import { type Clock, DiskError, Slices, withFile } from "../env/mod.ts";
+import { type Clock, DiskError, type SliceOptions, Slices, withFile } from "../env/mod.ts";
 import { attempt } from "../model/errors.ts";
 import { archiveSpace, type RetentionRule } from "../model/key_space.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -103,13 +103,12 @@ export async function buildLogSegment(
  * Returns the content of a log segment. It works in time slices, so that requests are not delayed.
  *
  * @param writes All writes in the segment's range, in any order. Duplicates are removed.
- * @param options `threadShare` is the fraction of the thread's time that it may use; all of it by default.
  * @throws {StorageError} `disk_full`, `io`.
  */
 export function writeLogSegment(
   segment: Segment,
   writes: readonly SegmentWrite[],
-  options: LogSegmentOptions & { readonly threadShare?: number },
+  options: LogSegmentOptions & SliceOptions,
 ): Promise<Uint8Array> {
   const slices = new Slices(options.clock, options);
   return buildLogSegment(segment, options, async (writer) => {

@@ -13,6 +13,10 @@ import { invariant } from "./invariant.ts";
 const workedMsMax = 50;
 /** A yield that takes longer shows that others want the thread. It includes a poll of the sockets. */
 const idleMsMax = 0.9;
+/** The most that a guaranteed share adds to one slice. Heartbeats must stay well within the election timeout. */
+const extensionMsMax = 25;
+/** The end of the latest slice with a guaranteed share, by the clock of a thread. */
+const guaranteedUntilMs = new WeakMap<SliceClock, number>();
 
 /** Only a job with a `threadShare` needs `sleep`. */
 export type SliceClock = Pick<Clock, "monotonicMs" | "yield"> & Partial<Pick<Clock, "sleep">>;
@@ -25,6 +29,11 @@ export interface SliceOptions {
   readonly threadShare?: number;
   /** Lets the job exceed its share while nothing else wants the thread. */
   readonly mayUseIdleTime?: boolean;
+  /**
+   * Makes a `threadShare` below 1 a minimum too. A job runs one slice per turn of the event loop, so its slices then
+   * grow with the turns of a saturated thread. All such jobs of a thread have one guarantee together.
+   */
+  readonly isShareGuaranteed?: boolean;
   /** Ends the job: `next()` rejects with its reason. */
   readonly signal?: AbortSignal;
 }
@@ -68,7 +77,9 @@ export class Slices {
     if (wait === undefined) return;
     const startMs = this.#clock.monotonicMs();
     await wait;
-    this.#startMs += this.#clock.monotonicMs() - startMs;
+    const waitedMs = this.#clock.monotonicMs() - startMs;
+    this.#startMs += waitedMs;
+    this.#makeUpFor(waitedMs);
   }
 
   /** Pauses if the slice is over. Called after each step of less than a millisecond. */
@@ -81,16 +92,31 @@ export class Slices {
   async pause(): Promise<void> {
     const clock = this.#clock;
     const share = this.#threadShare;
-    if (share === 1) await clock.yield();
-    else {
-      const pausedMs = clock.monotonicMs();
-      const workedMs = Math.min(pausedMs - this.#startMs, workedMsMax);
-      const { mayUseIdleTime = false } = this.#options;
-      if (mayUseIdleTime) await clock.yield();
-      const isIdle = mayUseIdleTime && clock.monotonicMs() - pausedMs <= idleMsMax;
-      invariant(clock.sleep !== undefined, "A job with a share has a clock that can sleep");
-      if (!isIdle) await clock.sleep(workedMs / share - workedMs);
+    if (share === 1) {
+      await clock.yield();
+      this.restart();
+      return;
     }
-    this.restart();
+    const pausedMs = clock.monotonicMs();
+    const workedMs = Math.max(0, Math.min(pausedMs - this.#startMs, workedMsMax));
+    const restMs = workedMs / share - workedMs;
+    const { mayUseIdleTime = false } = this.#options;
+    if (mayUseIdleTime) await clock.yield();
+    const isIdle = mayUseIdleTime && clock.monotonicMs() - pausedMs <= idleMsMax;
+    invariant(clock.sleep !== undefined, "A job with a share has a clock that can sleep");
+    if (!isIdle) await clock.sleep(restMs);
+    this.#makeUpFor(this.restart() - pausedMs - restMs);
+  }
+
+  /** Extends the slice after a delay. The extension does not count as work, so it does not lengthen the next pause. */
+  #makeUpFor(delayMs: number): void {
+    if (this.#options.isShareGuaranteed !== true) return;
+    const nowMs = this.#clock.monotonicMs();
+    // Jobs that made up for each other's slices would crowd out the requests.
+    const untilMs = guaranteedUntilMs.get(this.#clock) ?? -Infinity;
+    const othersMs = Math.max(0, Math.min(delayMs, nowMs - untilMs));
+    const owedMs = othersMs * this.#threadShare / (1 - this.#threadShare);
+    this.#startMs = Math.min(this.#startMs + owedMs, nowMs + extensionMsMax);
+    guaranteedUntilMs.set(this.#clock, Math.max(untilMs, nowMs - this.overrunMs));
   }
 }

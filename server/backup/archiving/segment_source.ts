@@ -15,7 +15,7 @@ import {
   readLog,
   ShardError,
   shareWithin,
-  shippingThreadShare,
+  shippingSlices,
 } from "../../../sharding/backup/mod.ts";
 import { coverageKey, encodeCoverage } from "../record_coverage.ts";
 import { newestAppliedVersion, type TimelineContext } from "./archive_context.ts";
@@ -76,7 +76,7 @@ export async function encodePart(
     scratch,
     clock,
     metadata: { clusterId, rules: withoutHorizons(replica.horizons.rules), changes },
-    threadShare: shippingThreadShare,
+    ...shippingSlices({ after: from, through: replica.versionNow }),
   });
   return { segment, bytes };
 }

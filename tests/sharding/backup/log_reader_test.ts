@@ -103,3 +103,23 @@ Deno.test("readLog() reads nothing if the shards are placed meanwhile: their dro
   reads.isPlaced = true;
   deepEqual(await reading, { writes: [], through: 0 });
 });
+
+Deno.test("readLog() gets half of a saturated thread once it is behind, and little until then", async () => {
+  const shareAt = async (lagMicros: number) => {
+    const { leader, replica, clock, read } = driven();
+    clock.micros += 10;
+    leader.run(putText("first", "x"));
+    const after = replica.lastVersion;
+    clock.micros += lagMicros;
+    leader.run(...Array.from({ length: 2_000 }, (_, at) => putText(`k${at}`, "x")));
+    // Every step takes time, and requests take 20 ms of each turn of the event loop.
+    let ownMs = 0;
+    let othersMs = 0;
+    clock.monotonicMs = () => (ownMs += 1) + othersMs;
+    clock.sleep = () => Promise.resolve(void (othersMs += 20));
+    equal((await read(after))?.writes.length, 2_000);
+    return ownMs / (ownMs + othersMs);
+  };
+  const [current, behind] = [await shareAt(1_000_000), await shareAt(10_000_000)];
+  ok(current <= 0.25 && Math.abs(behind - 0.5) < 0.1, `${current} and ${behind}`);
+});

@@ -35,3 +35,47 @@ Deno.test("Slices.isOver follows the slice's length, without the time spent wait
   await slices.pause();
   equal(slices.isOver, false);
 });
+
+Deno.test("Slices with a guaranteed share grow with the turns of the event loop, and shrink again", async () => {
+  let nowMs = 0;
+  let turnMs = 0;
+  const sleep = (delayMs = 0) => Promise.resolve(void (nowMs += Math.max(delayMs, turnMs)));
+  const clock = { monotonicMs: () => nowMs, yield: sleep, sleep };
+  const sliceLengths = async (isShareGuaranteed: boolean) => {
+    const slices = new Slices(clock, { threadShare: 0.5, isShareGuaranteed });
+    const work = () => {
+      const startMs = nowMs;
+      while (!slices.isOver) nowMs++;
+      return nowMs - startMs;
+    };
+    const lengths = [work()];
+    for (turnMs of [20, 20, 0, 3_600_000, 0]) {
+      await slices.pause();
+      lengths.push(work());
+    }
+    await slices.idle(Promise.resolve().then(() => nowMs += 10));
+    return [...lengths, work()];
+  };
+  deepEqual(await sliceLengths(true), [2, 20, 20, 2, 27, 2, 10]);
+  deepEqual(await sliceLengths(false), [2, 2, 2, 2, 2, 2, 0]);
+});
+
+Deno.test("Slices of many jobs share one guarantee", async () => {
+  let nowMs = 0;
+  const sleepers: (() => void)[] = [];
+  const sleep = () => new Promise<void>((resolve) => sleepers.push(resolve));
+  const clock = { monotonicMs: () => nowMs, yield: sleep, sleep };
+  const options = { threadShare: 0.5, isShareGuaranteed: true };
+  const jobs = Array.from({ length: 16 }, () => new Slices(clock, options));
+  const pauses = jobs.map((job) => job.pause());
+  for (let turn = 0; turn < 5; turn++) {
+    const startMs = nowMs += 20;
+    for (const [at, job] of jobs.entries()) {
+      sleepers.shift()?.();
+      await pauses[at];
+      while (!job.isOver) nowMs++;
+      pauses[at] = job.pause();
+    }
+    equal(nowMs - startMs, 20 + 2 * jobs.length);
+  }
+});
