@@ -127,15 +127,19 @@ export class HttpLinkCaller implements LinkCaller {
           ...token ? { authorization: `Bearer ${token}` } : {},
         },
       };
-      const response = await requestGate.run(url, ending.signal, () => {
+      const { status, isMessage, body } = await requestGate.run(url, ending.signal, async () => {
         // With HTTP/2, a call that ends by its time would leave the dead connection to the next one.
         way.client ??= trustingFetch(ca || undefined, { isHttp1: true });
-        return way.client.fetch(`${url}/v1/link`, init);
+        const response = await way.client.fetch(`${url}/v1/link`, init);
+        const isMessage = response.status === 200 &&
+          response.headers.get("content-type") === mediaTypes.msgpack[0];
+        const body = await bodyOf(
+          response,
+          isMessage ? linkMessageSizeBytesMax : orderSizeBytesMax,
+        );
+        return { status: response.status, isMessage, body };
       });
-      const isMessage = response.status === 200 &&
-        response.headers.get("content-type") === mediaTypes.msgpack[0];
-      const body = await bodyOf(response, isMessage ? linkMessageSizeBytesMax : orderSizeBytesMax);
-      if (!isMessage) throw refusalOf(call, response.status, body);
+      if (!isMessage) throw refusalOf(call, status, body);
       if (body !== undefined) return body;
       const found = `it has more than ${linkMessageSizeBytesMax} bytes`;
       throw new LinkError("invalid", `Invalid response from ${url}: ${found}`, "message");

@@ -307,17 +307,15 @@ export class S3Store implements ObjectStore {
     });
     let timer = startTimeout(body?.length ?? 0);
     try {
-      const response = await requestGate.run(
-        url,
-        control.signal,
-        () => (this.#options.fetch ?? fetch)(signed),
-      );
-      clearTimeout(timer);
-      timer = startTimeout(Number(response.headers.get("content-length") ?? unknownSizeBytes));
+      const { response, bytes } = await requestGate.run(url, control.signal, async () => {
+        const response = await (this.#options.fetch ?? fetch)(signed);
+        clearTimeout(timer);
+        timer = startTimeout(Number(response.headers.get("content-length") ?? unknownSizeBytes));
+        const dateMs = Date.parse(response.headers.get("date") ?? "");
+        if (!Number.isNaN(dateMs)) this.respondedAtMs = dateMs;
+        return { response, bytes: await response.bytes() };
+      });
       const { status, headers } = response;
-      const dateMs = Date.parse(headers.get("date") ?? "");
-      if (!Number.isNaN(dateMs)) this.respondedAtMs = dateMs;
-      const bytes = await response.bytes();
       const isObject = response.ok && method === "GET" && name !== undefined;
       return { status, headers, bytes, xml: isObject ? undefined : parseS3Xml(bytes) };
     } catch (error) {

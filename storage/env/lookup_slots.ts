@@ -28,6 +28,7 @@ export interface LookupSlot {
 
 interface Waiter {
   readonly name: string;
+  admit(slot: LookupSlot): boolean;
   grant(slot: LookupSlot): void;
 }
 
@@ -48,8 +49,17 @@ export class LookupSlots {
     return this.#waiters.size;
   }
 
-  /** Waits for a slot. @throws the reason of the signal. */
-  acquire(name: string, signal?: AbortSignal): Promise<LookupSlot> {
+  /**
+   * Waits for a slot.
+   *
+   * @param admit Called when a slot is free. True takes it, and false keeps waiting.
+   * @throws the reason of the signal.
+   */
+  acquire(
+    name: string,
+    signal?: AbortSignal,
+    admit: (slot: LookupSlot) => boolean = () => true,
+  ): Promise<LookupSlot> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       const abort = (): void => {
@@ -58,6 +68,7 @@ export class LookupSlots {
       };
       const waiter: Waiter = {
         name,
+        admit,
         grant: (slot) => {
           signal?.removeEventListener("abort", abort);
           resolve(slot);
@@ -65,28 +76,31 @@ export class LookupSlots {
       };
       signal?.addEventListener("abort", abort);
       this.#waiters.add(waiter);
-      this.#grant();
+      this.grant();
     });
   }
 
-  #grant(): void {
+  /** Offers the free slots to those who wait. Call it when the result of an `admit` may have changed. */
+  grant(): void {
     for (const waiter of this.#waiters) {
       const { name } = waiter;
       const state = this.#states.get(name) ?? "unknown";
       if (this.#held.length >= this.#limits.total[state]) continue;
       const ownCount = this.#held.filter((held) => held === name).length;
       if (ownCount >= (state === "good" ? this.#limits.perGoodName : 1)) continue;
-      this.#waiters.delete(waiter);
-      this.#held.push(name);
       let isHeld = true;
-      waiter.grant({
+      const slot: LookupSlot = {
         release: (outcome) => {
           if (outcome !== undefined) this.#record(name, outcome);
           if (isHeld) this.#held.splice(this.#held.indexOf(name), 1);
           isHeld = false;
-          this.#grant();
+          this.grant();
         },
-      });
+      };
+      if (!waiter.admit(slot)) continue;
+      this.#waiters.delete(waiter);
+      this.#held.push(name);
+      waiter.grant(slot);
     }
   }
 

@@ -212,6 +212,13 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/storage/env/request_gate_deno_test.ts"],
   },
   {
+    name: "a request that took over a connection leaves its DNS lookup uncounted",
+    file: "storage/env/request_gate_deno.ts",
+    find: "if (host.endedCount === endedCount) host",
+    replace: "host",
+    tests: ["tests/storage/env/request_gate_deno_test.ts"],
+  },
+  {
     name: "a reload trusts a CA by its name alone",
     file: "server/config/certificate_chain.ts",
     find: "certificate.verify(issuer.publicKey)",

@@ -114,16 +114,21 @@ Deno.test("TcpTransport logs once why its dials keep failing", async () => {
   await a.transport.close();
 });
 
-/** Resolves every name to loopback after half a second, and exits if a name is looked up twice at once. */
+/**
+ * Resolves every name to loopback after half a second, but `down.test` only once: its later lookups hang. Exits with
+ * code 9 if a name has too many lookups at once. A peer may have one. An HTTP server may have four for the slots, one
+ * for the probe, and six that overlapping requests left running or that a probe overtook.
+ */
 const slowResolverSource = `#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
 #include <unistd.h>
-static int running[256];
+static int running[256], downCount;
 int getaddrinfo(const char *name, const char *port, const struct addrinfo *hints, struct addrinfo **found) {
   __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
-  int limit = name[0] == 'h' ? 5 : 1; /* HTTP: four requests and a probe */
+  int limit = name[0] == 'h' || name[0] == 'd' ? 11 : 1;
   if (__sync_add_and_fetch(&running[(unsigned char)name[0]], 1) > limit) _exit(9);
+  if (name[0] == 'd' && __sync_fetch_and_add(&downCount, 1) > 0) for (;;) pause();
   usleep(500000);
   __sync_sub_and_fetch(&running[(unsigned char)name[0]], 1);
   return real("127.0.0.1", port, hints, found);
@@ -144,16 +149,21 @@ Deno.test({
         () => new Response(),
       );
       const [plain, secure] = nodes.map(({ transport }) => splitAddress(transport.address).port);
-      const hosts = [`plain.test:${plain}`, `tls.test:${secure}`, `http.test:${http.addr.port}`];
+      const hosts = [
+        `plain.test:${plain}`,
+        `tls.test:${secure}`,
+        `http.test:${http.addr.port}`,
+        `down.test:${http.addr.port}`,
+      ];
       const { code, stderr } = await new Deno.Command(Deno.execPath(), {
         args: [
           ...["run", "--no-check", "--no-prompt", `--allow-net=${hosts.join()}`],
           fileURLToPath(new URL("./slow_lookups.ts", import.meta.url)),
           JSON.stringify({ hosts, tls, secret }),
         ],
-        env: { LD_PRELOAD: `${folder}/resolver.so`, NO_PROXY: "*" },
+        env: { LD_PRELOAD: `${folder}/resolver.so`, NO_PROXY: "*", DENO_NO_UPDATE_CHECK: "1" },
       }).output();
       await Promise.all([http.shutdown(), ...nodes.map(({ transport }) => transport.close())]);
-      equal(code, 0, new TextDecoder().decode(stderr));
+      equal(code, 0, `exit code ${code}: ${new TextDecoder().decode(stderr)}`);
     }),
 });

@@ -1,6 +1,6 @@
 /**
  * A process for `resolver_deno_test.ts`. It retries two peers and an HTTP server, with timeouts that are shorter than
- * a lookup, and fails if one of them never succeeds.
+ * a lookup, and fails if one of them never succeeds. Then several callers share one connection while DNS hangs.
  *
  * @module
  */
@@ -32,9 +32,9 @@ function ask(address: string, tls?: PeerTls): Promise<Uint8Array> {
   return dialer.ask(address, new Uint8Array(1), { identity, timeoutMs });
 }
 
-function request(url: string): Promise<Response> {
-  const signal = AbortSignal.timeout(timeoutMs + requestGate.allowanceMs(url));
-  return requestGate.run(url, signal, () => fetch(url, { signal }));
+function request(url: string, limitMs = timeoutMs): Promise<string> {
+  const signal = AbortSignal.timeout(limitMs + requestGate.allowanceMs(url));
+  return requestGate.run(url, signal, async () => (await fetch(url, { signal })).text());
 }
 
 await Promise.all([1, 2, 3].flatMap(() => [
@@ -42,4 +42,9 @@ await Promise.all([1, 2, 3].flatMap(() => [
   retry(() => ask(hosts[1], tls)),
   retry(() => request(`http://${hosts[2]}/`)),
 ]));
+
+await request(`http://${hosts[3]}/`, 60_000);
+await Promise.all(Array.from({ length: 12 }, async () => {
+  for (let count = 0; count < 5; count++) await request(`http://${hosts[3]}/`, 60_000);
+}));
 Deno.exit(0);

@@ -24,7 +24,20 @@ function fixture() {
     abort();
     await rejects(done, { name: "AbortError" });
   };
-  return { dns, gate, sent, request, abandon };
+  /** Runs 20 short requests, and returns how many of them started while another was active. */
+  const countOverlaps = async (host: string): Promise<number> => {
+    let activeCount = 0;
+    let overlapCount = 0;
+    const send = async (): Promise<void> => {
+      if (activeCount++ > 0) overlapCount++;
+      await settled();
+      activeCount--;
+    };
+    const { signal } = new AbortController();
+    await Promise.all(Array.from({ length: 20 }, () => gate.run(`http://${host}/`, signal, send)));
+    return overlapCount;
+  };
+  return { dns, gate, sent, request, abandon, countOverlaps };
 }
 
 Deno.test("RequestGate sends no retry while the lookup of an aborted request may be running", async () => {
@@ -50,6 +63,28 @@ Deno.test("RequestGate bounds the lookups of many dead names, and admits a worki
     await done;
     await dns.end(new Error("EAI_AGAIN"));
   }
+});
+
+Deno.test("RequestGate sends one request at a time once overlaps may have left lookups running", async () => {
+  const { dns, countOverlaps } = fixture();
+  const counts: number[] = [];
+  for (const name of "aabc") counts.push(await countOverlaps(`${name}.test`));
+  deepEqual(counts, [6, 0, 2, 0]);
+  for (let round = 0; round < 2; round++) await dns.end(["127.0.0.1"]);
+  equal(await countOverlaps("a.test"), 6);
+});
+
+Deno.test("RequestGate does not queue requests behind a long poll while DNS hangs", async () => {
+  const { dns, sent, request } = fixture();
+  request("link.test").respond();
+  request("link.test");
+  for (let count = 0; count < 20; count++) {
+    await settled();
+    request("link.test").respond();
+  }
+  await settled();
+  equal(sent.length, 22);
+  ok(dns.names.length <= 1);
 });
 
 Deno.test("RequestGate does not limit slow requests while DNS works", async () => {
