@@ -49,6 +49,8 @@ export interface MergeOptions {
   readonly signal?: AbortSignal;
   /** Receives the size of the keys and values merged since the last call, for progress reports. */
   onMerged?(sizeBytes: number): void;
+  /** Receives each table that the merge skips or has read to its end, so that the caller can free its space. */
+  onConsumed?(table: TableMeta): void;
 }
 
 /** The maximum number of runs in one merge. */
@@ -84,13 +86,13 @@ export class SegmentMerge {
 
   private constructor(
     runs: readonly Run[],
-    { scratch, keeps, drops = [], range = carriedKeys, onMerged }: MergeOptions,
+    { scratch, keeps, drops = [], range = carriedKeys, onMerged, onConsumed }: MergeOptions,
     onClose: () => void,
   ) {
     const cursors: SegmentRun[] = [];
     try {
       for (const run of runs) {
-        const cursor = new SegmentRun(run, { scratch, range });
+        const cursor = new SegmentRun(run, { scratch, range, onConsumed });
         cursors.push(cursor);
         cursor.start();
       }
@@ -122,6 +124,11 @@ export class SegmentMerge {
     const runs: Run[] = steps.toReversed().flatMap(({ fetched, after, to }) =>
       fetched.runs.map((tables) => ({ tables: tables.filter(isRelevant(after, to)), after, to }))
     ).filter(({ tables }) => tables.length > 0);
+    for (const { fetched, after, to } of steps) {
+      for (const meta of fetched.runs.flat()) {
+        if (!isRelevant(after, to)(meta)) options.onConsumed?.(meta);
+      }
+    }
     const intermediate: TableMeta[] = [];
     const removeIntermediate = () => removeTables(scratch, intermediate);
     try {
@@ -224,16 +231,23 @@ class SegmentRun extends BlockCursor {
   readonly #run: Run;
   readonly #scratch: Scratch;
   readonly #range: Bounds;
+  readonly #onConsumed: MergeOptions["onConsumed"];
   /** The index of the open table within the run. */
   #tableIndex = -1;
   #reader: SstableReader | undefined;
   #blockIndex = 0;
 
-  constructor(run: Run, { scratch, range }: { scratch: Scratch; range: Bounds }) {
+  constructor(
+    run: Run,
+    { scratch, range, onConsumed }: Pick<MergeOptions, "scratch" | "onConsumed"> & {
+      range: Bounds;
+    },
+  ) {
     super();
     this.#run = run;
     this.#scratch = scratch;
     this.#range = range;
+    this.#onConsumed = onConsumed;
   }
 
   /** Moves to the first matching entry. */
@@ -290,6 +304,7 @@ class SegmentRun extends BlockCursor {
 
   #openNext(): SstableReader | undefined {
     this.close();
+    if (this.#tableIndex >= 0) this.#onConsumed?.(this.#run.tables[this.#tableIndex]);
     const meta = this.#run.tables[++this.#tableIndex];
     if (meta === undefined) return undefined;
     const { disk, directory } = this.#scratch;

@@ -8,6 +8,8 @@
  *  4. Sort and add the entries that are derived from the merged values: the expiry index and secondary indexes.
  *  5. Write each tree's manifest. Until then the tree does not exist, and an interrupted build simply starts again.
  *
+ * A download is removed once it has been rewritten, so that a build needs space for little more than one copy.
+ *
  * Dropped keys are left out, so the new trees have no drops. The storage layer knows neither shards nor the format of
  * values, so the caller supplies those rules as a {@linkcode TreeContent}.
  *
@@ -17,7 +19,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { Drop } from "../model/catalog.ts";
 import { levelFor } from "../merge/picker.ts";
 import { EntryKind } from "../model/cursor.ts";
-import { type Clock, DiskError, noKeyId, Slices } from "../env/mod.ts";
+import { type Clock, DiskError, noKeyId, removeQuietly, Slices } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../model/errors.ts";
 import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../model/key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";
@@ -145,13 +147,10 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     const merged = withoutTables(steps, reused);
     const index = new EntrySorter(request.scratch, request.options);
     try {
-      await mergeInto(trees, { steps: merged, index, request });
       // The expiry index entry of a reused value may be in one of the base backup's other tables.
-      await addDerivedEntries(trees, {
-        sorter: index,
-        others: reused.length === 0 ? [] : [merged[0]],
-        request,
-      });
+      const others = reused.length === 0 ? [] : [merged[0]];
+      await mergeInto(trees, { steps: merged, kept: others, index, request });
+      await addDerivedEntries(trees, { sorter: index, others, request });
     } finally {
       index.remove();
     }
@@ -213,8 +212,10 @@ function withoutTables(
 /** Writes the newest version of each key to its tree, and adds its derived entries to the sorter `index`. */
 async function mergeInto(
   trees: readonly NewTree[],
-  { steps, index, request }: {
+  { steps, kept, index, request }: {
     readonly steps: readonly MergeStep[];
+    /** The steps that are read again later. The tables of all others are removed. */
+    readonly kept: readonly MergeStep[];
     readonly index: EntrySorter;
     readonly request: BuildContext;
   },
@@ -224,7 +225,11 @@ async function mergeInto(
   const range = prefix === undefined
     ? carriedKeys
     : { start: prefix, end: request.isExactKey === true ? `${prefix}\0` : endOfPrefix(prefix) };
-  using merge = await SegmentMerge.open(steps, { ...request, keeps: "newest", range });
+  const keptTables = new Set(kept.flatMap(({ fetched }) => fetched.runs.flat()));
+  const onConsumed = (meta: TableMeta): void => {
+    if (!keptTables.has(meta)) discard(request.scratch, meta);
+  };
+  using merge = await SegmentMerge.open(steps, { ...request, keeps: "newest", range, onConsumed });
   const slices = new Slices(clock, request);
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
     if (count % entriesPerStep === 0) {
@@ -252,6 +257,11 @@ async function mergeInto(
     for (const entry of entriesOf?.(key, envelope) ?? []) index.add(entry, version);
     if (index.isFull) await index.writeRun();
   }
+}
+
+/** Removes a table even from a resumable scratch directory. Another attempt would download it again. */
+function discard({ disk, directory }: Scratch, { number }: TableMeta): void {
+  removeQuietly(disk, `${directory}/${tableFileName(number)}`);
 }
 
 /** A tree that is being built. */
@@ -309,6 +319,7 @@ class NewTree {
         await copyEntries(merge, writer, this.#request);
       }
     });
+    discard(this.#request.scratch, meta);
     for (const copied of copies) this.#reused.push({ level, meta: copied });
   }
 
@@ -380,6 +391,7 @@ async function addDerivedEntries(trees: readonly NewTree[], { sorter, others, re
     keeps: "all",
     // The base backup's secondary index entries are not wanted. Tables are reused only if none are derived.
     range: others.length > 0 ? expiryIndexKeys : derivedKeys,
+    onConsumed: (meta) => discard(request.scratch, meta),
   });
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
     if (count % entriesPerStep === 0) await slices.next();

@@ -383,3 +383,34 @@ Deno.test("buildTrees() writes all tables under the first key, also the deep one
     await engine.close();
   }
 });
+
+Deno.test("buildTrees() needs little more space than its download, even if it rewrites every table", async () => {
+  const random = new SeededRandom(1);
+  const tableOf = (space: string, number: number) => ({
+    level: 2,
+    writes: [
+      // The first byte must not have the expiry flag.
+      write(`${space}${100 + number}0`, 2, `0${random.bytes(32_768).toBase64()}`),
+      write(`${space}${100 + number}2`, 9, "after the backup"),
+    ],
+  });
+  const entriesOf = (key: string, value: Uint8Array) => [{ key: `i${key}`, value: value.slice() }];
+  const cases: [string[], object][] = [
+    [["i", "k"], { derive: () => entriesOf }],
+    [["k"], { cluster: { ...cluster, shardCount: 3 } }],
+    [["k"], {}],
+  ];
+  for (const [spaces, given] of cases) {
+    const archive = new TestArchive();
+    const tables = spaces.flatMap((space) => numbersTo(16).map((number) => tableOf(space, number)));
+    await archive.backup({ from: 0, to: 5 }, tables);
+    const disk = new SimDisk();
+    disk.createDirectory("node");
+    disk.createDirectory("node/groups");
+    const sizeBytes = (await archive.store.list("")).reduce((sum, one) => sum + one.sizeBytes, 0);
+    // The sorted index entries fit in one table here, which is released last.
+    disk.capacityBytes = 1.8 * sizeBytes;
+    const scratch = openScratch({ disk, directory: "kept", isResumable: true });
+    equal((await build(archive, 5, { scratch, ...given })).entryCount, tables.length);
+  }
+});
