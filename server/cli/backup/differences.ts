@@ -78,7 +78,7 @@ export async function* differences(
     const { done, value } = await side.next();
     return done === true ? undefined : value;
   };
-  // The archive is read first: the present keys would be out of date after a long download.
+  // The archive is read first: a node closes a stream that nobody reads.
   let old = await next(then);
   const now = openNow();
   let current = await next(now);

@@ -91,7 +91,14 @@ export async function restorePrefix(
 ): Promise<void> {
   const client = rangeClientOf(io, options).retryOverload(io);
   const path = `${folder}/differences`;
-  const found = await writeDifferences(io, path, { past, client, options });
+  const found = await writeDifferences(io, path, { past, client, options }).catch((error) => {
+    // The stream of present keys stands still during a long run of deleted keys, so it can lose its version.
+    if (!isVacuumed(error)) throw error;
+    io.writeError(
+      "the comparison outlasted the retention period, retrying with a copy of the present keys\n",
+    );
+    return writeDifferences(io, path, { past, client, options, copiesPresent: true });
+  });
   const { deleted, changed, expired } = found;
   const counts = { deleted, changed, new: found.new, expired };
   const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
@@ -187,14 +194,21 @@ function noticesOf(counts: Counts): string[] {
   ].filter((notice) => notice !== false);
 }
 
+function isVacuumed(error: unknown): boolean {
+  return error instanceof CliError &&
+    (error.code === "version_vacuumed" || isVacuumed(error.cause));
+}
+
 /** Compares then and now, and writes each difference as a line. Returns their numbers. */
 async function writeDifferences(
   io: CliIo,
   path: string,
-  { past, client, options }: {
+  { past, client, options, copiesPresent = false }: {
     readonly past: PastKeys;
     readonly client: ServerCalls;
     readonly options: PrefixOptions;
+    /** A last resort: the copy is unencrypted and larger than the prefix, and `TMPDIR` may be in memory. */
+    readonly copiesPresent?: boolean;
   },
 ): Promise<Counts> {
   const { keyBase64, isExactKey } = options;
@@ -218,14 +232,14 @@ async function writeDifferences(
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
   using phases = new DisposableStack();
   let comparing: Progress | undefined;
-  // A stream would stand still during a long run of deleted keys. The node would close it, and vacuum its version.
   const presentLines = async function* (): AsyncGenerator<string, void, undefined> {
-    const reading = phases.use(new Progress(io, { unit: "present keys read", isDeferred: true }));
     const lines = client.lines(`/v1/kv${query}`, { withRoleTypes: true });
-    await writeLines(`${path}.present`, withProgress(lines, reading));
-    reading.stop();
+    if (copiesPresent) {
+      using reading = new Progress(io, { unit: "present keys read", isDeferred: true });
+      await writeLines(`${path}.present`, withProgress(lines, reading));
+    }
     comparing = phases.use(new Progress(io, { unit: "keys compared", isDeferred: true }));
-    yield* linesOf(`${path}.present`);
+    yield* copiesPresent ? linesOf(`${path}.present`) : lines;
   };
   const now = exactEntries(presentLines());
   const onKey = (): void => comparing?.add(1);

@@ -218,9 +218,45 @@ Deno.test("restore --key restores one key, and none that merely begins with it",
   });
 });
 
-Deno.test("restore --prefix reads all present keys before it compares, so that their stream never idles", async () => {
+Deno.test("restore --prefix writes no present value to a temporary file", async () => {
   await withCities(async (restore) => {
-    const { stderr } = await restore(["--diff"], { progressIntervalMs: 0 });
-    match(stderr, / 3 present keys read.* 1 keys compared/s);
+    const { open } = Deno;
+    const paths: string[] = [];
+    Deno.open = (path, options) => {
+      if (options?.create === true) paths.push(String(path));
+      return open(path, options);
+    };
+    await restore(["--diff"]).finally(() => Deno.open = open);
+    const temporary = paths.filter((path) => path.includes("ankylo_restore_"));
+    deepEqual(temporary.map((path) => path.split("/").at(-1)), ["differences"]);
+  });
+});
+
+Deno.test("restore --prefix compares with a copy once VACUUM has overtaken the present keys", async () => {
+  await withNode(async (run, _server, folder) => {
+    await new HandArchive({ disk: new DenoDisk(), directory: folder })
+      .full([write("a/1", start, "then"), write("a/2", start, "then")], start);
+    await run(["put", "a/2", "now"]);
+    const { stdout: line } = await run(["export"]);
+    const problem = (code: string) => ({ type: "about:blank", status: 410, code, detail: code });
+    const headers = { "ankylo-session": JSON.parse(line).versionstamp };
+    for (const code of ["request_timeout", "version_vacuumed"]) {
+      const bodies = [`${line}${JSON.stringify(problem(code))}\n`, line];
+      await withStub(({ path }) => {
+        if (!path.startsWith("/v1/kv?")) return Response.json({ indexes: [] });
+        if (!path.includes("&at=")) return new Response(bodies.shift(), { headers });
+        return Response.json(problem("version_vacuumed"), {
+          status: 410,
+          headers: { "content-type": "application/problem+json" },
+        });
+      }, async (run) => {
+        const from = ["--from", `file://${folder}/archive`, "--to", "latest"];
+        const args = ["restore", ...from, "--prefix", "a/", "--diff"];
+        const { exitCode, stdout, stderr } = await run(args, { progressIntervalMs: 0 });
+        equal(exitCode, 0, stderr);
+        match(stderr, / 1 present keys read.* 1 keys compared/s);
+        match(stdout, /^1 deleted since, 1 changed since/m);
+      });
+    }
   });
 });

@@ -73,7 +73,7 @@ Deno.test("Long commands log each of their phases on stderr", async () => {
       [["export"], /^progress: 1 entries, /m],
       [["index", "create", "a/", "id"], /^progress: .* \(100%\)/m],
       [["check", "--indexes"], /^progress: \d+ B, /m],
-      [restore, /\(100%\).*1 present keys read.*2 keys compared.*1 of 1 keys/s],
+      [restore, /\(100%\).*2 keys compared.*1 of 1 keys/s],
       [[...restore, "--data-dir", `${folder}/restored`], /\(100%\).* B merged, /s],
       [["backup", "keep", "year", ...from], /\(50%\).*\(100%\)/s],
       [["del", "--prefix", "a/", "--yes"], /^progress: 2 keys, /m],
