@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { shardCountMax } from "../../node/defaults.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText } from "../support/output.ts";
@@ -26,7 +27,7 @@ const lateMs = 1_000;
 
 export function defineShards(shards: Command, io: CliIo): void {
   shards
-    .option("--limit <n>", "maximum number of shards", wholeNumber(1, 1_000))
+    .option("--limit <n>", "maximum number of shards", wholeNumber(1, shardCountMax))
     .option("--worst", "list the least healthy shards first");
   withServer(shards, ["shards", "shards --worst --limit 10"]);
   shards.action((options: ShardsOptions) => runShards(io, options));

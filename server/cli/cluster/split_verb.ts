@@ -6,6 +6,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
+import { shardCountMax } from "../../node/defaults.ts";
 import { reshardOutcomeOf } from "../../node/definitions.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -35,7 +36,8 @@ type Verb = "split" | "merge";
 type Range = Pick<ShardRow, "start" | "end">;
 
 const shardsHint = { source: "`ankylo shards`" };
-const listedCountMax = 1_000;
+/** The largest `limit` that nodes up to 0.5.0 accept. */
+const olderLimitMax = 1_000;
 const lookMs = 200;
 const shardNumber = wholeNumber(1, Number.MAX_SAFE_INTEGER);
 
@@ -151,7 +153,11 @@ export function order(
 export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]> {
   const { count, shards } = await client.json<Shards>("/v1/shards");
   const isCut = count > shards.length;
-  return isCut ? (await client.json<Shards>(`/v1/shards?limit=${listedCountMax}`)).shards : shards;
+  if (!isCut) return shards;
+  const all = await client.json<Partial<Shards>>(`/v1/shards?limit=${shardCountMax}`, {
+    accepted: [400],
+  });
+  return all.shards ?? (await client.json<Shards>(`/v1/shards?limit=${olderLimitMax}`)).shards;
 }
 
 /** Returns all shards to a command that follows a job. Waits out an overload and temporary errors. */

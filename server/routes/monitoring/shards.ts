@@ -4,6 +4,7 @@
  * @module
  */
 import { shardStates, type ShardView } from "../../node/mod.ts";
+import { shardCountMax } from "../../node/defaults.ts";
 import { route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integerText, text, unreadable, word } from "../../wire/fields.ts";
@@ -12,7 +13,6 @@ import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { rounded } from "../../telemetry/load_series.ts";
 
 const shardCountDefault = 100;
-const countMax = 1_000;
 
 const state = { type: "string", enum: shardStates } as const;
 const hashRange = {
@@ -72,9 +72,9 @@ export const shardRoutes = tagged("Cluster", [
       bins: "Summarize adjacent shards in this many groups",
     },
     query: {
-      limit: integerText(1, countMax),
+      limit: integerText(1, shardCountMax),
       order: word("worst"),
-      bins: integerText(1, countMax),
+      bins: integerText(1, shardCountMax),
     },
     answer: shardsSchema,
     async handle(exchange, { limit, order, bins: binCount }) {

@@ -125,3 +125,7 @@ Deno.test("GET /v1/shards marks the copies that come and leave", async () => {
   const [{ replicas }] = (await read("")).shards;
   deepEqual(replicas.map(({ move }: { move?: string }) => move), moves);
 });
+
+Deno.test("GET /v1/shards can list all shards of the largest cluster", async () => {
+  equal((await withShards(1_024).read("?limit=1024")).shards.length, 1_024);
+});
