@@ -106,7 +106,7 @@ const cache = new WeakMap<RoleState, ClusterRole>();
 
 /** Returns the role of a cluster. */
 export function roleOf(state: RoleState): ClusterRole {
-  return cache.getOrInsertComputed(state, () => derived(state));
+  return cache.getOrInsertComputed(state, derived);
 }
 
 /** Returns the record of the replay, while the cluster replays an archive. */
