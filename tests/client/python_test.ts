@@ -80,6 +80,7 @@ Deno.test(
   async () => {
     const paths = [
       "client/python/ankylo",
+      "tests/bench/endurance/soak_program.py",
       ...["shop", "typed_use", "surface"].map((name) => `${testFolder}/${name}.py`),
     ];
     await programsIn(root).run([
