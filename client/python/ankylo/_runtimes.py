@@ -4,7 +4,6 @@ import asyncio
 import inspect
 import math
 import os
-import queue
 import ssl
 import threading
 import types
@@ -88,11 +87,18 @@ class BlockingRuntime(_BaseRuntime):
     is_async = False
 
     async def wait(self, timeout: float, *events: Event) -> bool:
+        def wake() -> None:
+            # Another event may have released it already.
+            with suppress(RuntimeError):
+                asleep.release()
+
         pid = _owner.get() or os.getpid()
-        # Unlike the classes of `threading`, this queue is safe in signal handlers and finalizers.
-        wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
-        with Event.listening(events, lambda: wakeups.put(None)), suppress(queue.Empty):
-            wakeups.get(timeout=max(0, timeout) if timeout < threading.TIMEOUT_MAX else None)
+        # `threading.Event` is unsafe in signal handlers and finalizers. `SimpleQueue.get` can block
+        # forever if its timeout passes while the thread is delayed.
+        asleep = threading.Lock()
+        asleep.acquire()
+        with Event.listening(events, wake):
+            asleep.acquire(timeout=max(0, timeout) if timeout < threading.TIMEOUT_MAX else -1)
         require_process(pid)
         return any(event.is_set for event in events)
 
