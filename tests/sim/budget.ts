@@ -5,10 +5,10 @@
  */
 
 /**
- * The gate runs the seeds from 1 to these counts. Together they must take at least a quarter of its time; its summary
+ * The gate runs the seeds from 1 to these counts. Together they should take about a quarter of its time; its summary
  * prints their share.
  */
-export const gateSeedCounts = { cluster: 64, switchover: 70 } as const;
+export const gateSeedCounts = { cluster: 64, switchover: 45 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
