@@ -1,5 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { createHash } from "node:crypto";
+import { dirname } from "node:path";
+import type { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import S3rver from "npm:s3rver@3.7.1";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { type S3Options, S3Store } from "../../../storage/archive/store_s3_deno.ts";
@@ -37,6 +40,16 @@ async function startServer() {
   const configureBuckets = [{ name: "backups", configs: [] }];
   const options = { address: "127.0.0.1", port: 0, silent: true, directory, configureBuckets };
   const server = new S3rver(options);
+  // s3rver's own method acknowledges an object before its file is written.
+  server.store.putObject = async (object: Record<string, unknown>) => {
+    const bytes = await buffer(object.content as Readable);
+    const path = server.store.getResourcePath(object.bucket, object.key, "object");
+    Deno.mkdirSync(dirname(path), { recursive: true });
+    Deno.writeFileSync(path, bytes);
+    const md5 = createHash("md5").update(bytes).digest("hex");
+    await server.store.putMetadata(object.bucket, object.key, object.metadata, md5);
+    return { size: bytes.length, md5 };
+  };
   const { port } = await server.run();
   const done = async () => {
     const closed = server.close();
