@@ -19,7 +19,13 @@ import {
   type NodeId,
   PeerCallError,
 } from "../../../consensus/mod.ts";
-import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  JobTracker,
+  type Logger,
+  PeriodicTask,
+  type Timer,
+} from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../rpc/group_calls.ts";
@@ -79,7 +85,12 @@ const stateHashKind = jsonKind<{ readonly version: number; readonly index: numbe
   { isForMembers: true },
 );
 const retryMsMin = 20_000;
-const comparisonMsMax = 3_600_000;
+/** The longest that a call to a peer may take. Hashing is throttled, and takes hours for a large replica. */
+const comparisonMsMax = 86_400_000;
+/** The wait for a member that may be stuck. It is bounded because the comparison holds back VACUUM. */
+const memberWaitMs = 3_600_000;
+/** The wait grows with the data: a member may hash this many times as long as the leader. */
+const memberSlowdownMax = 3;
 
 /** Compares the replicas of one group. */
 export class StateComparison {
@@ -132,17 +143,25 @@ export class StateComparison {
    * @throws {ShardError} if this node's state cannot be read.
    */
   async compare({ deadlineMs }: { readonly deadlineMs: number }): Promise<Comparison> {
-    const { replica, group, nodeId } = this.#config;
+    const { replica, group, nodeId, clock } = this.#config;
     const index = replica.appliedIndex;
     const held = replica.hold({ kind: "read", owner: "state comparison" });
     const { version } = held;
+    const startMs = clock.monotonicMs();
+    let timer: Timer | undefined;
     try {
       const { voters, votersOutgoing, learners, witnesses } = group.membership;
       const others = new Set([...voters, ...votersOutgoing, ...learners]);
       for (const other of [...witnesses, nodeId]) others.delete(other);
       const asked = [...others].map((other) => this.#ask(other, { version, index }, deadlineMs));
-      const all = Promise.all([this.#hash(version, deadlineMs), ...asked]);
-      const [here, ...answers] = await Promise.race([all, this.#stopping.promise]);
+      const overdue = Promise.withResolvers<undefined>();
+      const all = Promise.all(asked.map((answer) => Promise.race([answer, overdue.promise])));
+      all.catch(() => {}); // It is awaited after this node's hash, unless that fails.
+      const here = await Promise.race([this.#hash(version, deadlineMs), this.#stopping.promise]);
+      const hashedMs = clock.monotonicMs() - startMs;
+      const leftMs = Math.max(memberWaitMs, memberSlowdownMax * hashedMs) - hashedMs;
+      timer = clock.setTimer(leftMs, () => overdue.resolve(undefined));
+      const answers = await Promise.race([all, this.#stopping.promise]);
       const differences: StateDifference[] = [];
       let comparedCount = 0;
       for (const answer of answers) {
@@ -153,6 +172,7 @@ export class StateComparison {
         if (!isSame) differences.push({ nodeId, version, here, there });
       }
       this.#counts.comparedCount += comparedCount;
+      this.#counts.missedCount += others.size - comparedCount;
       if (differences.length > 0) {
         const ids = differences.map((one) => one.nodeId).join(", ");
         this.difference = `the data of node ${ids} differs from the leader's at version ${version}`;
@@ -162,6 +182,7 @@ export class StateComparison {
     } catch (error) {
       throw toShardError(error);
     } finally {
+      timer?.cancel();
       held.release();
     }
   }
@@ -193,7 +214,6 @@ export class StateComparison {
       return { nodeId, there: await calls.atNode(nodeId, call, { deadlineMs }) };
     } catch (error) {
       if (!isCallFailure(error)) throw error;
-      this.#counts.missedCount++;
       // A member that is away or behind is reported as such.
       if (error.code === "storage_failed") this.#unread = `node ${nodeId}: ${error.message}`;
       return undefined;
@@ -204,13 +224,14 @@ export class StateComparison {
     { version, index }: { readonly version: number; readonly index: number },
     options: { readonly deadlineMs: number },
   ): Promise<StateHash> {
-    const { replica, group } = this.#config;
+    const { replica, group, clock } = this.#config;
     if (this.#isServing) {
       throw new PeerCallError("overloaded", "Cannot hash: another is in progress");
     }
     this.#isServing = true;
     try {
-      await group.whenApplied(index, options);
+      const deadlineMs = Math.min(options.deadlineMs, clock.monotonicMs() + memberWaitMs);
+      await group.whenApplied(index, { deadlineMs });
       replica.learnClosedVersion(version, index);
       return await this.#hash(version, options.deadlineMs);
     } finally {

@@ -1,4 +1,4 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { PeerChannel } from "../../../../consensus/mod.ts";
 import { GroupCalls } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
@@ -6,12 +6,22 @@ import {
   StateComparison,
   type StateDifference,
 } from "../../../../sharding/shard/maintenance/state_comparison.ts";
-import { SystemClock } from "../../../../storage/env/mod.ts";
+import { type Clock, SystemClock } from "../../../../storage/env/mod.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
 import { channelOver, MemoryHub } from "../../../consensus/memory_transport.ts";
+import { Scheduler } from "../../../sim/time/scheduler.ts";
+import { SimClock } from "../../../sim/time/sim_clock.ts";
 import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { putText } from "../../../support/sharding/entry_building.ts";
 import { SetView } from "../rpc/call_fixture.ts";
+
+const hourMs = 3_600_000;
+
+interface Timing {
+  readonly everyMs?: number;
+  readonly pauseMs?: number;
+  readonly clock?: Clock;
+}
 
 /** A member that compares, over a replica of its own. */
 class Member {
@@ -23,7 +33,7 @@ class Member {
   readonly #waiting: (() => void)[] = [];
   isBehind = false;
 
-  constructor(hub: MemoryHub, readonly nodeId: number, everyMs: number) {
+  constructor(hub: MemoryHub, readonly nodeId: number, { everyMs = 0, pauseMs = 0 }: Timing) {
     const { clock } = hub;
     const logger = { log: (_level: string, event: string) => void this.logged.push(event) };
     this.driven = new DrivenReplica(new SetClock(), undefined, {
@@ -52,7 +62,7 @@ class Member {
       clock,
       logger,
       everyMs,
-      pauseMs: 0,
+      pauseMs,
       onDifference: (difference) => this.differences.push(difference),
     });
   }
@@ -65,16 +75,18 @@ class Member {
 
 /** A leader, a follower and a learner that hold the same; a witness that is not asked. */
 class Fixture {
-  readonly clock = new SystemClock();
-  readonly hub = new MemoryHub(this.clock);
+  readonly clock: Clock;
+  readonly hub: MemoryHub;
   readonly members: readonly Member[];
 
-  private constructor(everyMs: number) {
-    this.members = [1, 2, 3].map((nodeId) => new Member(this.hub, nodeId, everyMs));
+  private constructor(timing: Timing) {
+    this.clock = timing.clock ?? new SystemClock();
+    this.hub = new MemoryHub(this.clock);
+    this.members = [1, 2, 3].map((nodeId) => new Member(this.hub, nodeId, timing));
   }
 
-  static async open({ everyMs = 0 } = {}): Promise<Fixture> {
-    const fixture = new Fixture(everyMs);
+  static async open(timing: Timing = {}): Promise<Fixture> {
+    const fixture = new Fixture(timing);
     const peers = [1, 2, 3].map((nodeId) => ({ nodeId, address: `n${nodeId}` }));
     for (const { channel, nodeId, comparison } of fixture.members) {
       await channel.start();
@@ -82,8 +94,10 @@ class Fixture {
       channel.setPeers(peers);
       comparison.start();
     }
-    await fixture.clock.sleep(5);
     const [leader, ...others] = fixture.members;
+    const isConnected = ({ nodeId, channel }: Member): boolean =>
+      leader.channel.isConnected(nodeId) && channel.isConnected(leader.nodeId);
+    while (!others.every(isConnected)) await fixture.clock.sleep(5);
     for (let count = 0; count < 20; count++) {
       const payload = leader.driven.seal(putText(`key ${count}`, String(count)));
       for (const { driven } of [leader, ...others]) driven.apply(payload.slice());
@@ -162,4 +176,26 @@ Deno.test("StateComparison.stop() waits for no member", async () => {
   await leader.comparison.stop();
   await refused;
   follower.catchUp();
+});
+
+Deno.test("StateComparison finishes a hash that takes hours, and stops waiting for a member that is stuck", async () => {
+  const scheduler = new Scheduler();
+  const clock = new SimClock(scheduler);
+  let workedMs = 0;
+  clock.monotonicMs = () => scheduler.nowMs + (workedMs += 2);
+  const run = async (): Promise<void> => {
+    await using fixture = await Fixture.open({ clock, everyMs: hourMs, pauseMs: 2 * hourMs });
+    const [{ comparison, driven }, follower] = fixture.members;
+    // A large value ends a slice.
+    const payload = driven.seal(putText("large", "x".repeat(20_000)));
+    for (const member of fixture.members) member.driven.apply(payload.slice());
+    follower.isBehind = true;
+    await clock.sleep(6.5 * hourMs);
+    ok(driven.engine.holders().length > 0);
+    await clock.sleep(hourMs);
+    deepEqual(comparison.counts, { comparedCount: 1, differenceCount: 0, missedCount: 1 });
+    equal(comparison.job.failure, undefined);
+    deepEqual(driven.engine.holders(), []);
+  };
+  await scheduler.until(run(), 8 * hourMs);
 });
