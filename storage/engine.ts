@@ -539,6 +539,23 @@ export class Engine {
   }
 
   /**
+   * Estimates the uncompressed size of the entries above a version, without reading any. It assumes that each table,
+   * and the memtables, were written at an even rate.
+   */
+  bytesAfter(version: number): number {
+    const shareOf = (oldest: number, newest: number): number =>
+      newest <= version ? 0 : (newest - version) / (newest - Math.min(version, oldest));
+    let sizeBytes = 0;
+    let flushedVersion: number | undefined;
+    for (const { meta } of this.#files.tables) {
+      sizeBytes += meta.payloadBytes * shareOf(meta.oldestVersion, meta.newestVersion);
+      flushedVersion = Math.max(flushedVersion ?? 0, meta.newestVersion);
+    }
+    const share = shareOf(flushedVersion ?? version, this.#memtables.newestVersion);
+    return Math.round(sizeBytes + share * this.memtableSizeBytes);
+  }
+
+  /**
    * Draws a sample of a range. Returns the number of blocks that could not be read.
    *
    * @throws {StorageError} `closed`. @throws The reason of the signal.

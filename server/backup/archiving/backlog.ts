@@ -17,6 +17,8 @@ export interface BacklogConfig {
   readonly context: TimelineContext;
   readonly archive: { readonly backlogBytesMax: number };
   readonly written: WrittenBytes;
+  /** No higher version was issued before this node started. */
+  readonly startupVersionMax: number;
 }
 
 const mebibyte = 1_048_576;
@@ -36,6 +38,17 @@ export class Backlog {
 
   constructor(config: BacklogConfig) {
     this.#config = config;
+  }
+
+  /**
+   * Returns the size of the backlog for operators. Writes from before this node started are estimated from its trees,
+   * which is too inexact to justify a gap.
+   */
+  reportedBytes(position: number): number {
+    const { context, written, startupVersionMax } = this.#config;
+    const shards = position < startupVersionMax ? context.shards() : [];
+    const storedBytes = shards.reduce((sum, { engine }) => sum + engine.bytesAfter(position), 0);
+    return Math.max(written.since(position), storedBytes);
   }
 
   /** Returns why the writes after `position` must be discarded, or undefined if they can stay. */

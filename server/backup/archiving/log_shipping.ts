@@ -77,8 +77,6 @@ export interface ShippingConfig extends BacklogConfig {
   readonly machine: Pick<ClusterState, "state">;
   /** True for the first archiver of a timeline, which has nothing to compare. */
   readonly isNew: boolean;
-  /** No higher version was issued before this node started. */
-  readonly startupVersionMax: number;
   /** The clusters of `--replace-cluster`. */
   readonly replacedIds?: readonly string[];
   /** Rejects if a standby may have replaced the cluster. */
@@ -201,7 +199,7 @@ export class LogShipping {
       shippingJob: this.#jobState(phase),
       isProtected,
       rpoMs: this.#rpoMs(isProtected),
-      backlogBytes: this.#config.written.since(this.#position),
+      backlogBytes: this.#backlog.reportedBytes(this.#position),
       shippedBytes: this.#shippedBytes,
       shippedCount: this.#shippedCount,
       failedCount: failures.storeFailureCount,

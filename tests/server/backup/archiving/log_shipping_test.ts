@@ -85,6 +85,27 @@ Deno.test("LogShipping has all parts of what was committed over several shards",
   deepEqual(await cluster.store.writes(cluster.state().past), written);
 });
 
+Deno.test("LogShipping reports the backlog from before a restart", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  await cluster.shipping();
+  const write = async (prefix: string): Promise<void> => {
+    for (let count = 0; count < 30; count++) {
+      await cluster.put(`${prefix}${count}`, "x".repeat(10_000));
+      await cluster.run(1_000);
+    }
+  };
+  await write("archived");
+  cluster.store.isAway = true;
+  await write("waiting");
+  await cluster.start([["a", cluster.kill("a")]]);
+  await cluster.until(() => cluster.status() !== undefined);
+  const { backlogBytes } = cluster.figures();
+  ok(backlogBytes > 200_000 && backlogBytes < 500_000, String(backlogBytes));
+  cluster.store.isAway = false;
+  await cluster.shipping(5 * minuteMs);
+  await cluster.until(() => cluster.figures().backlogBytes < 50_000);
+});
+
 Deno.test("LogShipping moves the position after the put, never before", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);
   await cluster.shipping();
