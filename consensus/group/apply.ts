@@ -18,7 +18,14 @@
  *
  * @module
  */
-import { buggify, invariant, Slices, type Steps, type Timer } from "../../storage/env/mod.ts";
+import {
+  buggify,
+  invariant,
+  noteRequest,
+  Slices,
+  type Steps,
+  type Timer,
+} from "../../storage/env/mod.ts";
 import { isCorruption, StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
 import type { GroupProposals } from "./proposals.ts";
@@ -160,6 +167,7 @@ export class GroupApply<Result> {
     this.#isAdmitted = false;
     let results: Result[] | undefined;
     if (kind === "command") {
+      noteRequest(clock);
       try {
         slices ??= machine.applyInSlices?.(
           entry,

@@ -33,6 +33,7 @@ import {
   type ByteReader,
   type ByteWriter,
   type Clock,
+  noteRequest,
   PeriodicTask,
 } from "../../storage/env/mod.ts";
 import { readData, writeData } from "../channels/data_codec.ts";
@@ -163,8 +164,13 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     writeData(out, result);
   };
 
-  port.serve(getCode, (question, id) => {
+  const countRequest = (): void => {
     meter.requestCount++;
+    noteRequest(clock);
+  };
+
+  port.serve(getCode, (question, id) => {
+    countRequest();
     const key = question.latin1Prefixed();
     const leftMs = readData<number>(question);
     const found = leftMs >= 0 ? database.getNow(key) : undefined;
@@ -174,7 +180,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   });
 
   port.serve(runCode, (question, id) => {
-    meter.requestCount++;
+    countRequest();
     const command = readData<Command>(question);
     const options = {
       deadlineMs: clock.monotonicMs() + readData<number>(question),
@@ -201,7 +207,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   port.handle("query_end", (number: number) => queries.delete(number));
 
   port.handle("database", async ([method, args, given]: [PlainMethod, unknown[], PortOptions]) => {
-    meter.requestCount++;
+    countRequest();
     const { deadlineMs: leftMs, snapshot, onStep, refusalOf } = given;
     try {
       const answer = await Reflect.apply(database[method], database, [...args, {

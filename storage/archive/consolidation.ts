@@ -23,7 +23,7 @@ import { ArchiveError, asCorruption, type ObjectStore } from "./object_store.ts"
 import { type Segment, segmentName } from "./segment.ts";
 import {
   entriesPerStep,
-  jobThreadShare,
+  jobSlices,
   mergeIdempotencyRecords,
   type MergeStep,
   SegmentMerge,
@@ -148,7 +148,7 @@ export class LogConsolidator {
     signal?: AbortSignal,
   ): Promise<void> {
     const { scratch, clock } = this.#config;
-    const options = { scratch, clock, signal, threadShare: jobThreadShare };
+    const options = { scratch, clock, signal, ...jobSlices };
     const slices = new Slices(clock, options);
     for (const open of [SegmentMerge.open, mergeIdempotencyRecords]) {
       using merge = await open(steps, { ...options, keeps: "all" });

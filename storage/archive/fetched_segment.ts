@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { versionMax } from "../model/cursor.ts";
-import { type Clock, removeQuietly, Slices, withFile } from "../env/mod.ts";
+import { type Clock, removeQuietly, type SliceOptions, Slices, withFile } from "../env/mod.ts";
 import { asStorageError, isCorruption } from "../model/errors.ts";
 import { archiveSpace } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -104,13 +104,13 @@ export async function fetchSegment(
 export async function checkTable(
   folder: string,
   table: ArchivedTable,
-  options: FetchOptions & { readonly threadShare?: number },
+  options: FetchOptions & SliceOptions,
 ): Promise<string> {
   const tables: FetchedTable[] = [];
   try {
     await fetchTable(folder, table, { ...options, tables });
     using reader = openTable(options.scratch, tables[0]);
-    const slices = options.clock && new Slices(options.clock, { threadShare: options.threadShare });
+    const slices = options.clock && new Slices(options.clock, options);
     for (const _ of reader.verifyBlocks()) await slices?.next();
     return reader.keyId;
   } catch (error) {

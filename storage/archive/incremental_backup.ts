@@ -19,7 +19,7 @@ import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, encodeManifest } from "./manifest.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { findRoute, isBaseBackup, type Segment, segmentName, versionName } from "./segment.ts";
-import { jobThreadShare, mergeIdempotencyRecords, SegmentMerge } from "./segment_merge.ts";
+import { jobSlices, mergeIdempotencyRecords, SegmentMerge } from "./segment_merge.ts";
 import { archivedTableOptions, readScratchFile } from "./log_segment.ts";
 
 /** The parameters of {@linkcode takeIncrementalBackup}. */
@@ -128,7 +128,7 @@ async function newestWrites(
   { scratch, clock, signal }: IncrementalBackupRequest,
   onMerged: (sizeBytes: number) => void,
 ): Promise<readonly TableMeta[]> {
-  const options = { scratch, clock, signal, threadShare: jobThreadShare, keeps: "newest" } as const;
+  const options = { scratch, clock, signal, ...jobSlices, keeps: "newest" } as const;
   const merge = await SegmentMerge.open(steps, { ...options, drops: changes?.drops, onMerged });
   const treeOptions = { ...treeOptionsDefault, table: archivedTableOptions };
   const writes = await merge.write(options, treeOptions);

@@ -14,7 +14,7 @@ import type { Drop } from "../model/catalog.ts";
 import { totalSizeBytes } from "../merge/picker.ts";
 import { RunMerge } from "../merge/run_merge.ts";
 import { type Cursor, versionMax } from "../model/cursor.ts";
-import { type Clock, Slices } from "../env/mod.ts";
+import { type Clock, type SliceOptions, Slices } from "../env/mod.ts";
 import { carriedKeys, lockSpace, requestKeys, requestMemoryMicros } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
@@ -35,18 +35,15 @@ export interface MergeStep {
 }
 
 /** Options of a merge. */
-export interface MergeOptions {
+export interface MergeOptions extends SliceOptions {
   readonly scratch: Scratch;
   readonly clock: Clock;
-  /** The fraction of the thread's time that the merge may use; all of it by default. */
-  readonly threadShare?: number;
   /** Whether to return only the newest entry of each key, which may be a tombstone, or every write. */
   readonly keeps: "newest" | "all";
   /** Dropped prefixes. Tables that they hide entirely are skipped, and other hidden entries have `isDropped` set. */
   readonly drops?: readonly Drop[];
   /** The tree keys to read. By default, user keys and the records of links and leases. */
   readonly range?: Bounds;
-  readonly signal?: AbortSignal;
   /** Receives the size of the keys and values merged since the last call, for progress reports. */
   onMerged?(sizeBytes: number): void;
   /** Receives each table that the merge skips or has read to its end, so that the caller can free its space. */
@@ -56,8 +53,8 @@ export interface MergeOptions {
 /** The maximum number of runs in one merge. */
 export const runCountMax = 64;
 
-/** The fraction of a node's thread that background work on an archive may use. */
-export const jobThreadShare = 0.25;
+/** How background work on an archive shares a node's thread with requests. */
+export const jobSlices = { threadShare: 0.25, isUnlimitedWhenQuiet: true } as const;
 
 /** The number of entries between two checks of whether to yield the thread. */
 export const entriesPerStep = 128;
@@ -214,7 +211,7 @@ export function mergeIdempotencyRecords(
 export async function copyEntries(
   merge: SegmentMerge,
   writer: RunWriter,
-  options: Pick<MergeOptions, "clock" | "threadShare" | "signal">,
+  options: Pick<MergeOptions, "clock"> & SliceOptions,
 ): Promise<void> {
   const slices = new Slices(options.clock, options);
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {

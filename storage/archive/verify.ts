@@ -16,7 +16,7 @@ import { getMetadata, isMetadataObject } from "./metadata_object.ts";
 import { ArchiveError } from "./object_store.ts";
 import { covers, gapsOf, restorableSpansOf, type Span } from "./restorable_spans.ts";
 import { findRoute, type Segment, segmentName, segmentsIn } from "./segment.ts";
-import { jobThreadShare } from "./segment_merge.ts";
+import { jobSlices } from "./segment_merge.ts";
 
 /** Options of a verification. */
 export interface VerifyOptions extends Omit<FetchOptions, "prefix"> {
@@ -161,7 +161,7 @@ async function verifyBackup(request: SegmentRequest): Promise<readonly Damage[]>
   });
   await inParallel(tables ?? [], tableCountMax, async (table) => {
     await recordDamage(folder + table.name, problems, async () => {
-      const keyId = await checkTable(folder, table, { ...request, threadShare: jobThreadShare });
+      const keyId = await checkTable(folder, table, { ...request, ...jobSlices });
       request.onKey?.(keyId);
     });
   });

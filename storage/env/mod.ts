@@ -46,6 +46,7 @@ export { type OtherThreads, Shares } from "./shares.ts";
 export { fitsReserve, limitWithReserve, Slots } from "./slots.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, type SliceOptions, Slices } from "./slices.ts";
+export { noteRequest } from "./thread_activity.ts";
 export * from "./steps.ts";
 export { pieceThreshold, SyncPacer } from "./sync_pacer.ts";
 export { isIpAddress, type Lookup, mayConnect, systemLookup } from "./lookup_deno.ts";

@@ -8,6 +8,7 @@
  */
 import type { Clock } from "./clock.ts";
 import { invariant } from "./invariant.ts";
+import { isThreadQuiet } from "./thread_activity.ts";
 
 /** The longest that a slice works. If more time has passed, the process stood still, or the job waited. */
 const workedMsMax = 50;
@@ -29,6 +30,8 @@ export interface SliceOptions {
   readonly threadShare?: number;
   /** Lets the job exceed its share while nothing else wants the thread. */
   readonly mayUseIdleTime?: boolean;
+  /** Lifts the share while the thread has no requests at all. For jobs that hardly ever wait for I/O. */
+  readonly isUnlimitedWhenQuiet?: boolean;
   /**
    * Makes a `threadShare` below 1 a minimum too. A job runs one slice per turn of the event loop, so its slices then
    * grow with the turns of a saturated thread. All such jobs of a thread have one guarantee together.
@@ -92,7 +95,8 @@ export class Slices {
   async pause(): Promise<void> {
     const clock = this.#clock;
     const share = this.#threadShare;
-    if (share === 1) {
+    const { isUnlimitedWhenQuiet = false } = this.#options;
+    if (share === 1 || (isUnlimitedWhenQuiet && isThreadQuiet(clock, clock.monotonicMs()))) {
       await clock.yield();
       this.restart();
       return;
@@ -110,7 +114,7 @@ export class Slices {
 
   /** Extends the slice after a delay. The extension does not count as work, so it does not lengthen the next pause. */
   #makeUpFor(delayMs: number): void {
-    if (this.#options.isShareGuaranteed !== true) return;
+    if (this.#options.isShareGuaranteed !== true || this.#threadShare === 1) return;
     const nowMs = this.#clock.monotonicMs();
     // Jobs that made up for each other's slices would crowd out the requests.
     const untilMs = guaranteedUntilMs.get(this.#clock) ?? -Infinity;

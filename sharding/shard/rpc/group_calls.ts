@@ -26,7 +26,13 @@ import {
   type PeerChannel,
   peerSupports,
 } from "../../../consensus/mod.ts";
-import { ByteReader, type ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
+import {
+  ByteReader,
+  type ByteWriter,
+  type Clock,
+  noteRequest,
+  writePooled,
+} from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import type { PeerBudget } from "./peer_budget.ts";
 import { type CallEffect, retry, retryAfter } from "./retry.ts";
@@ -254,6 +260,7 @@ export class GroupCalls {
     options: { readonly deadlineMs: number },
     source: NodeId,
   ): Promise<Uint8Array> {
+    noteRequest(this.clock);
     try {
       const reader = new ByteReader(body);
       const handler = this.#handlerOf(kind, reader.varint());

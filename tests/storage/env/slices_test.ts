@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { Slices } from "../../../storage/env/slices.ts";
+import { noteRequest } from "../../../storage/env/thread_activity.ts";
 import { Scheduler } from "../../sim/time/scheduler.ts";
 import { SimClock } from "../../sim/time/sim_clock.ts";
 
@@ -28,7 +29,7 @@ Deno.test("Slices.isOver follows the slice's length, without the time spent wait
   const clock = { monotonicMs: () => nowMs, yield: () => Promise.resolve() };
   const slices = new Slices(clock, { sliceMs: 10 });
   nowMs += 9;
-  await slices.idle(Promise.resolve().then(() => nowMs += 100));
+  await slices.idle(Promise.resolve().then(() => nowMs += 50));
   equal(slices.isOver, false);
   nowMs += 1;
   equal(slices.isOver, true);
@@ -78,4 +79,31 @@ Deno.test("Slices of many jobs share one guarantee", async () => {
     }
     equal(nowMs - startMs, 20 + 2 * jobs.length);
   }
+});
+
+Deno.test("Slices with a guaranteed share still end once they may take the whole thread", async () => {
+  let nowMs = 0;
+  const clock = { monotonicMs: () => nowMs, yield: () => Promise.resolve() };
+  const slices = new Slices(clock, { threadShare: 0.5, isShareGuaranteed: true });
+  slices.makeHaste();
+  await slices.idle(Promise.resolve());
+  nowMs += 2;
+  equal(slices.isOver, true);
+});
+
+Deno.test("Slices that are unlimited on a quiet thread keep to their share for 50 ms after a request", async () => {
+  let nowMs = 0;
+  const sleep = (delayMs = 0) => Promise.resolve(void (nowMs += delayMs));
+  const clock = { monotonicMs: () => nowMs, yield: sleep, sleep };
+  const restMs = async (isUnlimitedWhenQuiet: boolean): Promise<number> => {
+    const slices = new Slices(clock, { threadShare: 0.25, isUnlimitedWhenQuiet });
+    const pausedMs = nowMs += 2;
+    await slices.pause();
+    return nowMs - pausedMs;
+  };
+  deepEqual([await restMs(true), await restMs(false)], [0, 6]);
+  noteRequest(clock);
+  deepEqual([await restMs(true), await restMs(true)], [6, 6]);
+  nowMs += 50;
+  equal(await restMs(true), 0);
 });
