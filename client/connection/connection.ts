@@ -11,6 +11,7 @@ import {
   attemptError,
   errorOf,
   isClusterProblem,
+  timedOut,
   withField,
 } from "../core/errors.ts";
 import { classified, type Endpoints, type FailureKind, failureOf } from "../core/failures.ts";
@@ -377,13 +378,17 @@ export class Connection {
         signal?.throwIfAborted();
         if (isOverdue && acceptsLate) lateResponses ??= new LateResponses();
         const isLate = late.signal.aborted && !(late.signal.reason instanceof SilenceError);
-        const error = attemptError(cause, { url, isWrite, isLate, endpoints });
-        const { kind, remedy, isInDoubt } = failureOf(error);
-        if (write?.failed(error) && now() < endsAt) {
-          request.failed?.(error, write.isInDoubt);
-          tryCount--;
-          continue;
+        let error = attemptError(cause, { url, isWrite, isLate, endpoints });
+        if (write?.failed(error)) {
+          if (now() < endsAt) {
+            request.failed?.(error, write.isInDoubt);
+            tryCount--;
+            continue;
+          }
+          // The response only asks the client for another attempt, so the call fails for lack of time.
+          error = timedOut(`The write timed out before ${url} could accept it`, endpoints);
         }
+        const { kind, remedy, isInDoubt } = failureOf(error);
         const isRouted = !tryCount && url === leader;
         // One address may refuse what another accepts, for example if it expects a proxy's headers.
         const isAddressRefused = remedy === "access" && !error.problem?.needs;

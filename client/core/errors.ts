@@ -151,8 +151,8 @@ export function attemptError(
 }
 
 /** Returns the error for a request that was not sent, because the time of its call had run out. */
-export function timedOut(message: string): AnkyloError {
-  return classified(new AnkyloError("unavailable", message), "timeout");
+export function timedOut(message: string, endpoints?: Endpoints): AnkyloError {
+  return classified(new AnkyloError("unavailable", message), "timeout", { endpoints });
 }
 
 /** Returns the error that the server would report. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { type FailureKind, failureOf } from "../../../client/core/failures.ts";
 import { AnkyloError, type Client, connect } from "../../../client/mod.ts";
 import { sleep } from "../../../client/core/time.ts";
@@ -293,6 +293,33 @@ for (const { name, responses, scopes, result } of cases.writes) {
           (headers.get("prefer")?.includes("retry-scope") ? "asks" : "none");
       deepEqual(sent.map(scopeOf), scopes);
       equal(new Set(sent.map((headers) => headers.get("idempotency-key"))).size, 1);
+    }));
+}
+
+// A busy process may handle the last response after the deadline, and before the timer that would abort it.
+for (const { responses, result } of cases.lateScopes) {
+  Deno.test(`writes that time out at the end of "${responses.join(", ")}" are ${result}`, () =>
+    inVirtualWorld(async () => {
+      let sentCount = 0;
+      await using db = connect("http://test", {
+        routing: false,
+        timeout: "500ms",
+        onWarning() {},
+        async fetch() {
+          if (++sentCount === responses.length) await sleep(501);
+          return await respond(replies[responses[sentCount - 1]]);
+        },
+      });
+      await Promise.all(["a", "b"].map((key) =>
+        rejects(db.add(key), (error: AnkyloError) => {
+          equal(error.code, result);
+          if (result === "unknown") return true;
+          deepEqual([failureOf(error).kind, error.problem], ["timeout", undefined]);
+          match(error.message, /timed out/);
+          return true;
+        })
+      ));
+      equal(sentCount, responses.length);
     }));
 }
 

@@ -11,7 +11,7 @@ import httpx
 import ankylo
 import ankylo.asyncio
 from ankylo._core.failures import KINDS, kind_of
-from virtual_time import run, until
+from virtual_time import run, stall, until
 
 CASES = json.loads((Path(__file__).parent.parent / "failure_cases.json").read_text())
 SHORT, LONG = 1.2, 9
@@ -273,6 +273,28 @@ class SharedCases(unittest.TestCase):
 
 
 class Deadlines(unittest.TestCase):
+    def test_a_retry_scope_that_arrives_too_late_is_a_timeout(self):
+        async def check(responses, result):
+            left = list(responses)
+
+            def handle(_request):
+                if len(left) == 1:
+                    stall(0.501)
+                return respond(CASES["responses"][left.pop(0)])
+
+            transport = httpx.MockTransport(handle)
+            db = ankylo.asyncio.Client("http://test", timeout=0.5, transport=transport)
+            writes = db.set("a", 1), db.set("b", 1)
+            for error in await asyncio.gather(*writes, return_exceptions=True):
+                self.assertEqual(error.code, result)
+                if result == "unavailable":
+                    self.assertEqual((kind_of(error), error.problem), ("timeout", {}))
+            self.assertEqual(left, [])
+
+        for case in CASES["lateScopes"]:
+            with self.subTest(case["responses"]):
+                run(check(**case))
+
     def test_a_write_in_doubt_ends_before_the_cluster_forgets_it(self):
         async def check():
             scene, started = Scene({"network": "silence"}), time.monotonic()

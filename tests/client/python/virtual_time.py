@@ -36,6 +36,11 @@ def run(coroutine):
             loop.close()
 
 
+def stall(seconds):
+    """Let time pass without running a timer, as in a busy process."""
+    asyncio.get_running_loop()._selector.now += seconds
+
+
 async def until(condition):
     while not condition():
         await asyncio.sleep(0.05)

@@ -160,8 +160,12 @@ class Call:
                 # A program that cancels slow calls would otherwise never leave a frozen node.
                 connection.leave(url)
                 raise
-            if self._write and self._write.failed(error) and self._seconds_left() > 0:
-                continue
+            if self._write and self._write.failed(error):
+                if self._seconds_left() > 0:
+                    continue
+                # The response only asks for another attempt, so the call fails for lack of time.
+                error = UnavailableError(f"The write timed out before {url} could accept it")
+                classified(error, "timeout", connection.urls)
             self._note_failure(error, url, sent)
             took = sent.elapsed()
             # Only contention predicts the next attempt. Otherwise another node may respond at once.

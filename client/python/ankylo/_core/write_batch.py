@@ -81,7 +81,7 @@ class WriteBatch(Call):
             if doubt:
                 member.reject(own if own and traits_of(own).remedy == "none" else doubt)
             elif error and kind_of(error) not in ("invalid", "blocked"):
-                member.reject(own or error)
+                member.reject(own if own and kind_of(own) != "wrongScope" else error)
             else:
                 # A refusal may concern a neighbor, or the size of the batch.
                 member.resolve(None)
