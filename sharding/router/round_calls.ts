@@ -18,7 +18,7 @@ import { partFootprint, partOf } from "../shard/commands/part.ts";
 import { type ClaimNote, decodeClaimNotes, encodeClaimNotes } from "../shard/model/claim_plan.ts";
 import { asClientResult, decodeResult, encodeResult } from "../shard/model/command_result.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import { isRetryable, resharding, toShardError } from "../shard/model/failures.ts";
+import { isOutOfTime, isRetryable, resharding, toShardError } from "../shard/model/failures.ts";
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { CallKind } from "../shard/rpc/group_calls.ts";
 import type { KeyEvents } from "../shard/statistics/key_events.ts";
@@ -154,10 +154,11 @@ export class RoundCalls {
       for (const key of hotKeys) this.#hot.note(key, anchor, map);
       return result;
     } catch (error) {
+      const isLate = isOutOfTime(error, deadlineMs - this.#config.clock.monotonicMs());
       // The anchor may be in a shard that the transaction does not need.
-      if (isRetryable(error)) return "alone";
+      if (isRetryable(error) && !isLate) return "alone";
       const failure = toShardError(error);
-      if (failure instanceof ShardError && failure.code === "contended") return failure;
+      if (failure instanceof ShardError && (isLate || failure.code === "contended")) return failure;
       throw error;
     }
   }

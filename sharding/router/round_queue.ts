@@ -20,7 +20,7 @@ import { hotMs } from "./hot_keys.ts";
 import { type Member, type MemberResult, Round, type RoundConfig } from "./rounds.ts";
 import { swapsOf } from "./swaps.ts";
 import type { Plan } from "./transaction_plan.ts";
-import { contention } from "./transaction_steps.ts";
+import { contention, outOfTime } from "./transaction_steps.ts";
 
 /** The result of a transaction, and a hint for later ones. */
 export interface JoinAnswer {
@@ -45,6 +45,8 @@ interface Queued extends Member {
   readonly sizeBytes: number;
   readonly isChecked: boolean;
   readonly swaps: readonly string[];
+  /** Set if other members wanted or held one of its keys when it arrived. */
+  readonly isContended: boolean;
   /** The members of the round for which it has waited because of a swap. */
   rivals?: readonly Queued[];
 }
@@ -110,6 +112,7 @@ export class RoundQueue {
       uses,
       sizeBytes,
       swaps: swapsOf(plan),
+      isContended: hot.length > 0 || uses.some((use) => this.#locked.conflicts(use)),
       number: this.#arrivedCount++,
       startMs: clock.monotonicMs(),
       patientShards: new Set(),
@@ -120,7 +123,7 @@ export class RoundQueue {
     const expire = (leadMs: number, then: () => void): Timer =>
       clock.setTimer(Math.max(0, options.deadlineMs - leadMs - clock.monotonicMs()), then);
     let timer = expire(answerMsMax, () => {
-      if (member.state !== "deciding") return member.reject(contention());
+      if (member.state !== "deciding") return member.reject(undecided(member));
       timer = expire(0, () => member.reject(undecided(member)));
     });
     this.#sizeBytes += sizeBytes;
@@ -280,8 +283,9 @@ function sizeOf({ parts }: Pick<Plan, "parts">): number {
 }
 
 /** Returns the failure of a member at its deadline. */
-function undecided({ state }: Member): ShardError {
-  return state === "deciding"
-    ? new ShardError("outcome_unknown", "The outcome is unknown: the deadline has passed")
-    : contention();
+function undecided({ state, isContended, wasBlockedAtHome, patientShards }: Queued): ShardError {
+  if (state === "deciding") {
+    return new ShardError("outcome_unknown", "The outcome is unknown: the deadline has passed");
+  }
+  return isContended || wasBlockedAtHome || patientShards.size > 0 ? contention() : outOfTime();
 }

@@ -131,6 +131,12 @@ export function isRetryable(error: unknown): boolean {
   return hasCode(error) && retryableCodes.has(error.code);
 }
 
+/** Tells whether a write has given up just before its deadline, which would leave another attempt's outcome unknown. */
+export function isOutOfTime(error: unknown, leftMs: number): boolean {
+  // A timer may fire a fraction of a millisecond early.
+  return hasCode(error) && error.code === "deadline_exceeded" && leftMs < answerMsMax + 1;
+}
+
 /** Tells whether a failed call may have had an effect. */
 export function isUncertain(error: unknown): boolean {
   return hasCode(error) && error.code === "outcome_unknown";

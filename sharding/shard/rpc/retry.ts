@@ -15,7 +15,13 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
-import { isRetryable, isUncertain, noLeader, toShardError } from "../model/failures.ts";
+import {
+  isOutOfTime,
+  isRetryable,
+  isUncertain,
+  noLeader,
+  toShardError,
+} from "../model/failures.ts";
 
 /** Effect of a call: none, the same if it is repeated, or another one each time. */
 export type CallEffect = "read" | "idempotent" | "once";
@@ -75,7 +81,8 @@ export async function retryAfter<Answer>(
     const isInDoubt = isUncertain(error);
     if (isInDoubt && effect !== "read") isDoubtful = true;
     if (isInDoubt) options.onDoubt?.();
-    const mayRepeat = isRetryable(error) || (isInDoubt && effect !== "once");
+    const isLate = effect !== "read" && isOutOfTime(error, deadlineMs - clock.monotonicMs());
+    const mayRepeat = (isRetryable(error) && !isLate) || (isInDoubt && effect !== "once");
     if (mayRepeat && !isOver()) {
       countPausedRead(options, 1);
       // Less than a millisecond may round to no time at all.

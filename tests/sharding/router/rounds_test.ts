@@ -3,11 +3,13 @@ import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { contentTypeU64 } from "../../../sharding/shard/model/kv_number.ts";
+import { answerMsMax } from "../../../sharding/shard/model/failures.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { target, TestStore } from "../../server/backup/archive_fixture.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
+import { buildUnique, setUsers } from "../../support/sharding/unique_users.ts";
 import { foundersOf, SimMember, simWorld } from "../cluster/sim_members.ts";
 import { text } from "../resharding/resharded_cluster.ts";
 import { setLinks, settingsOf } from "../shard/conflicts/fixture.ts";
@@ -77,6 +79,44 @@ for (const open of [unplacedCluster, placedCluster]) {
     }
   });
 }
+
+/** Runs one command at a time, whose time to wait ends in each of its steps. Returns the number of commits. */
+async function commitInHaste(
+  cluster: Cluster,
+  commandOf: (at: number) => Command,
+): Promise<number> {
+  const { node, clock, scheduler } = cluster.member();
+  let committedCount = 0;
+  for (const number of numbers) {
+    await cluster.run(60);
+    const deadlineMs = clock.monotonicMs() + answerMsMax + number;
+    const outcome: string = await scheduler.until(
+      node.database.run(commandOf(number), { deadlineMs })
+        .then(({ outcome }) => outcome, ({ code }) => code),
+    );
+    if (outcome === "committed") committedCount++;
+    else equal(outcome, "deadline_exceeded");
+  }
+  return committedCount;
+}
+
+Deno.test("A transaction that is alone in its round reports no contention at its deadline", async () => {
+  await using cluster = await unplacedCluster();
+  const keys = hotKeys(cluster);
+  const mutations = keys.map(add);
+  await race(cluster, mutations);
+  const total = count + await commitInHaste(cluster, () => transaction({ mutations }));
+  for (const key of keys) deepEqual(await bytesOf(cluster, key), text(`${total}`).bytes);
+});
+
+Deno.test("A transaction that finds further claims reports no contention at its deadline", async () => {
+  await using cluster = await unplacedCluster();
+  await buildUnique(cluster);
+  const usersOf = (round: number): Command =>
+    setUsers(Object.fromEntries(numbers.map((number) => [number, round * count + number])));
+  await commit(cluster, usersOf(0));
+  await commitInHaste(cluster, usersOf);
+});
 
 Deno.test("Deno KV's sums share a round", async () => {
   await using cluster = await unplacedCluster();
