@@ -28,18 +28,18 @@ const applyManifest = `sed -E -e 's/image: "?ankylo:.*/image: ankylo:${imageTag}
   -e 's/^( *)env:$/&\\n\\1  - { name: ANKYLO_PEER_PROTOCOL, value: "${protocol}" }/' \\
   ${manifestPath} | ${fitManifest} | kubectl apply -f -`;
 
-/** Installs the previous release's chart, with the values that it needs for a user of one namespace. */
+/** Installs the previous release's chart. */
 export async function installPreviousChart(site: Installation): Promise<void> {
   await site.run(`folder=$(mktemp -d)
     git archive ${commit} ${chart} | tar -x -C "$folder"
-    helm install $NAME "$folder/${chart}" ${oneMachineValues},admissionPolicy=false,zoneLookup=false`);
+    helm install $NAME "$folder/${chart}" ${oneMachineValues}`);
   await site.connect(3);
 }
 
-/** Installs the previous release's manifest, whose admission policies need an administrator. */
+/** Installs the previous release's manifest. */
 export async function installPreviousManifest(site: Installation): Promise<void> {
   site.name = "ankylo";
-  await site.runAsAdmin(`git show ${commit}:${manifestPath} | ${fitManifest} | kubectl apply -f -`);
+  await site.run(`git show ${commit}:${manifestPath} | ${fitManifest} | kubectl apply -f -`);
   await site.connect(3);
 }
 
@@ -51,12 +51,9 @@ export async function upgradeChart(site: Installation): Promise<void> {
   );
 }
 
-/** Upgrades under the previous manifest's admission policies, and then deletes them. */
+/** Upgrades by applying this checkout's manifest. */
 export async function upgradeManifest(site: Installation): Promise<void> {
   await upgrade(site, applyManifest);
-  await site.runAsAdmin(
-    "kubectl delete validatingadmissionpolicybinding,validatingadmissionpolicy ankylo-scale ankylo-rollout ankylo-endpoints",
-  );
 }
 
 /** Scales to zero and back. The pods still have the old protocol in their settings. */
