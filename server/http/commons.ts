@@ -53,6 +53,7 @@ export class Commons implements Buckets {
   readonly #amounts: Float64Array;
   #supplyCount = 0;
   #lastCell = 0;
+  #highestCell = 0;
 
   /** @param thread 0 for the main thread; fronts count from 1. */
   constructor(memory: SharedArrayBuffer, thread = 0) {
@@ -129,10 +130,14 @@ export class Commons implements Buckets {
     };
   }
 
-  /** Gives back all that a thread has taken. */
+  /** Gives back all that a thread has taken. Only the main thread knows which cells may be in use. */
   release(thread: number): void {
     const end = (thread + 1) * threadLength;
-    for (let at = end - threadLength; at < end; at++) if (this.#amounts[at]) this.#amounts[at] = 0;
+    for (let first = end - threadLength; first < end; first += cellCount) {
+      for (let at = first; at <= first + this.#highestCell; at++) {
+        if (this.#amounts[at]) this.#amounts[at] = 0;
+      }
+    }
   }
 
   /** Gives cells to these names, and to no others. A cell is given again as late as possible. */
@@ -143,6 +148,7 @@ export class Commons implements Buckets {
       if (cells.has(name) || cells.size === cellCount - 1) continue;
       do this.#lastCell = this.#lastCell % (cellCount - 1) + 1; while (taken.has(this.#lastCell));
       const cell = this.#lastCell;
+      this.#highestCell = Math.max(this.#highestCell, cell);
       cells.set(name, cell);
       taken.add(cell);
       this.#buckets[cell] = 0;

@@ -4,7 +4,9 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
+import { simulatorFlags } from "../../gate/test_run.ts";
 import { environmentOf, variablesOf } from "../../support/run_settings.ts";
 import { isSweep, testSeed, withShare } from "../../support/share.ts";
 import { Audited } from "../access/audit_fixture.ts";
@@ -30,6 +32,25 @@ function settled(): Promise<void> {
 Deno.test("autoFrontCount() leaves each data thread a core, and gives it four fronts at most", () => {
   deepEqual([1, 2, 3, 4, 5, 6, 64].map((count) => autoFrontCount(count)), [0, 0, 2, 3, 3, 4, 4]);
   deepEqual([2, 3, 8, 16, 64].map((count) => autoFrontCount(count, 4)), [0, 0, 3, 11, 16]);
+});
+
+Deno.test("Commons.release() clears one thread's amounts for every supply and client", () => {
+  const memory = commonMemory(2);
+  const threads = [0, 1, 2].map((thread) => new Commons(memory, thread));
+  threads[0].name(new Set(["removed", "a"]));
+  threads[0].name(new Set(["a", "b"]));
+  for (const thread of threads) thread.cells = threads[0].cells;
+  const supplies = [1, 2, 3].map(() => threads.map((thread) => thread.supply()));
+  for (const [, ended, running] of supplies) {
+    for (const client of "ab") {
+      ended.tell(client, 10, 20);
+      running.tell(client, 1, 2);
+    }
+  }
+  threads[0].release(1);
+  for (const [main] of supplies) {
+    deepEqual(["a", "b", undefined].map((client) => main.used(client)), [1, 1, 2]);
+  }
 });
 
 Deno.test(
@@ -173,7 +194,7 @@ Deno.test(
 async function passWithFronts(count: number, paths: readonly string[]): Promise<void> {
   const settings = { tier: "default", seed: testSeed, caseNumber: 0 } as const;
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["test", ...locked, "-A", "--no-check", "--no-prompt", ...paths],
+    args: ["test", simulatorFlags, ...locked, "-A", "--no-check", "--no-prompt", ...paths],
     cwd: new URL("../../../", import.meta.url),
     env: {
       ANKYLO_FRONTS: String(count),
