@@ -6,7 +6,7 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { isApplicable } from "./cells.ts";
 import { type EventName, events } from "./events.ts";
 import { Runner } from "./runner.ts";
@@ -26,9 +26,14 @@ Deno.test("conformance: every event has its stated result for every kind", {
   const names = (Deno.args.length > 0 ? Deno.args : Object.keys(events)) as EventName[];
   await using runner = new Runner(3);
   for (const name of names) {
+    let wayCount = 0;
     for (const [wayName, way] of Object.entries(events[name].ways)) {
       if (!isApplicable<Way>(way)) continue;
-      await context.step(`${name}: ${wayName}`, () => runner.check(name, way));
+      await context.step({
+        name: `${name}: ${wayName}`,
+        ignore: ++wayCount > 1 && !isSweep && Deno.args.length === 0,
+        fn: () => runner.check(name, way),
+      });
     }
   }
 });

@@ -8,7 +8,6 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
-import { buildProgram } from "../../deploy/npm/build.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
@@ -18,6 +17,8 @@ import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
 import { locked } from "../support/lockfile.ts";
 import { program } from "../server/cli/loaded_program.ts";
+import { launcherFlags } from "../support/command_process.ts";
+import { copyProgram } from "./bundled_program.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const manual: readonly string[] = [
@@ -189,7 +190,7 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
     for (const name of ["bin", "data", "backup", "etc", "tmp"]) Deno.mkdirSync(`${folder}/${name}`);
     Deno.symlinkSync(Deno.execPath(), `${folder}/bin/deno`);
     Deno.writeTextFileSync(`${folder}/etc/tokens`, "# of the tests\n\nweb:s:e:cret\nother\n");
-    await buildProgram(folder);
+    await copyProgram(folder);
     const script = (files.get("deploy/ankylo") ?? "").replaceAll(
       /\/etc\/ankylo|\/ankylo\/(?:lib)?|\/(?:data|backup|tmp)\b/g,
       (path) => path === "/ankylo/" ? root : folder + path.replace("/ankylo", ""),
@@ -212,6 +213,7 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
     const misplaced = await new Deno.Command(Deno.execPath(), {
       args: [
         "run",
+        launcherFlags,
         "--no-prompt",
         "--allow-env",
         "--allow-sys",

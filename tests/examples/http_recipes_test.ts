@@ -13,7 +13,7 @@ import { authority, issue, mount } from "../support/certificate_authority.ts";
 import { runCommand } from "../support/command_process.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { codeOf } from "../support/manual_code.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { type LossyProxy, startLossyProxy } from "./lossy_proxy.ts";
 
@@ -97,14 +97,15 @@ Deno.test(
             checkFailures(setup, { url, readToken }),
         };
         for (const [name, check] of Object.entries(checks)) {
-          await t.step(name, async () => {
+          const fn = async (): Promise<void> => {
             await clear();
             await using proxy = await startLossyProxy((path, init) => send(url + path, init));
             const shell: Setup["shell"] = (commands, own) =>
               runShell(commands, { ...env, ANKYLO_URL: proxy.url, ...own });
             await check({ db, proxy, shell });
             ok(proxy.lostCount > 0, "no response was lost");
-          });
+          };
+          await t.step({ name, fn, ignore: !isSweep });
         }
       }, flags);
     }),

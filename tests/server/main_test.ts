@@ -85,25 +85,29 @@ Deno.test("SIGTERM ends an open NDJSON stream and exits 0", async () => {
   });
 });
 
-Deno.test("SIGTERM is not held up by a client that does not read its stream", async () => {
-  await withFolder(async (folder) => {
-    const serve = await spawnServe(folder, ["--stop-timeout", "1s"]);
-    const value = "x".repeat(500_000);
-    for (let index = 0; index < 60; index++) {
-      const response = await fetch(`${serve.url}/v1/kv/${index}`, { method: "PUT", body: value });
-      await response.body?.cancel();
-    }
-    const { hostname, port } = new URL(serve.url);
-    using connection = await Deno.connect({ hostname, port: Number(port) });
-    const request =
-      "GET /v1/kv HTTP/1.1\r\nhost: localhost\r\naccept: application/x-ndjson\r\n\r\n";
-    await connection.write(new TextEncoder().encode(request));
-    await connection.read(new Uint8Array(100));
-    const code = await serve.stop();
-    equal(code, 0);
-    match(serve.output, /"server_stopped"/);
-  });
-});
+Deno.test(
+  "SIGTERM is not held up by a client that does not read its stream",
+  { ignore: !isSweep },
+  async () => {
+    await withFolder(async (folder) => {
+      const serve = await spawnServe(folder, ["--stop-timeout", "1s"]);
+      const value = "x".repeat(500_000);
+      for (let index = 0; index < 60; index++) {
+        const response = await fetch(`${serve.url}/v1/kv/${index}`, { method: "PUT", body: value });
+        await response.body?.cancel();
+      }
+      const { hostname, port } = new URL(serve.url);
+      using connection = await Deno.connect({ hostname, port: Number(port) });
+      const request =
+        "GET /v1/kv HTTP/1.1\r\nhost: localhost\r\naccept: application/x-ndjson\r\n\r\n";
+      await connection.write(new TextEncoder().encode(request));
+      await connection.read(new Uint8Array(100));
+      const code = await serve.stop();
+      equal(code, 0);
+      match(serve.output, /"server_stopped"/);
+    });
+  },
+);
 
 Deno.test("a failed sync ends the process with 70, and acknowledges nothing", async () => {
   await withFolder(async (folder) => {
@@ -124,7 +128,7 @@ Deno.test("a failed sync ends the process with 70, and acknowledges nothing", as
   });
 });
 
-Deno.test("a second signal ends the process at once", async () => {
+Deno.test("a second signal ends the process at once", { ignore: !isSweep }, async () => {
   await withFolder(async (folder) => {
     const server = await spawnFailing(folder, `${folder}/broken`);
     const { url } = server;
@@ -148,27 +152,31 @@ Deno.test("a second signal ends the process at once", async () => {
   });
 });
 
-Deno.test("SIGTERM answers 503 stopping to a body that is still arriving", async () => {
-  await withFolder(async (folder) => {
-    const serve = await spawnServe(folder);
-    const { hostname, port } = new URL(serve.url);
-    const answers: Promise<string>[] = [];
-    for (
-      const rest of ["content-length: 9\r\n\r\n1", "transfer-encoding: chunked\r\n\r\n1\r\n1\r\n"]
-    ) {
-      const connection = await Deno.connect({ hostname, port: Number(port) });
-      const head = `PUT /v1/kv/a HTTP/1.1\r\nhost: ${hostname}\r\n${rest}`;
-      await connection.write(new TextEncoder().encode(head));
-      answers.push(new Response(connection.readable).text());
-    }
-    await untilInWork(serve.url, answers.length);
-    serve.signal("SIGTERM");
-    for (const answer of await Promise.all(answers)) {
-      match(answer, /^HTTP\/1\.1 503 .*"code":"stopping".*"retryable":true/s);
-    }
-    equal(await serve.ended, 0);
-  });
-});
+Deno.test(
+  "SIGTERM answers 503 stopping to a body that is still arriving",
+  { ignore: !isSweep },
+  async () => {
+    await withFolder(async (folder) => {
+      const serve = await spawnServe(folder);
+      const { hostname, port } = new URL(serve.url);
+      const answers: Promise<string>[] = [];
+      for (
+        const rest of ["content-length: 9\r\n\r\n1", "transfer-encoding: chunked\r\n\r\n1\r\n1\r\n"]
+      ) {
+        const connection = await Deno.connect({ hostname, port: Number(port) });
+        const head = `PUT /v1/kv/a HTTP/1.1\r\nhost: ${hostname}\r\n${rest}`;
+        await connection.write(new TextEncoder().encode(head));
+        answers.push(new Response(connection.readable).text());
+      }
+      await untilInWork(serve.url, answers.length);
+      serve.signal("SIGTERM");
+      for (const answer of await Promise.all(answers)) {
+        match(answer, /^HTTP\/1\.1 503 .*"code":"stopping".*"retryable":true/s);
+      }
+      equal(await serve.ended, 0);
+    });
+  },
+);
 
 Deno.test("Ctrl-C on a task of deno is a clean stop", async () => {
   await withFolder(async (folder) => {

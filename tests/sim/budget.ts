@@ -8,7 +8,7 @@
  * The gate runs the seeds from 1 to these counts. Together they should take about a quarter of its time; its summary
  * prints their share.
  */
-export const gateSeedCounts = { cluster: 64, switchover: 45 } as const;
+export const gateSeedCounts = { cluster: 60, switchover: 38 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {

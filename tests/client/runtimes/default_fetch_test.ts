@@ -12,7 +12,7 @@ import { promisify } from "node:util";
 import { connect } from "../../../client/mod.ts";
 import { type Certificates, certificates, hasOpenssl } from "../../support/certificates.ts";
 import { findProgram } from "../../support/programs.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 import { transpileClient } from "../../support/transpiled_client.ts";
 import { noResponse } from "../silent_nodes.ts";
@@ -102,9 +102,10 @@ const behaviors = {
 
 for (const [runtime, [program, ...flags]] of Object.entries(runtimes)) {
   for (const [name, behavior] of Object.entries(behaviors)) {
+    const isSlow = runtime === "Node" && name === "held";
     Deno.test(
       `on ${runtime}, ${behavior}`,
-      { ignore: !isLongRun || !hasOpenssl || !program },
+      { ignore: !(isSlow ? isSweep : isLongRun) || !hasOpenssl || !program },
       () =>
         withFolder(async (cwd) => {
           ok(program);

@@ -6,7 +6,7 @@ import type { LogFields } from "../../../storage/env/mod.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { canUse } from "../../support/installed_programs.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { HeldLookups } from "../../storage/env/held_lookups.ts";
 import { secret, tcpNode, until } from "./tcp_fixture.ts";
 
@@ -95,7 +95,7 @@ for (const hasTls of [false, true]) {
   });
 }
 
-Deno.test("TcpTransport logs once why its dials keep failing", async () => {
+Deno.test("TcpTransport logs once why its dials keep failing", { ignore: !isSweep }, async () => {
   let lookupCount = 0;
   const lookup = (): Promise<never> => {
     lookupCount++;

@@ -5,12 +5,12 @@
  */
 import { doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
 import project from "../../../deno.json" with { type: "json" };
-import { buildProgram } from "../../../deploy/npm/build.ts";
 import { packDebian } from "../../../deploy/release/debian.ts";
 import { Programs } from "../../../deploy/release/programs.ts";
 import { sh } from "../../support/programs.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
+import { copyProgram } from "../bundled_program.ts";
 import { eventually, root } from "../trials.ts";
 import { canBoot, type RootShell, withMachine } from "./machine.ts";
 
@@ -18,6 +18,9 @@ const archive = "file:///mnt/backup/shop";
 const dropIns = "/etc/systemd/system/ankylo.service.d";
 const install = "dpkg --force-depends --install /media/*.deb";
 const showLog = "cat /var/log/ankylo";
+
+/** The gate installs, starts, restores and recovers. The sweep runs all steps. */
+const gateStepCount = 5;
 
 /** Each step continues from the previous one. */
 const steps: Readonly<Record<string, (run: RootShell) => Promise<void>>> = {
@@ -149,15 +152,17 @@ Deno.test("the runbooks work with the Debian package under systemd", {
       tarball: await packCommand(folder),
     });
     await withMachine(folder, async (run) => {
-      for (const [name, step] of Object.entries(steps)) {
-        if (!await t.step(name, () => step(run))) throw new Error(await run(showLog));
+      for (const [at, [name, step]] of Object.entries(steps).entries()) {
+        const ignore = at >= gateStepCount && !isSweep;
+        const hasPassed = await t.step({ name, ignore, fn: () => step(run) });
+        if (!hasPassed && !ignore) throw new Error(await run(showLog));
       }
     });
   }));
 
 /** Returns the npm package without its libraries, which take longest to build. `install_test.ts` builds them. */
 async function packCommand(folder: string): Promise<string> {
-  await buildProgram(`${folder}/package`);
+  await copyProgram(`${folder}/package`);
   await sh(
     `install -D -t package/bin "$ROOT/deploy/npm/ankylo"
     cp "$ROOT/deploy/with_cgroup_limits.sh" package/lib

@@ -5,15 +5,15 @@
  */
 import { deepEqual, fail } from "node:assert/strict";
 import { defaultSeed } from "../../support/run_settings.ts";
-import { isLongRun, testSeed } from "../../support/share.ts";
+import { isLongRun, isSweep, testSeed } from "../../support/share.ts";
 import { differenceIn, report } from "./compare.ts";
 import { gapsIn } from "./coverage.ts";
 import type { Exchange } from "./run.ts";
-import { generate } from "./sequence.ts";
+import { generate, themeOf } from "./sequence.ts";
 import { isAvailable, Setup, type SetupName, setupNames } from "./setups.ts";
 import { themes } from "./themes.ts";
 
-/** Every setup gets one seed of each theme. These, which differ most from a default node, get five more. */
+/** These differ most from a default node, and get every sequence. */
 const thorough: readonly SetupName[] = ["previous release", "four shards"];
 const seedCount = themes.length + 5;
 const firstSeed = Math.abs(testSeed - defaultSeed) % 2 ** 32 * seedCount;
@@ -35,8 +35,8 @@ Deno.test("a request has the same result in every setup", { ignore: !isLongRun }
   for (const name of setupNames) {
     const compare = async (): Promise<void> => {
       await using setup = await Setup.start(name);
-      const count = thorough.includes(name) ? sequences.length : themes.length;
-      for (const [at, sequence] of sequences.slice(0, count).entries()) {
+      for (const [at, sequence] of sequences.entries()) {
+        if (!isSelected(name, at)) continue;
         const found = await differenceIn(sequence, { reference, setup });
         if (found) fail(await report(found, { reference, setup }, firstSeed + at));
       }
@@ -46,3 +46,14 @@ Deno.test("a request has the same result in every setup", { ignore: !isLongRun }
     if (!await test.step({ name, ignore, fn: compare }) && !ignore) break;
   }
 });
+
+/** In the gate, the other setups each get the tour of every route, and divide the remaining themes. */
+function isSelected(name: SetupName, at: number): boolean {
+  if (thorough.includes(name)) return true;
+  if (at >= themes.length) return false;
+  const theme = themeOf(firstSeed + at);
+  const others = setupNames.filter((other) => !thorough.includes(other));
+  const divided = themes.filter(({ favorites }) => favorites.length > 0);
+  return isSweep || !divided.includes(theme) ||
+    others[divided.indexOf(theme) % others.length] === name;
+}

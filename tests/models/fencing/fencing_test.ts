@@ -3,6 +3,7 @@ import { explore, type Model } from "../shards/explore.ts";
 import { expiry, type Mistake as ExpiryMistake, mistakes as expiryMistakes } from "./expiry.ts";
 import { fencing, type Mistake, mistakes } from "./fencing.ts";
 import { type Mistake as LinkMistake, mistakes as linkMistakes, succession } from "./succession.ts";
+import { isSweep } from "../../support/share.ts";
 
 function assertFinds<State>(model: Model<State>, expected: string | undefined): void {
   const { violation, trace, stateCount } = explore(model);
@@ -28,7 +29,11 @@ for (const [mistake, expected] of Object.entries(expiryMistakes)) {
   });
 }
 
-Deno.test("the model of succession holds", () => assertFinds(succession(), undefined));
+Deno.test(
+  "the model of succession holds",
+  { ignore: !isSweep },
+  () => assertFinds(succession(), undefined),
+);
 
 for (const [mistake, expected] of Object.entries(linkMistakes)) {
   Deno.test(`the model of succession detects ${mistake}`, () => {

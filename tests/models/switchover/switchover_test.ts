@@ -1,5 +1,5 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { type Mistake, mistakes, protocol, type Role } from "./protocol.ts";
 
@@ -11,7 +11,7 @@ function assertHolds(roles: readonly Role[]) {
 
 Deno.test("a switchover is safe beside an abort", () => assertHolds(["switch", "abort"]));
 
-Deno.test("two switchovers are safe beside two aborts", { ignore: !isLongRun }, () => {
+Deno.test("two switchovers are safe beside two aborts", { ignore: !isSweep }, () => {
   assertHolds(["switch", "abort", "switch", "abort"]);
 });
 

@@ -4,7 +4,7 @@ import { SystemClock } from "../../../storage/env/mod.ts";
 import { type Duty, probeAccess } from "../../../storage/mod.ts";
 import { untilHolds } from "../../cluster/cluster_life.ts";
 import { freePorts } from "../../support/free_ports.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { cli, withNode } from "../cli/harness.ts";
 import { assertOutcomes } from "../pipeline/role_outcomes.ts";
 
@@ -218,7 +218,7 @@ Deno.test("clusters and commands work under the S3 policies, and find the primar
 });
 
 Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no restore", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using bucket = new Bucket();
   using _credentials = exportCredentials();
@@ -270,7 +270,7 @@ Deno.test("lifecycle rules fail the checks, and an old cold backup blocks no res
 });
 
 Deno.test("a standby accepts policy parameters, and its promotion keeps the encryption", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using bucket = new Bucket();
   using _credentials = exportCredentials();
@@ -295,7 +295,7 @@ Deno.test("a standby accepts policy parameters, and its promotion keeps the encr
 });
 
 Deno.test("an API restore of the latest state succeeds, and lists the timeline that it lacks", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using bucket = new Bucket();
   using _credentials = exportCredentials();

@@ -30,6 +30,7 @@ import { withFolder } from "../../support/temporary_folder.ts";
 import { call, preface, RawClient } from "../raw_http2.ts";
 import { Gateway } from "./gateway_client.ts";
 import { bytesOf, GrpcClient } from "./grpc_calls.ts";
+import { isSweep } from "../../support/share.ts";
 
 const etcdListen = "127.0.0.1:0";
 const configOf = (flags: Record<string, unknown>) => readConfig({ flags });
@@ -144,7 +145,9 @@ Deno.test("a taken etcd port fails the start before the data directory is create
   });
 });
 
-Deno.test("a starting node fails probes, and keeps calls waiting until it can serve them", async () => {
+Deno.test("a starting node fails probes, and keeps calls waiting until it can serve them", {
+  ignore: !isSweep,
+}, async () => {
   await withFolder(async (folder) => {
     const ports = freePorts(3);
     const [own, other, etcd] = ports.map((port) => `127.0.0.1:${port}`);

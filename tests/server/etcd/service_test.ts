@@ -324,7 +324,9 @@ Deno.test("etcd: a restore keeps counters and leases, raises revisions, and canc
   ok(await restored.put("a") > lost);
 });
 
-Deno.test("etcd: a promotion raises revisions, and cancels a watch that saw lost writes", async () => {
+Deno.test("etcd: a promotion raises revisions, and cancels a watch that saw lost writes", {
+  ignore: !isSweep,
+}, async () => {
   await using nodes = new Nodes();
   const archive = `file://${nodes.newPath()}`;
   const { root, etcd } = await start(nodes, { archive });

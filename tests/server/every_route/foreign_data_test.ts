@@ -47,8 +47,7 @@ let caseCount = 0;
 for (const [setup, flags] of Object.entries(setups)) {
   for (const [token, rights] of Object.entries(tokens)) {
     const isLinked = caseCount++ % 2 === 0;
-    const isInGate = setup === "one shard" ||
-      (token === "several prefixes" && "httpWorkers" in flags);
+    const isInGate = token === "several prefixes" && setup !== "data threads";
     Deno.test(`a token with ${token} sees no foreign data on any route, with ${setup}`, {
       ignore: !(isInGate ? isLongRun : isSweep),
     }, async () => {

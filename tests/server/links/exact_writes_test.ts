@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { isLongRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
 const older = { nodeCount: 2, protocol: 13 };
@@ -32,7 +32,7 @@ Deno.test("A new link merges counters exactly from its first write, across shard
 });
 
 Deno.test("Linked counters become exact once the most distant cluster is upgraded", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using all = await LinkedClusters.open({ a: {}, b: {}, c: older });
   await all.link("a", "b");

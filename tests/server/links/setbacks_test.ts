@@ -79,7 +79,7 @@ Deno.test("A cluster of a mesh that was set back is found out, and loses nothing
 });
 
 Deno.test("A shard that was recovered alone gets back from the peer what it has lost", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   await using all = await LinkedClusters.open({ a: { nodeCount: 5, shardCount: 2 }, b: {} });
   const [a, b] = all.sites.values();

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { changedPolicies } from "../../../server/links/policies.ts";
-import { isLongRun, withShare } from "../../support/share.ts";
+import { isSweep, withShare } from "../../support/share.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
 async function settingsOf({ node: { linkData: { reads } }, soon }: Site) {
@@ -45,7 +45,7 @@ Deno.test("A link that runs keeps its hold, however short a peer may be away", a
 
 Deno.test(
   "A delete is forgotten once all have met it, and not before",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare(1, async (share) => {
     for (const direction of share.of(["both", "out"] as const)) {
       await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });

@@ -10,6 +10,7 @@ import { commit, moveTo, place, settle, unplacedCluster } from "../router/placed
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { type ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
 import type { DrillReport } from "../../../server/backup/archiving/archive_admin.ts";
+import { isSweep } from "../../support/share.ts";
 
 /** Opens a cluster that is protected. @returns It, its archiver, and the names of the other nodes. */
 async function protectedCluster(): Promise<[ArchivedCluster, SimMember, string[]]> {
@@ -84,38 +85,42 @@ Deno.test("readLog() of placed shards ends where the first shard does, and has n
   equal(await read([9, 2], undefined), undefined);
 });
 
-Deno.test("A lease outlasts a slow store. If it is lost the backup fails, and the next one is whole", async () => {
-  const [opened, archiver, others] = await protectedCluster();
-  await using cluster = opened;
-  await place(cluster, others);
-  await setAll(cluster, "0");
-  /** Begins a full backup, and lets something happen before the store takes its first table. */
-  const backUpDuring = async (happen: () => Promise<void>) => {
-    // Each tree has tables that are read only afterwards.
+Deno.test(
+  "A lease outlasts a slow store. If it is lost the backup fails, and the next one is whole",
+  { ignore: !isSweep },
+  async () => {
+    const [opened, archiver, others] = await protectedCluster();
+    await using cluster = opened;
+    await place(cluster, others);
     await setAll(cluster, "0");
-    for (const name of others) await archiver.scheduler.until(cluster.member(name).node.flush());
-    await setAll(cluster, "1");
-    const gate = Promise.withResolvers<void>();
-    let isWaiting = false;
-    cluster.store.beforePut = (name) => {
-      if (!name.includes("/backup/")) return;
-      isWaiting = true;
-      return gate.promise;
+    /** Begins a full backup, and lets something happen before the store takes its first table. */
+    const backUpDuring = async (happen: () => Promise<void>) => {
+      // Each tree has tables that are read only afterwards.
+      await setAll(cluster, "0");
+      for (const name of others) await archiver.scheduler.until(cluster.member(name).node.flush());
+      await setAll(cluster, "1");
+      const gate = Promise.withResolvers<void>();
+      let isWaiting = false;
+      cluster.store.beforePut = (name) => {
+        if (!name.includes("/backup/")) return;
+        isWaiting = true;
+        return gate.promise;
+      };
+      const running = archiver.node.archives.run(target, "full");
+      running.catch(() => {});
+      await cluster.until(() => isWaiting);
+      await happen();
+      gate.resolve();
+      await archiver.scheduler.until(running, 200_000);
     };
-    const running = archiver.node.archives.run(target, "full");
-    running.catch(() => {});
-    await cluster.until(() => isWaiting);
-    await happen();
-    gate.resolve();
-    await archiver.scheduler.until(running, 200_000);
-  };
-  await backUpDuring(() => cluster.run(65_000));
-  const restart = () => cluster.start([[others[1], cluster.kill(others[1])]]);
-  await rejects(backUpDuring(restart), /has released its tables/);
-  await rejects(backUpDuring(() => moveTo(cluster, 2, others[0])), { code: "no_leader" });
-  await job(archiver, "full");
-  const version = await commit(cluster, putText(keys[0], "1"));
-  await archived(archiver);
-  deepEqual(await restored(cluster, version), all("1"));
-  equal(cluster.figures(archiver.name).isProtected, true);
-});
+    await backUpDuring(() => cluster.run(65_000));
+    const restart = () => cluster.start([[others[1], cluster.kill(others[1])]]);
+    await rejects(backUpDuring(restart), /has released its tables/);
+    await rejects(backUpDuring(() => moveTo(cluster, 2, others[0])), { code: "no_leader" });
+    await job(archiver, "full");
+    const version = await commit(cluster, putText(keys[0], "1"));
+    await archived(archiver);
+    deepEqual(await restored(cluster, version), all("1"));
+    equal(cluster.figures(archiver.name).isProtected, true);
+  },
+);

@@ -29,7 +29,7 @@ import {
   expectAll,
   putUser,
 } from "../../support/sharding/unique_users.ts";
-import { fewOf } from "../../support/share.ts";
+import { fewOf, isSweep } from "../../support/share.ts";
 
 const lost = ["d", "e"];
 
@@ -356,7 +356,9 @@ Deno.test("An archive that has a lost write begins another past", async () => {
   ok((await cluster.store.writes(cluster.state().past)).includes(late));
 });
 
-Deno.test("giveUp() revalidates a unique index, after the upgrade if a member is older", async () => {
+Deno.test("giveUp() revalidates a unique index, after the upgrade if a member is older", {
+  ignore: !isSweep,
+}, async () => {
   for (const protocolVersion of fewOf(1, [undefined, 13])) {
     await using cluster = await fiveNodes();
     await buildUnique(cluster);

@@ -130,19 +130,23 @@ Deno.test("leaders stay spread during a rolling upgrade, and gather after it", a
   }
 });
 
-Deno.test("leaders spread from a node under a CPU limit, and gather only if the work fits that limit", async () => {
-  using cluster = new LoadedCluster();
-  const [oracle] = await cluster.settle();
-  cluster.cpuShares.set(oracle, 0.3);
-  const load = { clientCount: 1, periodMs: 700, isCostOnly: true };
-  await cluster.load(25_000, load);
-  const spread = await cluster.status();
-  deepEqual([spread.layout, cluster.leaders.length], ["spread: load", 3]);
-  ok(oracle.node);
-  const view = await cluster.scheduler.until(oracle.node.cluster.view(oracle.deadline(1_000)));
-  ok(view.leaderLayout?.reason.includes("30% of a core"), view.leaderLayout?.reason);
-  await cluster.load(330_000, load);
-  deepEqual(await cluster.status(), spread);
-  await cluster.load(330_000, { ...load, periodMs: 2_500 });
-  await expectTogether(cluster, "default");
-});
+Deno.test(
+  "leaders spread from a node under a CPU limit, and gather only if the work fits that limit",
+  { ignore: !isSweep },
+  async () => {
+    using cluster = new LoadedCluster();
+    const [oracle] = await cluster.settle();
+    cluster.cpuShares.set(oracle, 0.3);
+    const load = { clientCount: 1, periodMs: 700, isCostOnly: true };
+    await cluster.load(25_000, load);
+    const spread = await cluster.status();
+    deepEqual([spread.layout, cluster.leaders.length], ["spread: load", 3]);
+    ok(oracle.node);
+    const view = await cluster.scheduler.until(oracle.node.cluster.view(oracle.deadline(1_000)));
+    ok(view.leaderLayout?.reason.includes("30% of a core"), view.leaderLayout?.reason);
+    await cluster.load(330_000, load);
+    deepEqual(await cluster.status(), spread);
+    await cluster.load(330_000, { ...load, periodMs: 2_500 });
+    await expectTogether(cluster, "default");
+  },
+);

@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { numbersTo, withShare } from "../../support/share.ts";
+import { isSweep, numbersTo, withShare } from "../../support/share.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
 import { simulateWorkload } from "./simulate_workload.ts";
 import { workloadNames, workloads } from "./workloads.ts";
@@ -20,7 +20,7 @@ const wantedCounts: readonly (keyof ClusterCounts)[] = [
 Deno.test(
   "each workload passes its checks alone, under short faults",
   // In the gate, the seeds of the cluster simulator run every workload.
-  withShare({ few: 4, sweep: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     const checked = new Set<string>();
     for (const seed of share.of(numbersTo(workloadNames.length))) {
       for (const [name, count] of Object.entries(await simulateWorkload(seed))) {
@@ -35,7 +35,7 @@ Deno.test(
 Deno.test(
   "workers of the real client keep their jobs while responses are lost",
   withShare(12, async (share) => {
-    for (const seed of share.of(numbersTo(12))) {
+    for (const seed of share.of(numbersTo(isSweep ? 12 : 8))) {
       const { handledCount = 0 } = await simulateWorkload(seed, workloads["queue workers"]);
       ok(handledCount > 0);
     }

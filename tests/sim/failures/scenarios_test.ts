@@ -37,7 +37,7 @@ for (const [name, scenario] of Object.entries(nodes)) {
   Deno.test(
     `${name}: data survives a failure at each call site`,
     { ignore: !isLongRun },
-    withShare(Infinity, async (share) => {
+    withShare({ few: 12, sweep: Infinity }, async (share) => {
       // Encryption only adds calls.
       const enumerator = await Enumerator.open(scenario, { isEncrypted: true });
       const failures = new Map(

@@ -1,5 +1,5 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { simulateLinks } from "./simulate_links.ts";
 
 const sites = ["east", "west"].map((name, place) => (
@@ -17,12 +17,12 @@ const plan = { sites, links, upsets: [], durationMs: 4_000, hasQueue: false, has
 
 Deno.test("two linked clusters weather some seconds of faults", async () => {
   const { fingerprint } = await simulateLinks(1, { plan });
-  if (isLongRun) equal((await simulateLinks(1, { plan })).fingerprint, fingerprint);
+  if (isSweep) equal((await simulateLinks(1, { plan })).fingerprint, fingerprint);
 });
 
 Deno.test(
   "linked clusters come to hold the same",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(200))) await simulateLinks(seed);
   }),

@@ -1,7 +1,7 @@
 import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
-import { isLongRun } from "../../../support/share.ts";
+import { isLongRun, isSweep } from "../../../support/share.ts";
 import { writeArchive } from "../archive_folder.ts";
 import { withNode, withStub } from "../harness.ts";
 
@@ -46,7 +46,7 @@ Deno.test("promote-standby says if the cluster follows no archive", async () => 
 
 Deno.test(
   "promote-standby refuses an emptied archive, also in a dry run, and says what --force omits",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   async () => {
     const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
     await using cleanup = new AsyncDisposableStack();

@@ -87,29 +87,31 @@ Deno.test("a target beyond the retention period names the earliest one", {
   }, { retention: "1s" });
 });
 
-Deno.test("a vacuum during a restore from retained versions loses nothing", {
-  ignore: !isLongRun,
-}, async () => {
-  await withNode(async (run, { url }) => {
-    await json(run, "retention", "set", "user/", "1h");
-    const to = await deleteUsers(run);
-    const { io, outcome } = fakeIo();
-    // The differences are printed before anything is written.
-    const write = async (chunk: string | Uint8Array) => {
-      await (await fetch(`${url}/v1/admin/retention?prefix=user/`, { method: "DELETE" })).bytes();
-      await untilHolds(async () => {
-        await json(run, "put", "other", "1");
-        await json(run, "vacuum");
-        match((await run(["get", "user/1", "--at", to])).stderr, /version_vacuumed/);
-      });
-      await io.write(chunk);
-    };
-    const args = ["restore", "--to", to, "--prefix", "user/", "--url", url];
-    const { exitCode, stderr } = outcome(await runCli(args, { ...io, write }));
-    equal(exitCode, 0, stderr);
-    deepEqual(await valuesOf(run, "user/"), users);
-  }, { retention: "1s" });
-});
+Deno.test(
+  "a vacuum during a restore from retained versions loses nothing",
+  { ignore: !isSweep },
+  async () => {
+    await withNode(async (run, { url }) => {
+      await json(run, "retention", "set", "user/", "1h");
+      const to = await deleteUsers(run);
+      const { io, outcome } = fakeIo();
+      // The differences are printed before anything is written.
+      const write = async (chunk: string | Uint8Array) => {
+        await (await fetch(`${url}/v1/admin/retention?prefix=user/`, { method: "DELETE" })).bytes();
+        await untilHolds(async () => {
+          await json(run, "put", "other", "1");
+          await json(run, "vacuum");
+          match((await run(["get", "user/1", "--at", to])).stderr, /version_vacuumed/);
+        });
+        await io.write(chunk);
+      };
+      const args = ["restore", "--to", to, "--prefix", "user/", "--url", url];
+      const { exitCode, stderr } = outcome(await runCli(args, { ...io, write }));
+      equal(exitCode, 0, stderr);
+      deepEqual(await valuesOf(run, "user/"), users);
+    }, { retention: "1s" });
+  },
+);
 
 Deno.test("retained versions stand in for an archive that lacks the target or is unreadable", {
   ignore: !isLongRun,

@@ -3,6 +3,7 @@ import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { withFolder } from "../../../support/temporary_folder.ts";
 import { withNode } from "../harness.ts";
 import { Commands, undoAround, users } from "./commands.ts";
+import { isSweep } from "../../../support/share.ts";
 
 /** Waits until a version has left the default retention period. */
 function vacuumed(db: Commands, versionstamp: string): Promise<unknown> {
@@ -40,7 +41,9 @@ Deno.test("without an archive, undo reaches as far back as the retention of all 
     deepEqual(await db.values(), { "u/long/1": 1 });
   }, { retention: "1s" }));
 
-Deno.test("undo reads the archive beyond the retention period, but not across a restore", () =>
+Deno.test("undo reads the archive beyond the retention period, but not across a restore", {
+  ignore: !isSweep,
+}, () =>
   withFolder(async (folder) => {
     const archive = `file://${folder}/archive`;
     let since = "";

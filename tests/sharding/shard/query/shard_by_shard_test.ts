@@ -20,6 +20,7 @@ import { emptyCatalog, type Engine, noHorizons } from "../../../../storage/mod.t
 import { applyEntry, memoryDisk, openEngine } from "../../../support/storage/engine_fixture.ts";
 import { askedOf, indexOf } from "./indexed_tree.ts";
 import { stillClock } from "./lanes.ts";
+import { isSweep } from "../../../support/share.ts";
 
 const keyCount = 60;
 const index = indexOf("a", { isExact: true });
@@ -138,27 +139,37 @@ Deno.test("The limit on examined entries applies to all local shards together", 
   }
 });
 
-Deno.test("A split or a merge after any step leaves a total unchanged", async () => {
-  const layouts = ["012 345 6789", "0 12 345 6789", "012 34 5 6789", "012345 6789", "012 3456789"];
-  await using shards = await Shards.open(...layouts);
-  for (const [conditions, path] of paths) {
-    let stepCount = 0;
-    const { totals, examinedCount } = await shards.sum(conditions, {
-      ...path,
-      onStep: () => stepCount++,
-    });
-    ok(stepCount > 3);
-    for (const layout of layouts) {
-      for (let changedAt = 1; changedAt < stepCount; changedAt++) {
-        shards.use(layouts[0]);
-        let step = 0;
-        const onStep = (): void => ++step === changedAt ? shards.use(layout) : undefined;
-        const found = await shards.sum(conditions, { ...path, onStep });
-        deepEqual([found.totals, found.examinedCount], [totals, examinedCount]);
+Deno.test(
+  "A split or a merge after any step leaves a total unchanged",
+  { ignore: !isSweep },
+  async () => {
+    const layouts = [
+      "012 345 6789",
+      "0 12 345 6789",
+      "012 34 5 6789",
+      "012345 6789",
+      "012 3456789",
+    ];
+    await using shards = await Shards.open(...layouts);
+    for (const [conditions, path] of paths) {
+      let stepCount = 0;
+      const { totals, examinedCount } = await shards.sum(conditions, {
+        ...path,
+        onStep: () => stepCount++,
+      });
+      ok(stepCount > 3);
+      for (const layout of layouts) {
+        for (let changedAt = 1; changedAt < stepCount; changedAt++) {
+          shards.use(layouts[0]);
+          let step = 0;
+          const onStep = (): void => ++step === changedAt ? shards.use(layout) : undefined;
+          const found = await shards.sum(conditions, { ...path, onStep });
+          deepEqual([found.totals, found.examinedCount], [totals, examinedCount]);
+        }
       }
     }
-  }
-});
+  },
+);
 
 Deno.test("An unordered walk visits each key once, shard by shard, even if the shards change", async () => {
   await using shards = await Shards.open("7 empty 2 5", "7 empty 25");
