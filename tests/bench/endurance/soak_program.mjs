@@ -1,6 +1,6 @@
 // The soak's Node.js application. It prints a line of JSON for each call: its duration, and its error if it failed.
 import { deepEqual } from "node:assert/strict";
-import { randomInt, randomUUID } from "node:crypto";
+import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -26,6 +26,12 @@ async function document() {
   const value = { customer: randomInt(500), total: randomInt(10_000), notes: key.repeat(10) };
   await db.set(key, value, { ttl: "5m" });
   deepEqual(await db.get(key), value);
+}
+
+/** Enough bytes to fill the caches, and for the log to reach its size limit, within the first half hour. */
+async function attachment() {
+  const key = `shop/attachment/${randomUUID()}`;
+  await db.set(key, new Uint8Array(randomBytes(100_000)), { ttl: "1m" });
 }
 
 function query() {
@@ -62,6 +68,7 @@ await db.mirror({ prefix: "shop/visit/" });
 await Promise.all([
   worker.done,
   every(50, "document", document),
+  every(250, "attachment", attachment),
   every(100, "query", query),
   every(250, "job", () => jobs.addJob(1, { jobId: randomUUID() })),
   every(1_000, "lock", lock),
