@@ -41,6 +41,8 @@ export interface WalkOptions {
    * aborted at any read and repeated, so it must have no effect before its last one.
    */
   prefetch?(entry: CursorEntry): void;
+  /** Returns how many entries are worth prefetching, starting with the current one. */
+  prefetchCountMax?(): number;
   /** Limits a wait for the disk, which may hang, to the deadline. */
   limitWait?(wait: Promise<unknown>): Promise<unknown>;
   /** Takes a hold at `version`. Called at most once, before the first yield. */
@@ -92,7 +94,10 @@ export async function walkRange(
   /** The entries that the cursor has left for the sake of prefetching, starting with the current one. */
   const peeked: CursorEntry[] = [];
   const visitCurrent = () => visit(peeked.length === 0 ? cursor : peeked[0]);
-  const upcoming = prefetch && { items: () => peek(cursor, peeked), read: prefetch };
+  const upcoming = prefetch && {
+    items: () => peek(cursor, peeked).take(options.prefetchCountMax?.() ?? Infinity),
+    read: prefetch,
+  };
   try {
     let stepCount = 0;
     while (cursor.isValid || cursor.isPaused || peeked.length > 0) {
@@ -122,7 +127,7 @@ export async function walkRange(
 }
 
 /** Yields the entries from the current one up to the next pause, within a byte limit. */
-function* peek(cursor: StoreCursor, peeked: CursorEntry[]): Iterable<CursorEntry> {
+function* peek(cursor: StoreCursor, peeked: CursorEntry[]): Generator<CursorEntry> {
   for (let slot = 0, sizeBytes = 0; sizeBytes < peekedSizeBytesMax; slot++) {
     if (slot === peeked.length) {
       const { isValid, key, version, source, valueStart, valueEnd } = cursor;

@@ -214,6 +214,13 @@ export class Examiner {
     return this.#examinedCount;
   }
 
+  /** Estimates the remaining visits: one for each missing match, and as many mismatches again as so far. */
+  get expectedVisitCount(): number {
+    // The number of entries that tie with the last match is unknown.
+    if (this.#wantedCount <= 0) return Infinity;
+    return this.#wantedCount + Math.max(0, this.#examinedCount - this.#matchedCount);
+  }
+
   /** True once the step has declined an entry, with which the next step must begin. */
   get hasStopped(): boolean {
     return this.#nextKey !== undefined;

@@ -119,6 +119,32 @@ for (const shardCount of [1, 3]) {
   });
 }
 
+Deno.test("A page of an index prefetches no documents beyond its limit", async () => {
+  const table = { ...treeOptionsDefault.table, blockSizeBytes: 128 };
+  await using cold = await coldNode(1, undefined, table);
+  const { test, counts, counts: { delay } } = cold;
+  await buildIndex(test, false);
+  await test.node.flush();
+  const inExaminer = passesThrough("sharding/shard/query/examiner.ts");
+  let documentCount = 0;
+  counts.delay = () => {
+    if (inExaminer(stackNow())) documentCount++;
+    return delay();
+  };
+  const page = async (limit: number, where: string[]) => {
+    documentCount = 0;
+    const query = { where: where.map((text) => parseCondition(text)), order: parseOrder("n") };
+    const options = { ...test.soon, query, limit, sizeBytesMax: 1e6, examinedCountMax: 1e6 };
+    return (await cold.slowly(() => test.database.query(range, options))).entries.length;
+  };
+  for (const limit of [1, 20]) {
+    equal(await page(limit, ["n>=0"]), limit);
+    ok(documentCount >= limit && documentCount <= limit + 2, `${documentCount} for ${limit}`);
+  }
+  equal(await page(1, ["n>=50", "absent=1"]), 0);
+  ok(counts.inFlightCountMax >= 4, "Mismatches widen the prefetch");
+});
+
 Deno.test("Index builds, checks and statistics do not block on a slow disk", async () => {
   await using cold = await coldNode(1);
   const { test, test: { node } } = cold;
