@@ -18,8 +18,8 @@ import { install } from "./installation.ts";
 import { SizeRun } from "./size_run.ts";
 import { boundOf, type Measurement } from "./size_verdict.ts";
 
-/** The node, its archive, and a restore with its download. */
-const diskBytesPerByte = 4;
+/** The node, its archive and a restore each take about 1.5 bytes, with the index and history. */
+const diskBytesPerByte = 4.5;
 const folderPrefix = "ankylo_size_";
 
 const { values } = parseArgs({
