@@ -23,6 +23,7 @@ export function testFiles(folder: string): string[] {
 export async function loadTests(paths: readonly string[]): Promise<void> {
   // It loads the server, which the other users of this module do not need.
   await import("./leak_check.ts");
+  await import("./collection_pause.ts");
   await resolveModules(paths.map((path) => new URL(path, root).href));
   for (const path of paths) await importTests(new URL(path, root).href, path);
 }

@@ -89,7 +89,7 @@ Deno.test("A partitioned node ends watches, long polls and kv.watch within 10 s"
     await cluster.run(1_600);
     cluster.world.hub.isolate("a");
     await cluster.run(7_000);
-    deepEqual({ ...ends }, {}, layout);
+    deepEqual({ ...ends }, {}, `${layout}: ${JSON.stringify(ends)}`);
     // Its read of the queue must not delay the error of the first worker.
     started.push(start("/v1/queue/q/take?wait=4m", { method: "POST" }));
     await cluster.run(3_000);
