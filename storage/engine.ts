@@ -90,6 +90,7 @@ import { type EngineConfig, openTree, type Tree } from "./lsm/tree.ts";
 import type { TreeChange, TreeFiles } from "./lsm/tree_files.ts";
 import { ReadTask } from "./reads/read_task.ts";
 import { blockMiss, type OrMiss, orThrow } from "./cache/block_miss.ts";
+import { withBlockTally } from "./cache/block_tally.ts";
 
 /** The part of the thread that `scrub` takes. */
 const scrubShare = 0.2;
@@ -264,6 +265,11 @@ export class Engine {
     this.#lifecycle.check();
     invariant(!this.#isReplacing, "Nothing is applied while a snapshot is installed");
     this.#memtables.writeLate(key, version, kind, source, start, end);
+  }
+
+  /** Runs a step of applying an entry. A restart would repeat its reads, so they bring the next flush closer. */
+  applying<Result>(step: () => Result): Result {
+    return withBlockTally(this.#memtables.reads, step);
   }
 
   /** Has reads heed the drops of the entry that is being applied, until its `commit` or `retract`. */

@@ -13,6 +13,7 @@
  * @module
  */
 import { type AppliedState, checkFollows } from "../mvcc/applied_state.ts";
+import { BlockTally } from "../cache/block_tally.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind } from "../model/cursor.ts";
 import { buggify, invariant } from "../env/mod.ts";
@@ -37,6 +38,12 @@ export interface FrozenMemtable {
 /** What `writtenBytes` counts for each write in addition to its key and value. */
 export const writeOverheadBytes = 16;
 
+/**
+ * A memtable is also full once its entries have read this multiple of its size limit, because a restart repeats those
+ * reads. By default that is the size of level 1: a smaller tree is rewritten by every merge, so flushes cost it most.
+ */
+const readFactor = 4;
+
 /** Counts the writes of the tree keys with a prefix, until its end. */
 export interface WriteTally {
   /** `Infinity` once another tree has taken the place of this one. */
@@ -60,6 +67,7 @@ export class Memtables {
   readonly #share: MemoryShare;
   readonly #late = new LateWrites();
   #active = new Memtable();
+  #reads = new BlockTally();
   #frozen: FrozenMemtable[] = [];
   #freezeCount = 0;
   /** The entry count of the active memtable before the first write of the current log entry. */
@@ -92,6 +100,11 @@ export class Memtables {
     return this.#active;
   }
 
+  /** The blocks that the entries of the active memtable have read. */
+  get reads(): BlockTally {
+    return this.#reads;
+  }
+
   /** Newest first. */
   get frozen(): readonly FrozenMemtable[] {
     return this.#frozen;
@@ -111,9 +124,10 @@ export class Memtables {
     return this.#newestVersion;
   }
 
-  /** Size of the active memtable over that of a full one; above 1 when a large entry came last. */
+  /** How full the active memtable is, by its size or its reads; above 1 when a large entry came last. */
   get fillFraction(): number {
-    return this.#active.sizeBytes / (this.#sizeBytesMax * this.fullFraction);
+    const sizeBytes = Math.max(this.#active.sizeBytes, this.#reads.sizeBytes / readFactor);
+    return sizeBytes / (this.#sizeBytesMax * this.fullFraction);
   }
 
   get frozenBytes(): number {
@@ -292,6 +306,7 @@ export class Memtables {
     this.#freezeCount++;
     this.#frozen.unshift({ memtable: this.#active, applied: this.#applied });
     this.#active = new Memtable();
+    this.#reads = new BlockTally();
     this.#report();
     this.onFreeze();
   }
@@ -318,6 +333,7 @@ export class Memtables {
   replace(applied: AppliedState): void {
     invariant(!this.#isMidEntry && !this.isSuspended, "A tree is replaced between two entries");
     this.#active = new Memtable();
+    this.#reads = new BlockTally();
     this.#frozen = [];
     this.#late.retain(() => false);
     this.deadRanges.clear();

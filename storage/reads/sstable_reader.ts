@@ -30,6 +30,7 @@ import { repeated } from "../model/lifecycle.ts";
 import type { BlockCache, CachedTable } from "../cache/block_cache.ts";
 import { BlockLoads, metadataBlock } from "../cache/block_loads.ts";
 import { BlockPins } from "../cache/block_pins.ts";
+import { currentBlockTally } from "../cache/block_tally.ts";
 import { Block, BlockCursor } from "../sstable/block_reader.ts";
 import { BloomFilter, hashOfKey } from "../sstable/bloom_filter.ts";
 import { ChunkedFile, type TableSource } from "../cache/chunked_file.ts";
@@ -213,6 +214,7 @@ export class SstableReader {
     const cursor = lookup;
     const loaded = cached ??
       (isPassing ? this.#loadFromDisk(block, passingBlock) : this.#loadIntoCache(block));
+    currentBlockTally()?.add(meta.number, block, loaded.bytes.length);
     cursor.seekIn(loaded, key, version);
     if (!cursor.isValid || cursor.key !== key) return undefined;
     const { kind, source, valueStart, valueEnd } = cursor;
@@ -252,10 +254,13 @@ export class SstableReader {
   loadBlock(block: number, fillCache: boolean, buffer?: ReadAheadBuffer): Block {
     if (!this.hasMetadata) this.#reloadMetadata();
     if (misses(this, block)) throw blockMiss;
-    const cached = this.#cache.get(this.#cached, block);
-    if (cached !== undefined) return cached;
-    const isAdmitted = fillCache && this.#cache.admits(this.#cached, block, true);
-    return isAdmitted ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
+    let loaded = this.#cache.get(this.#cached, block);
+    if (loaded === undefined) {
+      const isAdmitted = fillCache && this.#cache.admits(this.#cached, block, true);
+      loaded = isAdmitted ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
+    }
+    currentBlockTally()?.add(this.meta.number, block, loaded.bytes.length);
+    return loaded;
   }
 
   /** The asynchronous reads of this table, for `BlockPins`. */

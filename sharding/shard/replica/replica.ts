@@ -99,6 +99,7 @@ export type ReplicaEngine =
     Engine,
     | "applied"
     | "durableIndex"
+    | "applying"
     | "commit"
     | "retract"
     | "suspend"
@@ -636,7 +637,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   *#applyAtomically(steps: Steps<AppliedEntry>, isSliceOver: () => boolean): Steps<AppliedEntry> {
     try {
       for (;;) {
-        const step = steps.next();
+        const step = this.#engine.applying(() => steps.next());
         if (step.done) return step.value;
         if (isSliceOver()) yield* this.#suspend(steps);
       }

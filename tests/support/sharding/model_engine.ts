@@ -52,6 +52,10 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
 
   resume(): void {}
 
+  applying<Result>(step: () => Result): Result {
+    return step();
+  }
+
   retract(): void {
     this.drops = dropsOf(this.applied.horizons);
     const { lastVersion } = this.applied;
