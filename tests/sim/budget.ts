@@ -5,10 +5,10 @@
  */
 
 /**
- * The gate runs the seeds from 1 to these counts. Together they should take about a quarter of its time; its summary
- * prints their share.
+ * The gate runs the seeds from 1 to these counts. They fill what the other tests leave of its time limit on slow
+ * cores; its summary prints their share.
  */
-export const gateSeedCounts = { cluster: 60, switchover: 38 } as const;
+export const gateSeedCounts = { cluster: 24, switchover: 16 } as const;
 
 /** The percentage of a sweep's simulation time for each simulator. The kinds of dense and plural run divide theirs equally. */
 export const sweepPercentages = {
