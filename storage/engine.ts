@@ -269,6 +269,8 @@ export class Engine {
 
   /** Runs a step of applying an entry. A restart would repeat its reads, so they bring the next flush closer. */
   applying<Result>(step: () => Result): Result {
+    // While either job fails, further flushes would only pile up, in memory or in level 0.
+    if (this.#flushLane.failure ?? this.#compactionLane.failure) return step();
     return withBlockTally(this.#memtables.reads, step);
   }
 

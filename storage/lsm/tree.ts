@@ -48,13 +48,16 @@ export async function openTree(config: EngineConfig): Promise<Tree> {
   const files = await recoverTree({ ...config, readPolicy });
   const sizeBytes = files.tables.reduce((sum, { meta }) => sum + meta.sizeBytes, 0);
   if (sizeBytes >= warmUpSizeBytesMin && config.isReadOnly !== true) config.executor.warmUp?.();
+  const { memtableSizeBytesMax, level1SizeBytesMax } = config.options;
   return {
     ...config,
     readPolicy,
     files,
     memtables: new Memtables({
       applied: files.applied,
-      sizeBytesMax: config.options.memtableSizeBytesMax,
+      sizeBytesMax: memtableSizeBytesMax,
+      // Every merge rewrites a tree that fits into level 1, so reads must not cause flushes there.
+      readBytesMax: Math.max(4 * memtableSizeBytesMax, level1SizeBytesMax),
       budget: config.memory,
     }),
     counters: new EngineCounters(),

@@ -38,12 +38,6 @@ export interface FrozenMemtable {
 /** What `writtenBytes` counts for each write in addition to its key and value. */
 export const writeOverheadBytes = 16;
 
-/**
- * A memtable is also full once its entries have read this multiple of its size limit, because a restart repeats those
- * reads. By default that is the size of level 1: a smaller tree is rewritten by every merge, so flushes cost it most.
- */
-const readFactor = 4;
-
 /** Counts the writes of the tree keys with a prefix, until its end. */
 export interface WriteTally {
   /** `Infinity` once another tree has taken the place of this one. */
@@ -64,6 +58,7 @@ export class Memtables {
   /** Covers the whole tree. It is kept here because every write must update it. */
   readonly deadRanges: DeadRanges;
   readonly #sizeBytesMax: number;
+  readonly #readBytesMax: number;
   readonly #share: MemoryShare;
   readonly #late = new LateWrites();
   #active = new Memtable();
@@ -85,6 +80,8 @@ export class Memtables {
   constructor(options: {
     applied: AppliedState;
     sizeBytesMax: number;
+    /** A memtable is also full once its entries have read this much, because a restart repeats those reads. */
+    readBytesMax: number;
     budget: MemoryBudget;
   }) {
     this.#applied = options.applied;
@@ -92,6 +89,7 @@ export class Memtables {
     this.#largestHorizon = largestHorizon(options.applied.horizons);
     this.#newestVersion = options.applied.lastVersion;
     this.#sizeBytesMax = options.sizeBytesMax;
+    this.#readBytesMax = options.readBytesMax;
     this.deadRanges = new DeadRanges(options.budget.deadRanges);
     this.#share = options.budget.join(() => this.freeze());
   }
@@ -126,8 +124,10 @@ export class Memtables {
 
   /** How full the active memtable is, by its size or its reads; above 1 when a large entry came last. */
   get fillFraction(): number {
-    const sizeBytes = Math.max(this.#active.sizeBytes, this.#reads.sizeBytes / readFactor);
-    return sizeBytes / (this.#sizeBytesMax * this.fullFraction);
+    return Math.max(
+      this.#active.sizeBytes / (this.#sizeBytesMax * this.fullFraction),
+      this.#reads.sizeBytes / this.#readBytesMax,
+    );
   }
 
   get frozenBytes(): number {

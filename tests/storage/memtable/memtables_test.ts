@@ -11,6 +11,7 @@ function memtablesOf(options: { sizeBytesMax?: number; budget?: MemoryBudget } =
   const budget = options.budget ?? new MemoryBudget(1_000_000);
   let freezeCount = 0;
   const memtables = new Memtables({
+    readBytesMax: Infinity,
     applied: appliedNothing,
     sizeBytesMax: options.sizeBytesMax ?? 100_000,
     budget,

@@ -15,7 +15,7 @@ const readCountMax = 32;
 
 async function loadedReplica() {
   const clock = new SetClock();
-  const options = treeOptions({ memtableSizeBytesMax: 65_536 });
+  const options = treeOptions({ memtableSizeBytesMax: 65_536, level1SizeBytesMax: 262_144 });
   const engine = await openEngine({ disk: memoryDisk(), clock, options });
   const replica = new Replica({ engine, versions: new VersionClock(clock), retentionMs: 60_000 });
   replica.lead(true);
