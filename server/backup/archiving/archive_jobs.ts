@@ -204,11 +204,15 @@ export class ArchiveJobs {
 
   /** Returns the time until a due job may start. */
   #waitMs(kind: JobKind): number {
-    const isRepair = kind === "full" && this.#needsRepair;
-    if (!isRepair || this.#queue.stateOf(kind).failure !== undefined) {
-      return this.#queue.waitMs(kind);
-    }
-    return this.#lastBaseBackupMs + this.#repairPauseMs - this.#context.clock.monotonicMs();
+    const waitMs = this.#queue.waitMs(kind);
+    if (kind !== "full" || this.#queue.stateOf(kind).failure !== undefined) return waitMs;
+    const sinceMs = this.#context.clock.monotonicMs() - this.#lastBaseBackupMs;
+    if (this.#needsRepair) return this.#repairPauseMs - sinceMs;
+    if (waitMs <= 0) return waitMs;
+    // The pause after a base backup ends early at the next scheduled time.
+    const nowMs = this.#nowMs;
+    const scheduledMs = this.#policy.schedule.full?.(nowMs - sinceMs) ?? Infinity;
+    return Math.min(waitMs, scheduledMs - nowMs);
   }
 
   get #needsRepair(): boolean {

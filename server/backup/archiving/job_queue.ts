@@ -33,7 +33,7 @@ const minuteMs = 60_000;
 /** The first backoff after a `ShardError`. It is short, because an election or a shard move takes seconds. */
 const shardBackoffMs = 5_000;
 const backoffMsMax = 60 * minuteMs;
-/** The least time between scheduled base backups, so that a store which corrupts them causes no endless series. */
+/** The pause after a base backup, so that a store which corrupts them causes no endless series. */
 const baseBackupIntervalMsMin = 30 * minuteMs;
 
 const titles: Readonly<Record<JobKind, string>> = {

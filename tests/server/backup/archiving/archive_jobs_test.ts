@@ -70,6 +70,19 @@ Deno.test("ArchiveJobs makes a full backup at once, reads it back, and follows t
   deepEqual(driven.told, []);
 });
 
+Deno.test("ArchiveJobs follows a schedule with a full backup every ten minutes", async () => {
+  await using driven = await DrivenArchive.open();
+  driven.write("a");
+  const schedule = { ...byHand, full: every(hourMs / 6), incremental: every(hourMs / 12) };
+  await using jobs = follow(driven, schedule);
+  const endMs = driven.clock.monotonicMs() + 2 * hourMs;
+  await until(driven, () => driven.clock.monotonicMs() >= endMs);
+  const { full, incremental } = jobs.statistics.jobs;
+  for (const { successCount } of [full, incremental]) {
+    ok(successCount >= 11 && successCount <= 13, `${successCount} backups`);
+  }
+});
+
 Deno.test("ArchiveJobs tells how long a scheduled full backup has been due", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");
