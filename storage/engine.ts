@@ -90,7 +90,7 @@ import { type EngineConfig, openTree, type Tree } from "./lsm/tree.ts";
 import type { TreeChange, TreeFiles } from "./lsm/tree_files.ts";
 import { ReadTask } from "./reads/read_task.ts";
 import { blockMiss, type OrMiss, orThrow } from "./cache/block_miss.ts";
-import { withBlockTally } from "./cache/block_tally.ts";
+import { withBlockTally } from "./model/block_tally.ts";
 
 /** The part of the thread that `scrub` takes. */
 const scrubShare = 0.2;

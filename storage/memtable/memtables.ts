@@ -13,7 +13,7 @@
  * @module
  */
 import { type AppliedState, checkFollows } from "../mvcc/applied_state.ts";
-import { BlockTally } from "../cache/block_tally.ts";
+import { BlockTally } from "../model/block_tally.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind } from "../model/cursor.ts";
 import { buggify, invariant } from "../env/mod.ts";

@@ -30,7 +30,7 @@ import { repeated } from "../model/lifecycle.ts";
 import type { BlockCache, CachedTable } from "../cache/block_cache.ts";
 import { BlockLoads, metadataBlock } from "../cache/block_loads.ts";
 import { BlockPins } from "../cache/block_pins.ts";
-import { currentBlockTally } from "../cache/block_tally.ts";
+import { currentBlockTally } from "../model/block_tally.ts";
 import { Block, BlockCursor } from "../sstable/block_reader.ts";
 import { BloomFilter, hashOfKey } from "../sstable/bloom_filter.ts";
 import { ChunkedFile, type TableSource } from "../cache/chunked_file.ts";
