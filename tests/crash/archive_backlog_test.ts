@@ -106,7 +106,9 @@ Deno.test("a backlog that is larger than the node's memory is shipped and restor
 }, async () => {
   await using site = new Site();
   const sizeMib = backlogMib || 8_192;
-  const flags = ["--archive", `file://${site.archive}`, "--archive-backlog", `${sizeMib + 512}MiB`];
+  // The test counts backups, and the default schedule would add one to a run that spans 03:00.
+  const archive = `file://${site.archive}?full=never&incremental=never`;
+  const flags = ["--archive", archive, "--archive-backlog", `${sizeMib + 512}MiB`];
   const server = await site.start("first", ...flags);
   await send(server, "/v1/admin/restore-points?name=before", { method: "POST" });
   // As a disk that is not mounted.
