@@ -37,6 +37,8 @@ const files = {
   ...Object.fromEntries(
     ["consensus", "sharding", "server", "client"].map((name) => [`${name}/.keep`, ""]),
   ),
+  // The leak check instruments the server, which this project does not have.
+  "tests/support/leak_check.ts": "export {};",
   "tests/gate/regressions.txt": "\uFEFF# Saved on Windows\r\n\r\n",
   "tests/gate/durations.tsv": "file\ntests/b_test.ts\t9\t9\t9\n",
   "tests/a_test.ts": 'Deno.test("quick", () => {});',
