@@ -4,6 +4,7 @@
  * @module
  */
 import { readdirSync } from "node:fs";
+import process from "node:process";
 import type { Panel } from "../line_plot.ts";
 import { cpuSeconds } from "../process_meter.ts";
 import { percentile } from "../statistics.ts";
@@ -49,10 +50,20 @@ export class SoakSamples {
     this.#add("Archive, MiB", "archive", folderSizeBytes(archiveFolder) / 2 ** 20);
     this.#add("Latency, ms", "p50", percentile(latencies, 0.5));
     this.#add("Latency, ms", "p99", percentile(latencies, 0.99));
+    this.#add("CPU for a fixed task, ms", "host", fixedTaskCpuMs());
   }
 
   #add(title: string, name: string, value: number): void {
     const named = this.#series.get(title) ?? new Map<string, number[]>();
     this.#series.set(title, named.set(name, [...named.get(name) ?? [], value]));
   }
+}
+
+/** Measures the speed of the host. On a virtual machine it varies, and every node's CPU time with it. */
+function fixedTaskCpuMs(): number {
+  const start = process.cpuUsage();
+  const documents = Array.from({ length: 20_000 }, (_, id) => ({ id, name: `document ${id}` }));
+  JSON.parse(JSON.stringify(documents));
+  const { user, system } = process.cpuUsage(start);
+  return (user + system) / 1_000;
 }
