@@ -1,5 +1,6 @@
 /**
- * The application that `clients_part.ts` measures, on any runtime: `client_program SYSTEM PORT MODULE`.
+ * The application that `clients_part.ts` measures, on any runtime: `client_program SYSTEM PORT MODULE USER SECRET`.
+ * It connects with TLS, and needs the server's CA in `NODE_EXTRA_CA_CERTS` or `DENO_CERT`.
  *
  * It prints the port of its web server, which makes one get per request. Then it runs a load for each input line
  * `OPERATION CALLERS SECONDS`, and prints the rate. It ends with its input.
@@ -7,6 +8,7 @@
  * @module
  */
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import process from "node:process";
@@ -17,31 +19,43 @@ interface Store {
   put(key: string): Promise<unknown>;
 }
 
-const [system, port, specifier] = process.argv.slice(2);
+const [system, port, specifier, username, password] = process.argv.slice(2);
 const host = "127.0.0.1";
 const keyCount = 1_000;
 /** 256 bytes as JSON. */
 const value = { name: "n", text: "x".repeat(234) };
-const randomKey = (): string => `user/${Math.floor(Math.random() * keyCount)}`;
+const randomKey = (): string => `bench/${Math.floor(Math.random() * keyCount)}`;
 
 async function open(): Promise<Store> {
   const library = await import(specifier);
   if (system === "redis") {
-    const db = new library.Redis(Number(port), host);
+    const db = new library.Redis(Number(port), host, { username, password, tls: {} });
     return {
       get: async (key) => JSON.parse(await db.get(key)),
       put: (key) => db.set(key, JSON.stringify(value)),
     };
   }
   if (system === "etcd") {
-    const db = new library.Etcd3({ hosts: `${host}:${port}` });
+    const db = new library.Etcd3({
+      // Node.js does not accept an IP address as the server name of a TLS connection.
+      hosts: `https://localhost:${port}`,
+      credentials: { rootCertificate: readFileSync(process.env.NODE_EXTRA_CA_CERTS ?? "") },
+      auth: { username, password },
+    });
     return {
       get: (key) => db.get(key).json(),
       put: (key) => db.put(key).value(JSON.stringify(value)).exec(),
     };
   }
   if (system === "postgres") {
-    const db = new library.Pool({ host, port, user: "postgres", idleTimeoutMillis: 0 });
+    const db = new library.Pool({
+      host,
+      port,
+      user: username,
+      password,
+      ssl: true,
+      idleTimeoutMillis: 0,
+    });
     await db.query("create table kv (key text primary key, value jsonb)");
     const select = "select value from kv where key = $1";
     const upsert = "insert into kv values ($1, $2) on conflict (key) do update set value = $2";
@@ -51,7 +65,7 @@ async function open(): Promise<Store> {
       put: (key) => db.query({ name: "put", text: upsert, values: [key, value] }),
     };
   }
-  const db = library.connect(`http://${host}:${port}`);
+  const db = library.connect(`https://${host}:${port}`, { token: password });
   return { get: (key) => db.get(key), put: (key) => db.set(key, value) };
 }
 
@@ -63,7 +77,7 @@ async function get(): Promise<typeof value> {
 
 const store = await open();
 for (let first = 0; first < keyCount; first += 50) {
-  await Promise.all(Array.from({ length: 50 }, (_, at) => store.put(`user/${first + at}`)));
+  await Promise.all(Array.from({ length: 50 }, (_, at) => store.put(`bench/${first + at}`)));
 }
 const web = createServer(async (_, response) => response.end(JSON.stringify(await get())));
 await once(web.listen(0, host), "listening");

@@ -1,5 +1,5 @@
 /**
- * Measures what an application gets from a client library, on one node with synced writes.
+ * Measures what an application gets from a client library, on one node with synced writes, TLS and authentication.
  *
  * `clients` runs our client on Node beside ioredis, pg and etcd3. `runtimes` runs it on each program in the
  * comma-separated `ANKYLO_BENCH_RUNTIMES`, by default Node, Deno and Bun. In both, `--before` adds the client and the
@@ -13,18 +13,31 @@ import { basename } from "node:path";
 import { createInterface } from "node:readline";
 import { transpileClient } from "../support/transpiled_client.ts";
 import { chosenCases } from "./cases.ts";
-import { isInstalled, type Peer, programPath, startPeer } from "./peers.ts";
-import { startPostgres } from "./postgres.ts";
+import { createCredentials, type Credentials, userName } from "./credentials.ts";
+import { isInstalled, programPath } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
+import type { PeerName } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { startSecureCluster, startSecureServer } from "./secure_servers.ts";
 import { figure, median } from "./statistics.ts";
 import { runWrk } from "./wrk_load.ts";
 
 /** A client library and its server. */
 interface Contender {
   readonly name: string;
-  readonly peer: Peer;
+  readonly system: PeerName;
+  readonly port: number;
+  /** The application's token for Ankylo, and otherwise its password. */
+  readonly secret: string;
   readonly specifier: string;
+}
+
+/** What the servers and applications of one part share. */
+interface Setup {
+  readonly folder: string;
+  readonly credentials: Credentials;
+  readonly servers: AsyncDisposableStack;
+  readonly settings: RunSettings;
 }
 
 /** A process of `client_program.ts`. */
@@ -56,40 +69,50 @@ export async function runClientsPart(settings: RunSettings, samples: Samples): P
   if (programPath("npm") === undefined) return settings.onStep("skipped: npm is not installed");
   await using servers = new AsyncDisposableStack();
   const folder = `${settings.directory}/clients`;
-  const contenders = await startAnkylo(folder, { servers, settings });
+  const credentials = servers.use(await createCredentials(settings.directory));
+  const setup = { folder, credentials, servers, settings };
+  const contenders = await startAnkylo(setup);
   const packages = libraries.map(({ name, version }) => `${name}@${version}`);
   const flags = ["--ignore-scripts", "--no-audit", "--prefer-offline", "--prefix", folder];
   execFileSync("npm", ["install", ...flags, ...packages]);
   for (const { name, system } of libraries.filter(({ system }) => isInstalled(system))) {
-    const peer = system === "postgres"
-      ? await startPostgres()
-      : await startPeer(system, `${folder}/${system}`);
-    servers.defer(() => peer.kill());
-    contenders.push({ name, peer, specifier: name });
+    const options = { directory: `${folder}/${system}`, credentials, nodeCount: 1 };
+    const [port] = system === "etcd"
+      ? await servers.use(await startSecureCluster(system, options)).cluster.ports()
+      : [servers.adopt(await startSecureServer(system, options), (peer) => peer.kill()).port];
+    contenders.push({ name, system, port, secret: credentials.password, specifier: name });
   }
-  await compare(contenders, { runtime: "node", folder, settings, samples });
+  await compare(contenders, { ...setup, runtime: "node", samples });
 }
 
 /** Measures our client on one runtime after another. */
 export async function runRuntimesPart(settings: RunSettings, samples: Samples): Promise<void> {
   await using servers = new AsyncDisposableStack();
   const folder = `${settings.directory}/runtimes`;
-  const contenders = await startAnkylo(folder, { servers, settings });
+  const credentials = servers.use(await createCredentials(settings.directory));
+  const setup = { folder, credentials, servers, settings };
+  const contenders = await startAnkylo(setup);
   const runtimes = Deno.env.get("ANKYLO_BENCH_RUNTIMES")?.split(",") ??
     ["node", "deno", "bun"].filter(programPath);
-  for (const runtime of runtimes) await compare(contenders, { runtime, folder, settings, samples });
+  for (const runtime of runtimes) await compare(contenders, { ...setup, runtime, samples });
 }
 
 async function startAnkylo(
-  folder: string,
-  { servers, settings }: { servers: AsyncDisposableStack; settings: RunSettings },
+  { folder, credentials, servers, settings }: Setup,
 ): Promise<Contender[]> {
   const start = async (name: string, sourceDirectory?: string): Promise<Contender> => {
     const files = sourceDirectory === undefined ? [`${program}.ts`] : [];
     await transpileClient(`${folder}/${name}`, { root: sourceDirectory, files });
-    const peer = await startPeer("ankylo", `${folder}/${name}_data`, { sourceDirectory });
-    servers.defer(() => peer.kill());
-    return { name, peer, specifier: `${folder}/${name}/client/mod.js` };
+    const options = {
+      directory: `${folder}/${name}_data`,
+      credentials,
+      nodeCount: 1,
+      sourceDirectory,
+    };
+    const { cluster, token } = servers.use(await startSecureCluster("ankylo", options));
+    const [port] = await cluster.ports();
+    const specifier = `${folder}/${name}/client/mod.js`;
+    return { name, system: "ankylo", port, secret: await token(), specifier };
   };
   const before = settings.sourceDirectory;
   return [await start("ankylo"), ...before === undefined ? [] : [await start("before", before)]];
@@ -97,7 +120,7 @@ async function startAnkylo(
 
 async function compare(
   contenders: readonly Contender[],
-  options: { runtime: string; folder: string; settings: RunSettings; samples: Samples },
+  options: Setup & { runtime: string; samples: Samples },
 ): Promise<void> {
   const { runtime, folder, settings, samples } = options;
   const version = /[\d.]+/.exec(execFileSync(runtime, ["--version"], { encoding: "utf8" }));
@@ -149,12 +172,14 @@ async function warmUp({ run }: Application, load: Load, { isQuick }: RunSettings
 }
 
 async function startApplication(
-  { name, peer, specifier }: Contender,
-  { runtime, folder }: { runtime: string; folder: string },
+  { name, system, port: serverPort, secret, specifier }: Contender,
+  { runtime, folder, credentials: { ca } }: Setup & { runtime: string },
 ): Promise<Application> {
   const flags = basename(runtime) === "deno" ? ["run", "-A", "--no-config"] : [];
-  const args = [...flags, `${folder}/ankylo/${program}.js`, peer.name, `${peer.port}`, specifier];
-  const child = spawn(runtime, args, { stdio: ["pipe", "pipe", "inherit"] });
+  const args = [...flags, `${folder}/ankylo/${program}.js`, system, `${serverPort}`, specifier];
+  args.push(userName, secret);
+  const env = { ...Deno.env.toObject(), NODE_EXTRA_CA_CERTS: ca, DENO_CERT: ca };
+  const child = spawn(runtime, args, { env, stdio: ["pipe", "pipe", "inherit"] });
   const exited = once(child, "exit");
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const readNumber = async (): Promise<number> => {

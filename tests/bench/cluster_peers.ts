@@ -1,5 +1,5 @@
 /**
- * The clusters that are compared, three nodes each on one machine.
+ * The clusters that are compared, each on one machine.
  *
  * etcd acknowledges once a majority has synced, as we do.
  *
@@ -12,7 +12,7 @@ import { freePorts } from "../support/free_ports.ts";
 import { cpuSeconds } from "./process_meter.ts";
 import type { ClusterName } from "./protocols.ts";
 
-/** Three nodes of one kind. */
+/** The nodes of one system. */
 export interface ClusterPeer {
   readonly name: ClusterName;
   /** The API ports of all nodes, that of the leader first. */
@@ -26,15 +26,22 @@ export interface ClusterPeer {
   remove(): Promise<void>;
 }
 
-const nodeCount = 3;
+const defaultNodeCount = 3;
 
 /** Options of {@linkcode startCluster}. */
 interface StartOptions {
   /** TLS for clients: the files of the certificate and its key, and a client that trusts it. */
   readonly tls?: { readonly cert: string; readonly key: string; readonly client: Deno.HttpClient };
+  /** Set if `argumentsOf` turns on TLS between the nodes. */
+  readonly hasPeerTls?: boolean;
+  /** Ankylo's root token, if `argumentsOf` turns on access control. */
+  readonly token?: string;
+  readonly nodeCount?: number;
+  /** Another checkout of Ankylo, whose server is started. */
+  readonly sourceDirectory?: string;
   /** Of ours. */
   readonly shardCount?: number;
-  /** More arguments of `ankylo serve`, by the node's index. */
+  /** More arguments of the server, by the node's index. */
   readonly argumentsOf?: (index: number) => readonly string[];
   /** Returns the port at which other nodes reach a peer port. */
   readonly proxyOf?: (port: number) => number;
@@ -61,7 +68,7 @@ async function ankyloCluster(
 ): Promise<AnkyloCluster> {
   const processes = await ClusterProcesses.start({
     directory,
-    nodeCount,
+    nodeCount: defaultNodeCount,
     isDirect: true,
     ...options,
     ...tls && { arguments: ["--tls-cert", tls.cert, "--tls-key", tls.key], tlsClient: tls.client },
@@ -201,13 +208,15 @@ class ForeignCluster implements ClusterPeer {
 
 async function etcdCluster(
   directory: string,
-  { proxyOf = (port) => port, tls }: StartOptions,
+  options: StartOptions,
 ): Promise<ClusterPeer> {
+  const { nodeCount = defaultNodeCount, proxyOf = (port) => port, tls, argumentsOf } = options;
+  const peerHost = `${options.hasPeerTls ? "https" : "http"}://127.0.0.1`;
   const ports = freePorts(2 * nodeCount);
-  const peerOf = (index: number) => `http://127.0.0.1:${ports[2 * index + 1]}`;
+  const peerOf = (index: number) => `${peerHost}:${ports[2 * index + 1]}`;
   const advertised = Array.from(
     { length: nodeCount },
-    (_, index) => `http://127.0.0.1:${proxyOf(ports[2 * index + 1])}`,
+    (_, index) => `${peerHost}:${proxyOf(ports[2 * index + 1])}`,
   );
   const list = advertised.map((url, index) => `e${index}=${url}`);
   const programs = Array.from({ length: nodeCount }, (_, index) => {
@@ -224,6 +233,7 @@ async function etcdCluster(
       "--quota-backend-bytes=8589934592",
       "--log-level=error",
       ...tls ? [`--cert-file=${tls.cert}`, `--key-file=${tls.key}`] : [],
+      ...argumentsOf?.(index) ?? [],
     ]);
   });
   for (const program of programs) program.start();

@@ -1,14 +1,15 @@
 /**
  * The headline comparison with etcd and Redis. Every figure has the same conditions: one key, 256-byte values,
- * every write synced, and runs of 10 s (2 s with `--quick`) in which the systems alternate.
+ * every write synced, TLS and authentication, and runs of 10 s (2 s with `--quick`) in which the systems alternate.
  *
  * @module
  */
 import { type BarPanel, barPlots } from "./bar_plot.ts";
-import { startCluster } from "./cluster_peers.ts";
-import { generators } from "./native_load.ts";
-import { isInstalled, programPath, startPeer } from "./peers.ts";
+import { createCredentials } from "./credentials.ts";
+import { generators, type NativeLoad } from "./native_load.ts";
+import { isInstalled, programPath } from "./peers.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { startSecureCluster, startSecureServer } from "./secure_servers.ts";
 import { figure, median, medianRatio } from "./statistics.ts";
 
 type System = keyof typeof generators;
@@ -57,19 +58,32 @@ async function measure(
   const { directory } = settings;
   const seconds = settings.isQuick ? 2 : 10;
   await using servers = new AsyncDisposableStack();
-  const ports = new Map<System, number>();
+  const credentials = servers.use(await createCredentials(directory));
+  const ca = Deno.readTextFileSync(credentials.ca);
+  const targets = new Map<System, Pick<NativeLoad, "port" | "secret" | "ca" | "directory">>();
+  const start = async (system: System): Promise<Pick<NativeLoad, "port" | "secret">> => {
+    const options = { directory: `${directory}/compare_${system}_${nodeCount}`, credentials };
+    if (system === "redis") {
+      const { port } = servers.adopt(
+        await startSecureServer(system, options),
+        (peer) => peer.kill(),
+      );
+      return { port, secret: credentials.password };
+    }
+    const { cluster, token } = servers.use(
+      await startSecureCluster(system, { ...options, nodeCount }),
+    );
+    return { port: (await cluster.ports())[0], secret: await token() };
+  };
   // Redis has no replication that waits for a majority's sync.
   const systems: System[] = nodeCount === 1 ? ["ankylo", "etcd", "redis"] : ["ankylo", "etcd"];
   for (const system of systems) {
     const { program, run } = generators[system];
     if (!isInstalled(system) || programPath(program) === undefined) continue;
-    const folder = `${directory}/compare_${system}_${nodeCount}`;
-    const [port] = nodeCount === 1 || system === "redis"
-      ? [servers.adopt(await startPeer(system, folder), (peer) => peer.kill()).port]
-      : await servers.adopt(await startCluster(system, folder), (peer) => peer.remove()).ports();
-    ports.set(system, port);
+    const target = { ...await start(system), ca, directory };
+    targets.set(system, target);
     for (const operation of operations) {
-      await run({ port, operation, clientCount: 64, seconds: warmUpSeconds, directory });
+      await run({ ...target, operation, clientCount: 64, seconds: warmUpSeconds });
     }
   }
   const metrics = new Set<string>();
@@ -82,8 +96,8 @@ async function measure(
         counted(load.clientCount, "client")
       }: ${load.operation}`;
       metrics.add(metric);
-      for (const [system, port] of ports) {
-        const value = await generators[system].run({ ...load, port, seconds, directory });
+      for (const [system, target] of targets) {
+        const value = await generators[system].run({ ...load, ...target, seconds });
         samples.add({ metric, system, value, unit: "1/s" });
         settings.onStep(`${metric}, ${system}: ${figure(value)}`);
       }

@@ -122,7 +122,8 @@ async function start(
       key: `${directory}/tls/key`,
       client: stack.use(Deno.createHttpClient({ caCerts: [ca] })),
     },
-    argumentsOf: (index) => ["--etcd-listen", `127.0.0.1:${etcdPorts[index]}`],
+    argumentsOf: (index) =>
+      system === "ankylo" ? ["--etcd-listen", `127.0.0.1:${etcdPorts[index]}`] : [],
   });
   stack.defer(() => cluster.remove());
   if (!(cluster instanceof AnkyloCluster)) return () => cluster.ports();

@@ -5,16 +5,19 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { Api } from "../datasets/api.ts";
 import { comes, fillByBatches } from "./ankylo_node.ts";
 import { chosenCases } from "./cases.ts";
-import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
+import { AnkyloCluster, startCluster } from "./cluster_peers.ts";
 import { loadedOf } from "./cluster_load.ts";
+import { createCredentials } from "./credentials.ts";
 import { runLoadProcess } from "./load_process.ts";
 import { isInstalled } from "./peers.ts";
 import { residentMebibytes } from "./process_meter.ts";
 import { type ClusterName, keyText, valueSizeBytes, valueText } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { type SecureCluster, startSecureCluster } from "./secure_servers.ts";
 
 const pauseMs = 1_500;
 const usedMs = 1_000;
@@ -23,26 +26,19 @@ const attemptMsMax = 500;
 const failoverMsMax = 30_000;
 const catchUpMsMax = 600_000;
 
-/** Runs all of it. */
+/** Runs all of it. Only the elections use TLS and authentication. */
 export async function runFailoverPart(settings: RunSettings, samples: Samples): Promise<void> {
   const chosen = chosenCases(settings, ["kill", "catch-up", "paused follower"]);
-  const killCount = chosen.includes("kill") ? settings.failoverCount : 0;
-  const names: readonly ClusterName[] = ["ankylo", "etcd"];
-  const clusters: ClusterPeer[] = [];
+  const run = { settings, samples };
+  if (chosen.includes("kill")) await killLeaders(run);
+  if (chosen.every((name) => name === "kill")) return;
+  const cluster = await startCluster("ankylo", `${settings.directory}/failover`);
   try {
-    for (const name of names.filter(isInstalled)) {
-      clusters.push(await startCluster(name, `${settings.directory}/failover-${name}`));
-    }
-    for (let kill = 1; kill <= killCount; kill++) {
-      for (const cluster of clusters) await failover(cluster, kill, { settings, samples });
-    }
-    for (const cluster of clusters) {
-      if (!(cluster instanceof AnkyloCluster)) continue;
-      if (chosen.includes("catch-up")) await catchUp(cluster, { settings, samples });
-      if (chosen.includes("paused follower")) await standStill(cluster, { settings, samples });
-    }
+    ok(cluster instanceof AnkyloCluster);
+    if (chosen.includes("catch-up")) await catchUp(cluster, run);
+    if (chosen.includes("paused follower")) await standStill(cluster, run);
   } finally {
-    for (const cluster of clusters) await cluster.remove();
+    await cluster.remove();
   }
 }
 
@@ -51,48 +47,72 @@ interface Run {
   readonly samples: Samples;
 }
 
-/** Kills the leader and writes through the others until one write is acknowledged. */
-export async function failover(
-  cluster: ClusterPeer,
-  kill: number,
-  run: Run & { readonly metric?: string; readonly system?: string },
-): Promise<void> {
-  const { settings, samples, system = cluster.name } = run;
-  const { metric = "failover after kill -9 of the leader" } = run;
+async function killLeaders({ settings, samples }: Run): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const credentials = stack.use(await createCredentials(settings.directory));
+  const names: readonly ClusterName[] = ["ankylo", "etcd"];
+  const clusters: SecureCluster[] = [];
+  for (const name of names.filter(isInstalled)) {
+    const directory = `${settings.directory}/failover-${name}`;
+    clusters.push(
+      stack.use(await startSecureCluster(name, { directory, credentials, nodeCount: 3 })),
+    );
+  }
+  for (let kill = 1; kill <= settings.failoverCount; kill++) {
+    for (const secure of clusters) {
+      const system = secure.cluster.name;
+      const value = await failover(secure, credentials.client);
+      samples.add({ metric: "failover after kill -9 of the leader", system, value, unit: "ms" });
+      settings.onStep(`${kill}: failover: ${system} ${Math.round(value)} ms`);
+    }
+  }
+}
+
+/** Kills the leader and writes through the others. Returns the milliseconds until a write is acknowledged. */
+async function failover(
+  { cluster, token }: SecureCluster,
+  client: Deno.HttpClient,
+): Promise<number> {
   const [leader, ...survivors] = await cluster.ports();
+  const writer = { name: cluster.name, token: await token(), client };
   // A cluster that nobody uses has nothing to lose, and may fail over sooner.
   const usedUntilMs = performance.now() + usedMs;
-  while (performance.now() < usedUntilMs) await writes(cluster.name, leader);
+  while (performance.now() < usedUntilMs) await writes(leader, writer);
   const restart = await cluster.killLeader();
   const startMs = performance.now();
   let attempt = 0;
-  while (!await writes(cluster.name, survivors[attempt++ % survivors.length])) {
+  while (!await writes(survivors[attempt++ % survivors.length], writer)) {
     if (performance.now() - startMs > failoverMsMax) {
       throw new Error(`Cannot write to ${cluster.name} after its leader was killed`);
     }
     await new Promise((resolve) => setTimeout(resolve, pollMs));
   }
   const elapsedMs = performance.now() - startMs;
-  samples.add({ metric, system, value: elapsedMs, unit: "ms" });
-  settings.onStep(`${kill}: failover: ${system} ${Math.round(elapsedMs)} ms`);
   await restart();
   await new Promise((resolve) => setTimeout(resolve, pauseMs));
+  return elapsedMs;
 }
 
 /** Tries one write, given up after a while: a node without a leader keeps it waiting. */
-async function writes(name: ClusterName, port: number): Promise<boolean> {
-  const base = `http://127.0.0.1:${port}`;
+async function writes(
+  port: number,
+  { name, token, client }: { name: ClusterName; token: string; client: Deno.HttpClient },
+): Promise<boolean> {
+  const base = `https://127.0.0.1:${port}`;
+  const common = { client, signal: AbortSignal.timeout(attemptMsMax) };
   try {
     const response = name === "ankylo"
-      ? await fetch(`${base}/v1/kv/failover`, {
+      ? await fetch(`${base}/v1/kv/${keyText(0)}`, {
+        ...common,
         method: "PUT",
+        headers: { authorization: `Bearer ${token}` },
         body: "x",
-        signal: AbortSignal.timeout(attemptMsMax),
       })
       : await fetch(`${base}/v3/kv/put`, {
+        ...common,
         method: "POST",
-        body: `{"key":"${btoa("failover")}","value":"${btoa("x")}"}`,
-        signal: AbortSignal.timeout(attemptMsMax),
+        headers: { authorization: token },
+        body: `{"key":"${btoa(keyText(0))}","value":"${btoa("x")}"}`,
       });
     await response.arrayBuffer();
     return response.ok;

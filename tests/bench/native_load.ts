@@ -5,6 +5,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { userName } from "./credentials.ts";
 
 /** A closed-loop load against a port on loopback. */
 export interface NativeLoad {
@@ -15,8 +16,10 @@ export interface NativeLoad {
   readonly seconds: number;
   /** A folder for scripts and bodies. */
   readonly directory: string;
-  /** The server's CA, for gRPC over TLS. */
+  /** The server's CA, if it uses TLS. The generators do not verify its certificate. */
   readonly ca?: string;
+  /** The application's token, or its password for Redis. */
+  readonly secret?: string;
 }
 
 /** The generator of each system. `run` returns requests per second, and throws if one has failed. */
@@ -33,19 +36,20 @@ const { key, value } = nativeEntry;
 const encoder = new TextEncoder();
 
 async function loadHttp(
-  { port, operation, clientCount, seconds, directory }: NativeLoad,
+  { port, operation, clientCount, seconds, directory, ca, secret }: NativeLoad,
 ): Promise<number> {
   const script = `${directory}/native.lua`;
   Deno.writeTextFileSync(
     script,
     operation === "puts" ? `wrk.method, wrk.body = "PUT", "${value}"` : "",
   );
-  const url = `http://127.0.0.1:${port}/v1/kv/${key}`;
+  const url = `${ca === undefined ? "http" : "https"}://127.0.0.1:${port}/v1/kv/${key}`;
   const text = await outputOf("wrk", [
     "-t1",
     `-c${clientCount}`,
     `-d${seconds}s`,
     "--timeout=30s",
+    ...secret === undefined ? [] : ["-H", `authorization: Bearer ${secret}`],
     "-s",
     script,
     url,
@@ -60,7 +64,7 @@ async function loadGrpc(load: NativeLoad): Promise<number> {
 
 /** Runs the load over etcd's gRPC API. The counts include calls that ended with a gRPC error. */
 export async function runH2load(
-  { port, operation, clientCount, seconds, directory, ca }: NativeLoad,
+  { port, operation, clientCount, seconds, directory, ca, secret }: NativeLoad,
 ): Promise<{ perSecond: number; responseCount: number; responseSizeBytes: number }> {
   // Protobuf: field 1 is the key, field 2 the value.
   const message = [0x0a, key.length, ...encoder.encode(key)];
@@ -78,6 +82,7 @@ export async function runH2load(
   const text = await outputOf("h2load", [
     ...[`-c${connectionCount}`, `-m${clientCount / connectionCount}`, `-D${seconds}`, "-d", body],
     ...["-H", "content-type: application/grpc", "-H", "te: trailers"],
+    ...secret === undefined ? [] : ["-H", `token: ${secret}`],
     `${scheme}://127.0.0.1:${port}/etcdserverpb.KV/${operation === "puts" ? "Put" : "Range"}`,
   ]);
   const responseCount = numberIn(text, /(\d+) succeeded/);
@@ -91,21 +96,22 @@ export async function runH2load(
   return { perSecond: numberIn(text, /([\d.]+) req\/s/), responseCount, responseSizeBytes };
 }
 
-async function loadResp({ port, operation, clientCount, seconds }: NativeLoad): Promise<number> {
-  let totalCount = 0;
-  let totalSeconds = 0;
-  // redis-benchmark takes a number of requests, not a duration.
-  for (let count = 2_000; totalSeconds < seconds;) {
+async function loadResp(
+  { port, operation, clientCount, seconds, ca, secret }: NativeLoad,
+): Promise<number> {
+  const command = operation === "puts" ? ["SET", key, value] : ["GET", key];
+  // redis-benchmark takes a number of requests, not a duration. Only a run of about the full duration counts, because
+  // TLS handshakes dominate a short one.
+  for (let count = 2_000;;) {
     const text = await outputOf("redis-benchmark", [
-      ...["-p", `${port}`, "-t", operation === "puts" ? "set" : "get", "-d", `${value.length}`],
-      ...["-c", `${clientCount}`, "-n", `${count}`, "--csv"],
+      ...ca === undefined ? [] : ["--tls", "--insecure"],
+      ...secret === undefined ? [] : ["--user", userName, "-a", secret],
+      ...["-p", `${port}`, "-c", `${clientCount}`, "-n", `${count}`, "--csv", ...command],
     ]);
-    const rate = numberIn(text, /ET","([\d.]+)/);
-    totalCount += count;
-    totalSeconds += count / rate;
-    count = Math.ceil(rate * (seconds - totalSeconds + 0.2));
+    const rate = numberIn(text, /^"[GS]ET [^"]*","([\d.]+)/m);
+    if (count / rate >= 0.75 * seconds) return rate;
+    count = Math.ceil(rate * seconds);
   }
-  return totalCount / totalSeconds;
 }
 
 async function outputOf(program: string, args: string[]): Promise<string> {

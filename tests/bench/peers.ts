@@ -11,6 +11,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { freePorts } from "../support/free_ports.ts";
 import { ServerProcess, type ServerProcessOptions } from "../support/server_process.ts";
+import { type Credentials, userName } from "./credentials.ts";
 import type { PeerName, StoreName } from "./protocols.ts";
 
 /** A server under load. */
@@ -65,11 +66,12 @@ export function programPath(program: string): string | undefined {
  * Starts a server and resolves once it takes connections.
  *
  * @param options.arguments More arguments of `ankylo serve`.
+ * @param options.credentials Turns on TLS and authentication in Redis.
  */
 export async function startPeer(
   name: StoreName,
   dataDirectory: string,
-  options: Omit<ServerProcessOptions, "dataDirectory"> = {},
+  options: Omit<ServerProcessOptions, "dataDirectory"> & { credentials?: Credentials } = {},
 ): Promise<Peer> {
   if (name === "ankylo") {
     const server = await ServerProcess.start({ ...options, dataDirectory });
@@ -85,7 +87,9 @@ export async function startPeer(
   const [port] = freePorts(1);
   const child = spawn(
     programs[name] ?? name,
-    name === "etcd" ? etcdArguments(port, dataDirectory) : redisArguments(port, dataDirectory),
+    name === "etcd"
+      ? etcdArguments(port, dataDirectory)
+      : redisArguments(port, dataDirectory, options.credentials),
     { stdio: "ignore" },
   );
   return await peerOf(child, { name, port });
@@ -127,10 +131,17 @@ function etcdArguments(port: number, dataDirectory: string): string[] {
   ];
 }
 
-function redisArguments(port: number, dataDirectory: string): string[] {
-  return [
-    ...["--port", `${port}`, "--bind", "127.0.0.1", "--dir", dataDirectory],
+function redisArguments(port: number, dataDirectory: string, credentials?: Credentials): string[] {
+  const common = [
+    ...["--bind", "127.0.0.1", "--dir", dataDirectory],
     ...["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
+  ];
+  if (credentials === undefined) return [...common, "--port", `${port}`];
+  const { cert, key, password } = credentials;
+  return [
+    ...[...common, "--port", "0", "--tls-port", `${port}`, "--tls-auth-clients", "no"],
+    ...["--tls-cert-file", cert, "--tls-key-file", key, "--user", "default", "off"],
+    ...["--user", userName, "on", `>${password}`, "~bench*", "+@all"],
   ];
 }
 

@@ -43,12 +43,12 @@ export function keyText(keyNumber: number): string {
   return `bench/${String(keyNumber).padStart(keyDigits, "0")}`;
 }
 
-/** Returns a maker of requests in the server's own protocol. */
-export function requestMaker(peer: PeerName, operation: Operation): RequestMaker {
+/** Returns a maker of requests in the server's own protocol. @param token Ankylo's access token. */
+export function requestMaker(peer: PeerName, operation: Operation, token?: string): RequestMaker {
   switch (peer) {
     case "ankylo":
     case "bare":
-      return ankyloRequests(operation);
+      return ankyloRequests(operation, token);
     case "etcd":
       return etcdRequests(operation);
     case "redis":
@@ -69,12 +69,14 @@ export function valueText(sizeBytes: number): string {
   return text.slice(0, sizeBytes);
 }
 
-function ankyloRequests(operation: Operation): RequestMaker {
+function ankyloRequests(operation: Operation, token?: string): RequestMaker {
+  const authorization = token === undefined ? "" : `Authorization: Bearer ${token}\r\n`;
+  const head = `HTTP/1.1\r\nHost: localhost\r\n${authorization}`;
   switch (operation.kind) {
     case "json": {
       const { line, body } = operation;
       const bytes = encoder.encode(
-        `${line} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n` +
+        `${line} ${head}Content-Type: application/json\r\n` +
           `Content-Length: ${body.length}\r\n\r\n${body}`,
       );
       return () => bytes;
@@ -82,40 +84,38 @@ function ankyloRequests(operation: Operation): RequestMaker {
     case "query":
       return (keyNumber) =>
         encoder.encode(
-          `GET ${operation.text}${
-            operation.arguments[keyNumber]
-          } HTTP/1.1\r\nHost: localhost\r\n\r\n`,
+          `GET ${operation.text}${operation.arguments[keyNumber]} ${head}\r\n`,
         );
     case "put": {
       const value = valueText(operation.valueSizeBytes);
       return patched(
         (key) =>
-          `PUT /v1/kv/${key} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${value.length}\r\n\r\n` +
+          `PUT /v1/kv/${key} ${head}Content-Length: ${value.length}\r\n\r\n` +
           value,
       );
     }
     case "get":
-      return patched((key) => `GET /v1/kv/${key} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+      return patched((key) => `GET /v1/kv/${key} ${head}\r\n`);
     case "scan": {
       const { limit } = operation;
       return (keyNumber) =>
         encoder.encode(
           `GET /v1/kv?start=${keyText(keyNumber)}&end=${keyText(keyNumber + limit)}` +
-            `&limit=${limit} HTTP/1.1\r\nHost: localhost\r\n\r\n`,
+            `&limit=${limit} ${head}\r\n`,
         );
     }
     case "transaction": {
       const value = valueText(operation.valueSizeBytes);
       return (keyNumber) => {
         const mutations = keysOf(keyNumber, operation).map((key) => ({ op: "set", key, value }));
-        return encoder.encode(post("/v1/txn", JSON.stringify({ mutations })));
+        return encoder.encode(post("/v1/txn", JSON.stringify({ mutations }), authorization));
       };
     }
   }
 }
 
-function post(path: string, body: string): string {
-  return `POST ${path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n` +
+function post(path: string, body: string, headers = ""): string {
+  return `POST ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}Content-Type: application/json\r\n` +
     `Content-Length: ${body.length}\r\n\r\n${body}`;
 }
 

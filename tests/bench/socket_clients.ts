@@ -1,5 +1,5 @@
 /**
- * Puts and gets over plain sockets: HTTP/1.1 for Ankylo, and gRPC for etcd.
+ * Puts and gets over TLS sockets: HTTP/1.1 for Ankylo, and gRPC for etcd.
  *
  * A request never waits for an earlier response. Buffers are reused, because the garbage of `fetch`
  * or of a gRPC library would add the generator's collections to the measured latency.
@@ -24,6 +24,9 @@ export type Send = (kind: "put" | "get", keyNumber: number) => Promise<boolean>;
 /** Options of a client. */
 export interface ClientOptions {
   readonly port: number;
+  /** The server's CA, and the application's token. */
+  readonly ca: string;
+  readonly token: string;
   readonly valueSizeBytes: number;
   readonly inFlightCountMax: number;
 }
@@ -34,11 +37,12 @@ const callOverheadBytes = 512;
 const encoder = new TextEncoder();
 
 /** Returns a client with one request per connection. It opens another if all are busy. */
-export async function connectAnkylo({ port, valueSizeBytes }: ClientOptions): Promise<Send> {
+export async function connectAnkylo(options: ClientOptions): Promise<Send> {
+  const { token, valueSizeBytes } = options;
   const open = async () => ({
-    socket: await connect(port),
-    put: requestMaker("ankylo", { kind: "put", valueSizeBytes }),
-    get: requestMaker("ankylo", { kind: "get" }),
+    socket: await connect(options, "http/1.1"),
+    put: requestMaker("ankylo", { kind: "put", valueSizeBytes }, token),
+    get: requestMaker("ankylo", { kind: "get" }, token),
     reader: answerReader("ankylo"),
     buffer: new Uint8Array(8_192),
   });
@@ -60,16 +64,23 @@ export async function connectAnkylo({ port, valueSizeBytes }: ClientOptions): Pr
 
 /** Returns a client that multiplexes all calls over one connection, as etcd's own client does. */
 export async function connectEtcd(options: ClientOptions): Promise<Send> {
-  const socket = await connect(options.port);
+  const socket = await connect(options, "h2");
   await writeAll(socket, encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
   const connection = new EtcdConnection(socket, options);
   return (kind, keyNumber) => connection.send(kind, keyNumber);
 }
 
-async function connect(port: number): Promise<Deno.Conn> {
-  const socket = await Deno.connect({ hostname: "127.0.0.1", port });
+async function connect({ port, ca }: ClientOptions, protocol: string): Promise<Deno.Conn> {
+  const hostname = "127.0.0.1";
+  const socket = await Deno.connect({ hostname, port });
   socket.setNoDelay(true);
-  return socket;
+  const secured = await Deno.startTls(socket, {
+    hostname,
+    caCerts: [ca],
+    alpnProtocols: [protocol],
+  });
+  await secured.handshake();
+  return secured;
 }
 
 interface Call {
@@ -99,13 +110,19 @@ class EtcdConnection {
   #isClosed = false;
   #nextStreamId = 1;
 
-  constructor(socket: Deno.Conn, { valueSizeBytes, inFlightCountMax }: ClientOptions) {
+  constructor(socket: Deno.Conn, { token, valueSizeBytes, inFlightCountMax }: ClientOptions) {
     this.#socket = socket;
     const key = encoder.encode(keyText(0));
     this.#methods = {
-      put: methodOf("Put", putRequest(keyText(0), valueText(valueSizeBytes)), 1),
+      put: methodOf("Put", putRequest(keyText(0), valueText(valueSizeBytes)), {
+        token,
+        responseSizeBytesMin: 1,
+      }),
       // Only field 1, the key. With an empty field 2, etcd would read to the end of the key space.
-      get: methodOf("Range", Uint8Array.of(1 << 3 | 2, key.length, ...key), valueSizeBytes),
+      get: methodOf("Range", Uint8Array.of(1 << 3 | 2, key.length, ...key), {
+        token,
+        responseSizeBytesMin: valueSizeBytes,
+      }),
     };
     this.#collecting = new Uint8Array(inFlightCountMax * (valueSizeBytes + callOverheadBytes));
     this.#spare = new Uint8Array(this.#collecting.length);
@@ -183,18 +200,23 @@ class EtcdConnection {
   }
 }
 
-function methodOf(name: string, request: Uint8Array, responseSizeBytesMin: number): Method {
+function methodOf(
+  name: string,
+  request: Uint8Array,
+  { token, responseSizeBytesMin }: { token: string; responseSizeBytesMin: number },
+): Method {
   const message = grpcFrame(request);
   // After the gRPC prefix, and the tag and length of field 1.
   const keyOffset = 7;
   return {
     headers: headerBlock({
       ":method": "POST",
-      ":scheme": "http",
+      ":scheme": "https",
       ":path": `/etcdserverpb.KV/${name}`,
       ":authority": "localhost",
       "content-type": "application/grpc",
       "te": "trailers",
+      token,
     }),
     message,
     key: message.subarray(keyOffset, keyOffset + keyText(0).length),

@@ -5,10 +5,10 @@
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Client, connect } from "../../client/mod.ts";
+import type { Client } from "../../client/mod.ts";
 
 /** The prefix of the indexed documents. */
-export const documentPrefix = "doc/";
+export const documentPrefix = "bench/doc/";
 
 const prefix = `${documentPrefix}new/`;
 const drainMsMax = 20_000;
@@ -32,12 +32,13 @@ export class SwitchoverLoad {
   #running: Promise<unknown> = Promise.resolve();
   #isStopped = false;
 
-  constructor(urls: readonly string[]) {
-    this.#db = connect(urls, { onWarning() {} });
+  /** @param db A client of both clusters, which is closed with the load. */
+  constructor(db: Client) {
+    this.#db = db;
   }
 
   async start(writesPerSecond: number): Promise<void> {
-    const from = await this.#db.set("started", true);
+    const from = await this.#db.set("bench/started", true);
     this.#watch(from).catch((error) => this.#fail("failed calls", error));
     this.#running = Promise.all([this.#holdLock(), this.#writeAll(writesPerSecond)]);
   }
@@ -100,11 +101,11 @@ export class SwitchoverLoad {
   async #holdLock(): Promise<void> {
     const db = this.#db;
     while (!this.#isStopped) {
-      await db.lock("leader", async (lock) => {
+      await db.lock("bench", async (lock) => {
         for (; !this.#isStopped; await sleep(100)) {
           lock.signal.throwIfAborted();
-          await db.count({ prefix: "fenced" })
-            .then(() => db.atomic().fence(lock).add("fenced").commit())
+          await db.count({ prefix: "bench/fenced" })
+            .then(() => db.atomic().fence(lock).add("bench/fenced").commit())
             .catch((error) => this.#fail("failed calls", error));
         }
       }).catch((error) => this.#fail("lost locks", error));

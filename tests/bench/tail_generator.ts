@@ -24,6 +24,9 @@ export interface TailLoad extends TailPhases {
   readonly system: "ankylo" | "etcd";
   /** The API ports of all nodes. The first is the leader, which takes all requests. */
   readonly ports: readonly number[];
+  /** The servers' CA, and the application's token. */
+  readonly ca: string;
+  readonly token: string;
 }
 
 /** Every third request is a get, and the others are puts of new keys. */
@@ -44,9 +47,9 @@ function keyOfPut(putNumber: number): number {
 }
 
 async function runTailLoad(load: TailLoad): Promise<TailRun> {
-  const { system, ports, preloadCount } = load;
+  const { system, ports, ca, token, preloadCount } = load;
   const connect = system === "etcd" ? connectEtcd : connectAnkylo;
-  const send = await connect({ port: ports[0], valueSizeBytes, inFlightCountMax });
+  const send = await connect({ port: ports[0], ca, token, valueSizeBytes, inFlightCountMax });
   await preload(send, preloadCount);
   let putCount = preloadCount;
   const sendNext = (index: number): Promise<boolean> => {
@@ -61,11 +64,13 @@ async function runTailLoad(load: TailLoad): Promise<TailRun> {
       requestCount: Math.round(perSecond * durationMs / 1_000),
       clock: { nowMs: () => performance.now(), tick: () => sleep(1) },
     });
+  using client = Deno.createHttpClient({ caCerts: [ca] });
+  const headers = { authorization: `Bearer ${token}` };
   // Only between phases, because a scrape occupies the node's thread.
   const scrape = (): Promise<string[]> =>
     Promise.all(
       (system === "etcd" ? [] : ports).map(async (port) =>
-        (await fetch(`http://127.0.0.1:${port}/metrics`)).text()
+        (await fetch(`https://127.0.0.1:${port}/metrics`, { client, headers })).text()
       ),
     );
 

@@ -1,6 +1,6 @@
 /**
  * Tail latency beside etcd (gRPC) in an open loop: 2,000 puts of 2 kB to new keys and 1,000 gets per
- * second, sent to the leader. Each run has new servers, and the systems alternate.
+ * second, sent to the leader with TLS and authentication. Each run has new servers, and the systems alternate.
  *
  * The cases are `1 node` and `3 nodes`. `--quick` has no effect, because a shorter run could end
  * without a compaction.
@@ -9,10 +9,11 @@
  */
 import { fileURLToPath } from "node:url";
 import { chosenCases } from "./cases.ts";
-import { startCluster } from "./cluster_peers.ts";
-import { isInstalled, startPeer } from "./peers.ts";
+import { createCredentials } from "./credentials.ts";
+import { isInstalled } from "./peers.ts";
 import { percentilePlots } from "./percentile_plot.ts";
 import { etcdGrpc, type RunSettings, type Samples } from "./samples.ts";
+import { startSecureCluster } from "./secure_servers.ts";
 import { figure, median } from "./statistics.ts";
 import {
   type Curve,
@@ -25,8 +26,8 @@ import {
 import type { TailLoad, TailPhases } from "./tail_generator.ts";
 
 const layouts = [
-  { name: "1 node", isCluster: false, plot: "tail_one_node.svg" },
-  { name: "3 nodes", isCluster: true, plot: "tail_three_nodes.svg" },
+  { name: "1 node", nodeCount: 1, plot: "tail_one_node.svg" },
+  { name: "3 nodes", nodeCount: 3, plot: "tail_three_nodes.svg" },
 ] as const;
 const systems = ["ankylo", "etcd"] as const;
 const labels = { ankylo: "Ankylo", etcd: "etcd (gRPC)" } as const;
@@ -40,11 +41,11 @@ export async function runTailPart(
   samples: Samples,
   phases: TailPhases = standardPhases,
 ): Promise<void> {
-  for (const { name, isCluster, plot } of chosenCases(settings, layouts, ({ name }) => name)) {
+  for (const { name, nodeCount, plot } of chosenCases(settings, layouts, ({ name }) => name)) {
     const runs: Record<keyof TailRuns, TailRun[]> = { ankylo: [], etcd: [] };
     for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
       for (const system of systems.filter(isInstalled)) {
-        const run = await measure(system, { isCluster, phases, parent: settings.directory });
+        const run = await measure(system, { nodeCount, phases, parent: settings.directory });
         runs[system].push(run);
         settings.onStep(`${repetition}: ${name}, ${system}: ${summaryOf(run)}`);
       }
@@ -103,23 +104,29 @@ export function tailPlot(name: string, runs: TailRuns): string {
 
 async function measure(
   system: TailLoad["system"],
-  { isCluster, phases, parent }: { isCluster: boolean; phases: TailPhases; parent: string },
+  { nodeCount, phases, parent }: { nodeCount: number; phases: TailPhases; parent: string },
 ): Promise<TailRun> {
   await using stack = new AsyncDisposableStack();
   const root = Deno.makeTempDirSync({ dir: parent });
   stack.defer(() => Deno.remove(root, { recursive: true }));
   const directory = `${root}/data`;
-  const server = isCluster
-    ? stack.adopt(await startCluster(system, directory), (cluster) => cluster.remove())
-    : stack.adopt(await startPeer(system, directory), (peer) => peer.kill());
-  const ports = "port" in server ? [server.port] : await server.ports();
-  const load: TailLoad = { ...phases, system, ports };
+  const credentials = stack.use(await createCredentials(root));
+  const { cluster, token } = stack.use(
+    await startSecureCluster(system, { directory, credentials, nodeCount }),
+  );
+  const load: TailLoad = {
+    ...phases,
+    system,
+    ports: await cluster.ports(),
+    ca: Deno.readTextFileSync(credentials.ca),
+    token: await token(),
+  };
   const program = fileURLToPath(new URL("./tail_generator.ts", import.meta.url));
   const { success, stdout } = await new Deno.Command(Deno.execPath(), {
     args: ["run", "-A", "--no-check", program, JSON.stringify(load)],
     stderr: "inherit",
   }).output();
-  if (!success) throw new Error(`Cannot load ${system}: the generator failed\n${server.output()}`);
+  if (!success) throw new Error(`Cannot load ${system}: the generator failed\n${cluster.output()}`);
   return JSON.parse(new TextDecoder().decode(stdout));
 }
 

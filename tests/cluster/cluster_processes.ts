@@ -210,6 +210,7 @@ export class ClusterProcesses {
     const { host, apiPort, peerPort, address } = this.#places[index];
     const { directory, machines, hasShim, hasEtcd, threadCount } = this.#options;
     const secretPath = `${directory}/secret`;
+    const scheme = this.#options.tlsClient === undefined ? "http" : "https";
     if (machines !== undefined && index === 0) Deno.writeTextFileSync(secretPath, secret);
     const node = new NodeProcess({
       tlsClient: this.#options.tlsClient,
@@ -232,7 +233,7 @@ export class ClusterProcesses {
       }),
       arguments: [
         ...way,
-        ...["--peer-advertise", address, "--advertise", `http://${host}:${apiPort}`],
+        ...["--peer-advertise", address, "--advertise", `${scheme}://${host}:${apiPort}`],
         ...(machines ? ["--access-token", secret, "--cluster-secret-file", secretPath] : []),
         ...threadCount ? ["--data-threads", String(threadCount)] : [],
         ...this.#options.arguments ?? [],
