@@ -22,6 +22,8 @@ export interface TailPhases {
 /** A run against one system. */
 export interface TailLoad extends TailPhases {
   readonly system: "ankylo" | "etcd";
+  /** Every third request is a get, and the others are puts of new keys. */
+  readonly perSecond: number;
   /** The API ports of all nodes. The first is the leader, which takes all requests. */
   readonly ports: readonly number[];
   /** The servers' CA, and the application's token. */
@@ -29,8 +31,6 @@ export interface TailLoad extends TailPhases {
   readonly token: string;
 }
 
-/** Every third request is a get, and the others are puts of new keys. */
-const perSecond = 3_000;
 const valueSizeBytes = 2_000;
 const inFlightCountMax = 5_000;
 const drainMs = 10_000;
@@ -47,7 +47,7 @@ function keyOfPut(putNumber: number): number {
 }
 
 async function runTailLoad(load: TailLoad): Promise<TailRun> {
-  const { system, ports, ca, token, preloadCount } = load;
+  const { system, perSecond, ports, ca, token, preloadCount } = load;
   const connect = system === "etcd" ? connectEtcd : connectAnkylo;
   const send = await connect({ port: ports[0], ca, token, valueSizeBytes, inFlightCountMax });
   await preload(send, preloadCount);

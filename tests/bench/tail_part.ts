@@ -2,8 +2,8 @@
  * Tail latency beside etcd (gRPC) in an open loop: 2,000 puts of 2 kB to new keys and 1,000 gets per
  * second, sent to the leader with TLS and authentication. Each run has new servers, and the systems alternate.
  *
- * The cases are `1 node` and `3 nodes`. `--quick` has no effect, because a shorter run could end
- * without a compaction.
+ * The cases are `1 node`, `3 nodes` and `half rate`. The last has one node, and is for machines that the full rate
+ * saturates. `--quick` has no effect, because a shorter run could end without a compaction.
  *
  * @module
  */
@@ -23,36 +23,51 @@ import {
   type TailRun,
   type TailRuns,
 } from "./tail_figures.ts";
-import type { TailLoad, TailPhases } from "./tail_generator.ts";
+import type { TailLoad } from "./tail_generator.ts";
 
 const layouts = [
-  { name: "1 node", nodeCount: 1, plot: "tail_one_node.svg" },
-  { name: "3 nodes", nodeCount: 3, plot: "tail_three_nodes.svg" },
+  { name: "1 node", nodeCount: 1, perSecond: 3_000, durationMs: 40_000, plot: "tail_one_node.svg" },
+  {
+    name: "3 nodes",
+    nodeCount: 3,
+    perSecond: 3_000,
+    durationMs: 40_000,
+    plot: "tail_three_nodes.svg",
+  },
+  {
+    name: "half rate",
+    nodeCount: 1,
+    perSecond: 1_500,
+    durationMs: 60_000,
+    plot: "tail_half_rate.svg",
+  },
 ] as const;
 const systems = ["ankylo", "etcd"] as const;
 const labels = { ankylo: "Ankylo", etcd: "etcd (gRPC)" } as const;
 const kinds = ["puts", "gets"] as const;
 const reportedPercents = [50, 99, 99.9, 100];
-const standardPhases: TailPhases = { preloadCount: 80_000, warmUpMs: 10_000, durationMs: 40_000 };
+const preparation = { preloadCount: 80_000, warmUpMs: 10_000 };
+
+type Layout = typeof layouts[number];
 
 /** Runs the part. A case that allows a verdict writes its plot to `docs/`. */
 export async function runTailPart(
   settings: RunSettings,
   samples: Samples,
-  phases: TailPhases = standardPhases,
 ): Promise<void> {
-  for (const { name, nodeCount, plot } of chosenCases(settings, layouts, ({ name }) => name)) {
+  for (const layout of chosenCases(settings, layouts, ({ name }) => name)) {
+    const { name, plot } = layout;
     const runs: Record<keyof TailRuns, TailRun[]> = { ankylo: [], etcd: [] };
     for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
       for (const system of systems.filter(isInstalled)) {
-        const run = await measure(system, { nodeCount, phases, parent: settings.directory });
+        const run = await measure(system, { ...layout, parent: settings.directory });
         runs[system].push(run);
         settings.onStep(`${repetition}: ${name}, ${system}: ${summaryOf(run)}`);
       }
     }
     addTailSamples(samples, name, runs);
     if (reasonUndecided(runs) !== undefined) continue;
-    Deno.writeTextFileSync(new URL(`../../docs/${plot}`, import.meta.url), tailPlot(name, runs));
+    Deno.writeTextFileSync(new URL(`../../docs/${plot}`, import.meta.url), tailPlot(layout, runs));
   }
 }
 
@@ -85,10 +100,15 @@ export function addTailSamples(samples: Samples, name: string, runs: TailRuns): 
 }
 
 /** Returns the plot of one case, with the median of the runs at each percentile. */
-export function tailPlot(name: string, runs: TailRuns): string {
+export function tailPlot(
+  { nodeCount, perSecond }: Pick<Layout, "nodeCount" | "perSecond">,
+  runs: TailRuns,
+): string {
+  const nodes = nodeCount === 1 ? "1 node" : `${nodeCount} nodes`;
+  const [puts, gets] = [2, 1].map((thirds) => figure(perSecond * thirds / 3));
   const plotted = percents.filter((percent) => percent < 100);
   return percentilePlots(
-    `Latency by percentile on ${name}, at 2,000 puts and 1,000 gets per second`,
+    `Latency by percentile on ${nodes}, at ${puts} puts and ${gets} gets per second`,
     plotted,
     kinds.map((kind) => ({
       title: kind === "puts" ? "Puts" : "Gets",
@@ -104,7 +124,7 @@ export function tailPlot(name: string, runs: TailRuns): string {
 
 async function measure(
   system: TailLoad["system"],
-  { nodeCount, phases, parent }: { nodeCount: number; phases: TailPhases; parent: string },
+  { nodeCount, perSecond, durationMs, parent }: Layout & { parent: string },
 ): Promise<TailRun> {
   await using stack = new AsyncDisposableStack();
   const root = Deno.makeTempDirSync({ dir: parent });
@@ -115,8 +135,10 @@ async function measure(
     await startSecureCluster(system, { directory, credentials, nodeCount }),
   );
   const load: TailLoad = {
-    ...phases,
+    ...preparation,
+    durationMs,
     system,
+    perSecond,
     ports: await cluster.ports(),
     ca: Deno.readTextFileSync(credentials.ca),
     token: await token(),

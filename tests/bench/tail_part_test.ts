@@ -52,7 +52,7 @@ Deno.test("the tail has no verdict without etcd or with failures, and ours miss 
 });
 
 Deno.test("tailPlot() draws the median of the runs on a logarithmic axis", () => {
-  const svg = tailPlot("1 node", {
+  const svg = tailPlot({ nodeCount: 1, perSecond: 3_000 }, {
     ankylo: [runOf(2), runOf(10), runOf(700)],
     etcd: [runOf(100, { gets: percents.map(() => 1) })],
   });
