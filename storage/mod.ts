@@ -67,6 +67,7 @@ export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";
 export { inParallel } from "./archive/in_parallel.ts";
 export { covers, restorableSpansOf, type Span } from "./archive/restorable_spans.ts";
+export { Trash } from "./model/trash.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { EncryptedStore } from "./archive/encrypted_store.ts";
 export { checkStore, type Duty, probeAccess } from "./archive/store_check.ts";

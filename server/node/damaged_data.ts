@@ -29,7 +29,13 @@
  */
 import { ConsensusError, type PeerChannel } from "../../consensus/mod.ts";
 import { type Clock, type Disk, ignoring, type Logger, readFile } from "../../storage/env/mod.ts";
-import { folderLayouts, ownEntries, removeFolderSync, StorageError } from "../../storage/mod.ts";
+import {
+  folderLayouts,
+  ownEntries,
+  removeFolderSync,
+  StorageError,
+  type Trash,
+} from "../../storage/mod.ts";
 import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
 import { askToBeSpared } from "../../sharding/placement/sparing.ts";
@@ -220,7 +226,9 @@ async function setDataAside(folder: DamagedFolder, identity: NodeIdentity): Prom
 }
 
 /** Finishes a `setDataAside` that a crash has interrupted. Does nothing on any other folder. */
-export async function finishSettingAside(folder: DamagedFolder): Promise<void> {
+export async function finishSettingAside(
+  folder: DamagedFolder & { readonly trash?: Trash },
+): Promise<void> {
   const { disk, logger, dataDirectory } = folder;
   if (disk.exists(`${dataDirectory}/${identityName}`)) return;
   const numbers = numbersOf(folder);
@@ -239,7 +247,9 @@ export async function finishSettingAside(folder: DamagedFolder): Promise<void> {
     logger.log("warn", "damaged_data_removed", { dataDirectory, number, kept: last });
     for (const name of dataNames) {
       const directory = `${dataDirectory}/${name}${suffix}${number}`;
-      removeFolderSync({ disk, directory, layout: folderLayouts[name] });
+      const older = { disk, directory, layout: folderLayouts[name] };
+      folder.trash?.takeFrom(older);
+      removeFolderSync(older);
     }
     // Removed last, because the rest is found by it.
     disk.remove(`${dataDirectory}/${identityName}${suffix}${number}`);

@@ -47,4 +47,6 @@ export async function reencryptTables(
   }
   // Before protocol 15 a witness cannot ask for flushes, and learns of them only while its group is awake.
   for (const { group } of parts.shards) if (group.isLeader) group.wake();
+  // The statistics do not count these files, which may have an old key.
+  await parts.trash.empty();
 }

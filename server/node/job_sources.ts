@@ -56,6 +56,7 @@ function* storageJobs(parts: NodeParts): Iterable<JobSample> {
     yield ["vacuum", vacuum, subject];
     yield ["table_removal", removal, subject];
   }
+  yield ["table_removal", { failure: parts.trash.failure }, "the trash"];
   yield ["log_truncation", parts.log.truncation];
   yield ["metadata_checkpoint", parts.machine.checkpoint];
   yield ["clock_history", parts.offsets.job];

@@ -18,7 +18,7 @@
  * @module
  */
 import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
-import type { Engine } from "../../storage/mod.ts";
+import { type Engine, Trash } from "../../storage/mod.ts";
 import { Archives } from "../backup/archiving/archives.ts";
 import { CleanStop } from "../backup/archiving/clean_stop.ts";
 import { WritePause } from "../backup/archiving/write_pause.ts";
@@ -27,7 +27,7 @@ import { Fencing } from "../backup/fencing/fencing.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
-import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts";
+import { lockDataFolder, trashDirectory } from "../../sharding/cluster/directory/data_folder.ts";
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { PeerBudget } from "../../sharding/shard/rpc/peer_budget.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
@@ -57,6 +57,7 @@ import type { ArchivingNode } from "../backup/archiving/archive_context.ts";
 /** The parts of a running node. */
 export interface NodeParts extends StatisticsSources {
   readonly history: KeptHistory;
+  readonly trash: Trash;
   readonly control: ClusterControl;
   readonly offsets: OffsetRecorder;
   /** The state of the meta group on this node. */
@@ -84,6 +85,8 @@ export interface NodeParts extends StatisticsSources {
 }
 
 const pieceSizeBytesMax = 524_288;
+/** The free space below which a start deletes leftover files at once. Large memtables raise it. */
+const postponingFreeBytesMin = 1_073_741_824;
 
 /** Opens all parts. `opened` closes them in reverse order. */
 export async function openParts(
@@ -98,7 +101,17 @@ export async function openParts(
   checkGathered(config);
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));
-  const held = await openSound(config, { options, opened });
+  const trash = new Trash({
+    ...config,
+    directory: trashDirectory(dataDirectory),
+    freeBytesMin: Math.max(
+      postponingFreeBytesMin,
+      4 * options.dataThreadCount * options.memoryBudgetBytes,
+    ),
+  });
+  opened.defer(() => trash.stop());
+  const held = await openSound({ ...config, trash }, { options, opened });
+  trash.start();
   const { stores, groups, identity, channel, time, offsets, damage } = held;
   const holdsData = identity.role === "data" || identity.role === "learner";
   let isClosing = false;
@@ -292,6 +305,7 @@ export async function openParts(
     },
     role,
     shardSet: shards,
+    trash,
     history,
     calls,
     cleanStop,

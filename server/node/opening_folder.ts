@@ -22,6 +22,7 @@ import { LogEnds } from "../../sharding/cluster/bootstrap/log_ends.ts";
 import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
 import { followFinalizedProtocol } from "../../sharding/cluster/protocol_negotiation.ts";
 import { layoutFrom, layoutText } from "../../sharding/cluster/state/shard_layout.ts";
+import type { Trash } from "../../storage/mod.ts";
 import { OffsetRecorder } from "./offset_recorder.ts";
 import { type Groups, openGroups, openStores, type Setting, type Stores } from "./stores.ts";
 import {
@@ -49,7 +50,10 @@ export interface Held extends Membered {
 }
 
 /** Opens the folder. Puts damaged data aside if the cluster does not need it. */
-export async function openSound(given: NodeConfig, setting: Setting): Promise<Held> {
+export async function openSound(
+  given: NodeConfig & { readonly trash: Trash },
+  setting: Setting,
+): Promise<Held> {
   const onFatal = (error: unknown) => {
     noteLostEntries(given, error);
     given.onFatal(error);
@@ -65,7 +69,7 @@ export async function openSound(given: NodeConfig, setting: Setting): Promise<He
   setting.opened.defer(() => channel.close());
   await channel.start();
   await checkRollingUpgrade({ ...config, channel, addresses: configuredAddresses(cluster) });
-  await openFolderKeys(config);
+  await openFolderKeys(config, config.trash);
   await finishSettingAside(config);
   try {
     return await openHeld(config, setting, channel);

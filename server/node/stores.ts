@@ -26,6 +26,7 @@ import {
   MemoryBudget,
   ReadPolicy,
   removeFolder,
+  type Trash,
   treeOptions,
   VersionClock,
 } from "../../storage/mod.ts";
@@ -57,6 +58,8 @@ export interface StoresConfig extends HostedFolder {
   readonly random: Random;
   /** Watches the files on `disk`. Set by `Node.open`. */
   readonly guard?: FileGuard;
+  /** Takes the large files that a crash has left. Set by `openParts`. */
+  readonly trash?: Trash;
   /** The data folder. Created if it is missing. */
   readonly dataDirectory: string;
   /** Merges sstables. Not closed by the node. */
@@ -117,7 +120,7 @@ export async function openStores(
     readonly identity: NodeIdentity;
   },
 ): Promise<Stores> {
-  const { disk, clock, logger, dataDirectory, executor, onFatal } = config;
+  const { disk, clock, logger, dataDirectory, executor, trash, onFatal } = config;
   const log = await NodeLog.open({
     disk,
     clock,
@@ -198,6 +201,7 @@ export async function openStores(
       blockCache,
       readPolicy,
       executor,
+      trash,
       onFatal,
     });
     await using failed = new AsyncDisposableStack();
@@ -229,7 +233,9 @@ export async function openStores(
     // The folder goes last: by it the next start finds what is left.
     await log.removeGroup(groupId);
     const directory = groupDirectory(dataDirectory, groupId);
-    await removeFolder({ disk, clock, directory, layout: folderLayouts.group });
+    const folder = { disk, clock, directory, layout: folderLayouts.group };
+    trash?.takeFrom(folder);
+    await removeFolder(folder);
     // The shard may return to this node. A crash must not then bring back its old tables, perhaps truncated.
     const parent = directory.slice(0, directory.lastIndexOf("/"));
     if (disk.exists(parent)) await disk.syncDirectory(parent);

@@ -7,8 +7,8 @@
  *     table; a missing or shortened file is an error.
  *  3. A fresh manifest is written and put in force, so that nothing rests on bytes that only the page
  *     cache holds.
- *  4. Tables and parts of snapshots that the manifest does not name are removed: a crash left them.
- *     Other unknown files are left alone and logged.
+ *  4. Tables and parts of snapshots that the manifest does not name are removed or moved to the
+ *     trash: a crash left them. Other unknown files are left alone and logged.
  *
  * Entries applied after the last flush are not here: the group's log applies them again.
  *
@@ -114,7 +114,8 @@ function sweep(
     const number = tableNumberOf(name);
     const isOrphan = isIncomingName(name) || (number !== undefined && !live.has(number));
     if (isOrphan && own.has(name)) {
-      const isRemoved = removeFile(config, { path: `${directory}/${name}`, what: "orphan" });
+      const path = `${directory}/${name}`;
+      const isRemoved = config.trash?.take(path) || removeFile(config, { path, what: "orphan" });
       if (isRemoved) logger.log("info", "orphan_removed", { directory, name });
       else if (number !== undefined) {
         files.removeLater(number, `Cannot remove ${directory}/${name}`);

@@ -29,6 +29,7 @@ import {
   type Timer,
 } from "../env/mod.ts";
 import { isSyncFailure, StorageError, syncNames } from "../model/errors.ts";
+import type { Trash } from "../model/trash.ts";
 import type { BlockCache } from "../cache/block_cache.ts";
 import type { Manifest } from "./manifest.ts";
 import type { ReadPolicy } from "../cache/read_policy.ts";
@@ -54,6 +55,8 @@ export interface TreeFilesConfig {
   readonly blockCache: BlockCache;
   /** Shared by all trees of a thread. By default the tree has its own. */
   readonly readPolicy?: ReadPolicy;
+  /** Takes large orphans. Without it, they are deleted before the open resolves. */
+  readonly trash?: Pick<Trash, "take">;
   /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
   readonly isReadOnly?: boolean;
 }

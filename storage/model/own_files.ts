@@ -55,6 +55,7 @@ const archive: FolderLayout = { folders: [[/^backup$/, keptTables], [/^scratch$/
 const archives: FolderLayout = {
   folders: [[/^(?:jobs|export)$/, scratch], [/^[0-9a-f]{8}$/, archive]],
 };
+const trash: FolderLayout = { files: /^[1-9]\d{0,14}\.leftover$/ };
 const thread: FolderLayout = {
   files: anyOf(nodeFiles),
   folders: [
@@ -62,16 +63,25 @@ const thread: FolderLayout = {
     [/^groups(?:\.damaged-[1-9]\d*)?$/, groups],
     [/^archives$/, archives],
     [/^standby$/, scratch],
+    [/^trash$/, trash],
   ],
 };
 
 /** The layouts of the folders below a data folder. A new kind of file must be added here, or it is never removed. */
 export const folderLayouts: Readonly<
   Record<
-    "log" | "group" | "groups" | "scratch" | "keptTables" | "archive" | "archives" | "thread",
+    | "log"
+    | "group"
+    | "groups"
+    | "scratch"
+    | "keptTables"
+    | "archive"
+    | "archives"
+    | "thread"
+    | "trash",
     FolderLayout
   >
-> = { log, group, groups, scratch, keptTables, archive, archives, thread };
+> = { log, group, groups, scratch, keptTables, archive, archives, thread, trash };
 
 /** A folder to clean up. Without a layout it is a scratch folder. */
 export interface OwnFolder {

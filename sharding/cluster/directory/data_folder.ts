@@ -8,6 +8,7 @@
  * groups/<16 hex digits>/  the tree of one group's replica (storage)
  * audit/                   the trail of the audit (server); it outlasts damage and a restore
  * threads/<number>/        the same once more, for each further thread (machines.ts)
+ * trash/                   leftover files that are being deleted (storage)
  * CLOCK                    the steps of the wall clocks, if there were any (server)
  * NAMING                   the key for token IDs, until the cluster has recorded it (server)
  * GATHERING                a note that recover-quorum has not ended (thread_folders.ts)
@@ -82,6 +83,10 @@ export function threadsDirectory(dataDirectory: string): string {
 
 export function logDirectory(dataDirectory: string): string {
   return `${dataDirectory}/log`;
+}
+
+export function trashDirectory(dataDirectory: string): string {
+  return `${dataDirectory}/trash`;
 }
 
 export const auditName = "audit";

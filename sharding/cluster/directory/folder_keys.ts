@@ -14,6 +14,7 @@ import {
   folderLayouts,
   removeFolderSync,
   StorageError,
+  type Trash,
 } from "../../../storage/mod.ts";
 import {
   type DataFolder,
@@ -45,19 +46,22 @@ export function checkFolderKeys({ disk, dataDirectory }: DataFolder): void {
 }
 
 /** Checks the keys, and prepares a locked folder for encrypted files. @throws As {@linkcode checkFolderKeys}. */
-export async function openFolderKeys(folder: DataFolder): Promise<void> {
+export async function openFolderKeys(folder: DataFolder, trash?: Trash): Promise<void> {
   const { disk, dataDirectory } = folder;
   checkFolderKeys(folder);
+  for (const name of scratchNames) trash?.takeFrom({ disk, directory: `${dataDirectory}/${name}` });
   if (disk.keys === undefined) return;
   const identity = unlessUnreadable(() => readIdentity(disk, dataDirectory));
   if (identity === undefined) return;
   if (isPlainFolder(disk, dataDirectory)) {
     // A backup that was broken off would keep plain tables until the next one, which begins anew.
-    removeFolderSync({
+    const archives = {
       disk,
       directory: `${dataDirectory}/archives`,
       layout: folderLayouts.archives,
-    });
+    };
+    trash?.takeFrom(archives);
+    removeFolderSync(archives);
     await writeIdentity(disk, dataDirectory, identity);
   }
   for (const name of scratchNames) {

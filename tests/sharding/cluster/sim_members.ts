@@ -104,6 +104,8 @@ export class SimMember {
       /** A clock that can pause the node. */
       readonly clock?: MemberClock;
       readonly diskLatencyMs?: number;
+      /** Gives the disk `removeAsync`, which waits for this before it deletes from the trash. */
+      readonly removing?: Promise<void>;
       readonly logger?: NodeConfig["logger"];
       /** The archives that it can open, and the one to follow. */
       readonly standby?: Pick<NodeConfig, "openArchive" | "follow" | "hasRootToken">;
@@ -127,6 +129,7 @@ export class SimMember {
       indexWork,
       options,
       diskLatencyMs = 0.2,
+      removing,
       logger = silentLogger,
       ...others
     } = more;
@@ -146,6 +149,12 @@ export class SimMember {
         power.left = disk.image.fork();
       },
     });
+    if (removing !== undefined) {
+      disk.removeAsync = async (path) => {
+        if (path.includes("/trash/")) await removing;
+        disk.remove(path);
+      };
+    }
     const fatal: unknown[] = [];
     const opening = Node.open({
       disk,
