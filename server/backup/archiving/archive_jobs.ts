@@ -42,6 +42,7 @@ import { JobQueue, type ProgressListener } from "./job_queue.ts";
 import {
   type BackupSchedule,
   dueJobs,
+  isBackup,
   type JobKind,
   jobKinds,
   repairPauseMsMin,
@@ -137,7 +138,7 @@ export class ArchiveJobs {
 
   /** Starts the scheduler. */
   start(): void {
-    this.#scheduling ??= this.#runScheduler();
+    this.#scheduling ??= this.#runScheduler(this.#context.signal, () => true);
   }
 
   /** Resolves once nothing runs. The context's signal must be aborted first. */
@@ -151,22 +152,39 @@ export class ArchiveJobs {
     return this.#queue.run(kind, onProgress);
   }
 
-  /** Runs the jobs as they become due. Rejects only for a bug. */
-  async #runScheduler(): Promise<void> {
-    const { signal } = this.#context;
+  /** Runs the wanted jobs as they become due, until the signal is aborted. Rejects only for a bug. */
+  async #runScheduler(signal: AbortSignal, isWanted: (kind: JobKind) => boolean): Promise<void> {
+    const { clock } = this.#context;
     while (!signal.aborted) {
       try {
-        const due = await this.#surveyJob.track(this.#dueJobs());
+        const due = (await this.#surveyJob.track(this.#dueJobs())).filter(isWanted);
         const waitsMs = due.map((kind) => Math.ceil(this.#waitMs(kind)));
         const ready = due.find((_, index) => waitsMs[index] <= 0);
-        if (ready !== undefined) await this.run(ready);
-        else await pause(Math.min(pollMs, ...waitsMs), this.#context);
+        if (ready === undefined) await pause(Math.min(pollMs, ...waitsMs), { clock, signal });
+        else if (ready === "gather" || ready === "drill") await this.#runBesideBackups(ready);
+        else await this.run(ready);
       } catch (error) {
         // The queue or the survey's tracker has recorded the failure.
-        if (!isOperationalError(error, signal)) throw error;
-        await pause(retryMs, this.#context);
+        if (!isOperationalError(error, this.#context.signal)) throw error;
+        await pause(retryMs, { clock, signal });
       }
     }
+  }
+
+  /**
+   * Runs a long job, and the backups that become due meanwhile. A verification is not run this way: if backups
+   * outpaced it, expiry would never get its turn.
+   */
+  async #runBesideBackups(kind: JobKind): Promise<void> {
+    const { clock, signal: stopping } = this.#context;
+    const ended = new AbortController();
+    const signal = AbortSignal.any([stopping, ended.signal]);
+    const running = this.run(kind).finally(() => ended.abort());
+    // Its failure is thrown below.
+    running.catch(() => {});
+    await pause(pollMs, { clock, signal });
+    await this.#runScheduler(signal, isBackup);
+    await running;
   }
 
   /** Cluster time. Reading it closes no version, so an idle cluster writes nothing for it. */
@@ -296,6 +314,7 @@ export class ArchiveJobs {
   async #takeBaseBackup(onProgress: ProgressListener): Promise<BackupOutcome> {
     const { clock, signal } = this.#context;
     const isRepair = this.#needsRepair;
+    const damagedCount = this.#damaged.size;
     const nextPauseMs = Math.min(2 * this.#repairPauseMs, repairPauseMsMax);
     if (this.#context.lifecycleRule?.() !== undefined) await renewMetadata(this.#context);
     const outcome = await takeBaseBackup(this.#context, {
@@ -305,8 +324,9 @@ export class ArchiveJobs {
     });
     this.#lastBaseBackupMs = clock.monotonicMs();
     if (isRepair) this.#lastRepair = { atMs: this.#lastBaseBackupMs, nextPauseMs };
-    // The new backup supersedes a corrupt log, and smaller backups that have failed.
-    this.#findings.gather = undefined;
+    // The new backup supersedes a corrupt log, and smaller backups that have failed. Corruption that was found
+    // meanwhile may be in a later segment.
+    if (this.#damaged.size === damagedCount) this.#findings.gather = undefined;
     this.#queue.clearFailure("incremental");
     this.#queue.clearFailure("differential");
     // The status must show the backup when the command returns.

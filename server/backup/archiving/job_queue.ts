@@ -2,8 +2,9 @@
  * Runs the jobs of an archive one at a time, and keeps the record of each kind: its counts, its last failure, and how
  * long the scheduler must wait before running it again.
  *
- * The exception is that a backup does not wait for a verification, which may read all data. The two share no objects:
- * a verification reads only a complete backup.
+ * The exception is that a backup does not wait for the jobs whose duration grows with the data or the log. A
+ * verification and a drill read only complete backups. Consolidation deletes only segments that were replaced an hour
+ * ago, which every reader of the log tolerates.
  *
  * @module
  */
@@ -12,7 +13,7 @@ import { ShardError } from "../../../sharding/backup/mod.ts";
 import { eventOf } from "../archive_event.ts";
 import type { JobCounts, JobProgress, JobStatistics } from "./archive_admin.ts";
 import type { TimelineContext } from "./archive_context.ts";
-import { backupKinds, type JobKind, jobKinds } from "./schedule.ts";
+import { isBackup, type JobKind, jobKinds } from "./schedule.ts";
 
 export type ProgressListener = (progress: JobProgress) => void;
 
@@ -55,7 +56,7 @@ export class JobQueue {
     notBeforeMs: 0,
   }));
   #drained: Promise<unknown> = Promise.resolve();
-  #drainedExceptVerification: Promise<unknown> = Promise.resolve();
+  #drainedForBackup: Promise<unknown> = Promise.resolve();
   /** In the order in which they have started. */
   readonly #running = new Map<JobKind, JobStatistics["job"]>();
 
@@ -93,12 +94,11 @@ export class JobQueue {
   run(kind: JobKind, onProgress?: ProgressListener): Promise<object> {
     const record = this.#records[kind];
     if (record.run === undefined) {
-      const isBackup = backupKinds.some((backupKind) => backupKind === kind);
-      const turn = isBackup ? this.#drainedExceptVerification : this.#drained;
+      const turn = isBackup(kind) ? this.#drainedForBackup : this.#drained;
       record.run = { result: turn.then(() => this.#runNow(kind)), listeners: [] };
       const ended = record.run.result.catch(() => {});
       this.#drained = this.#drained.then(() => ended);
-      if (kind !== "verify") this.#drainedExceptVerification = ended;
+      if (isBackup(kind) || kind === "expire") this.#drainedForBackup = ended;
     }
     if (onProgress !== undefined) record.run.listeners.push(onProgress);
     return record.run.result;

@@ -31,7 +31,7 @@ export interface BackupSchedule extends Pick<BackupPolicy, "keepMs" | "keepFullC
 }
 
 /** Kinds of backups, from the smallest to the largest. */
-export const backupKinds = ["incremental", "differential", "full"] as const;
+const backupKinds = ["incremental", "differential", "full"] as const;
 
 /** The kinds of jobs, as named in metrics and logs. `gather` is log consolidation. */
 export const jobKinds = [...backupKinds, "verify", "expire", "gather", "drill"] as const;
@@ -64,6 +64,11 @@ export const repairPauseMsMin = 120_000;
 
 const hourMs = 3_600_000;
 const unconsolidatedBytesMax = 32 * 1_048_576;
+
+/** Tells whether a job takes a backup. */
+export function isBackup(kind: JobKind): boolean {
+  return backupKinds.some((backupKind) => backupKind === kind);
+}
 
 /** Returns the jobs that are due, the most urgent first. */
 export function dueJobs(schedule: BackupSchedule, facts: ScheduleFacts): JobKind[] {

@@ -414,3 +414,47 @@ Deno.test("A backup does not wait for a verification, but expiry does", async ()
   await Promise.all(results);
   deepEqual([started, queue.statistics.job], [kinds, undefined]);
 });
+
+Deno.test("A backup does not wait for a consolidation or a drill, but expiry does", async () => {
+  for (const long of ["gather", "drill"] as const) {
+    await using driven = await DrivenArchive.open();
+    const ended = Promise.withResolvers<object>();
+    const started: string[] = [];
+    const queue = new JobQueue(driven.work, (kind) => {
+      started.push(kind);
+      return kind === long ? ended.promise : Promise.resolve({});
+    });
+    const kinds = [long, "incremental", "full", "expire"] as const;
+    const results = kinds.map((kind) => queue.run(kind));
+    await driven.clock.yield();
+    deepEqual(started, [long, "incremental", "full"]);
+    ended.resolve({});
+    await Promise.all(results);
+    deepEqual(started, kinds);
+  }
+});
+
+Deno.test("ArchiveJobs takes scheduled backups during a consolidation", async () => {
+  await using driven = await DrivenArchive.open();
+  driven.write("a");
+  await using jobs = follow(driven, { ...byHand, keepMs: 24 * hourMs, full: every(hourMs) });
+  const released = Promise.withResolvers<void>();
+  const put = driven.store.put.bind(driven.store);
+  let isHeld = false;
+  driven.store.put = async (name, bytes) => {
+    if (!isHeld && jobs.statistics.job?.kind === "gather") {
+      isHeld = true;
+      await released.promise;
+    }
+    await put(name, bytes);
+  };
+  try {
+    await until(driven, () => isHeld);
+    const { full, gather } = jobs.statistics.jobs;
+    await until(driven, () => jobs.statistics.jobs.full.successCount >= full.successCount + 2);
+    equal(jobs.statistics.jobs.gather.successCount, gather.successCount);
+  } finally {
+    released.resolve();
+  }
+  deepEqual(driven.told, []);
+});
