@@ -55,6 +55,15 @@ const archive: FolderLayout = { folders: [[/^backup$/, keptTables], [/^scratch$/
 const archives: FolderLayout = {
   folders: [[/^(?:jobs|export)$/, scratch], [/^[0-9a-f]{8}$/, archive]],
 };
+/** The folders of a data folder that are emptied before their next use. */
+const temporary: FolderLayout = {
+  folders: [
+    [/^standby$/, scratch],
+    [/^archives$/, {
+      folders: [[/^jobs$/, scratch], [/^[0-9a-f]{8}$/, { folders: [[/^scratch$/, scratch]] }]],
+    }],
+  ],
+};
 const trash: FolderLayout = { files: /^[1-9]\d{0,14}\.leftover$/ };
 const thread: FolderLayout = {
   files: anyOf(nodeFiles),
@@ -78,10 +87,11 @@ export const folderLayouts: Readonly<
     | "archive"
     | "archives"
     | "thread"
+    | "temporary"
     | "trash",
     FolderLayout
   >
-> = { log, group, groups, scratch, keptTables, archive, archives, thread, trash };
+> = { log, group, groups, scratch, keptTables, archive, archives, thread, temporary, trash };
 
 /** A folder to clean up. Without a layout it is a scratch folder. */
 export interface OwnFolder {

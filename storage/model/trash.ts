@@ -66,7 +66,7 @@ export class Trash {
    */
   take(path: string): boolean {
     const { disk, directory } = this.#config;
-    if (!this.#isTaking) return false;
+    if (this.#state !== "opening") return false;
     return ignoring(DiskError, () => {
       if ((disk.stat?.(path)?.sizeBytes ?? 0) < sizeBytesMin || this.#isDiskShort) return false;
       const target = `${directory}/${++this.#lastNumber}.leftover`;
@@ -80,7 +80,7 @@ export class Trash {
 
   /** Offers each of Ankylo's files in and below a folder to `take`. The caller deletes the rest. */
   takeFrom(folder: OwnFolder): void {
-    if (!this.#isTaking) return;
+    if (this.#state !== "opening") return;
     for (const path of ignoring(DiskError, () => ownFiles(folder)) ?? []) this.take(path);
   }
 
@@ -106,10 +106,6 @@ export class Trash {
     this.#state = "stopped";
     await this.#emptying;
     this.#retry?.cancel();
-  }
-
-  get #isTaking(): boolean {
-    return this.#state === "opening" && this.#config.disk.removeAsync !== undefined;
   }
 
   get #isDiskShort(): boolean {

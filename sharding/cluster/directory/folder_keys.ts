@@ -49,7 +49,7 @@ export function checkFolderKeys({ disk, dataDirectory }: DataFolder): void {
 export async function openFolderKeys(folder: DataFolder, trash?: Trash): Promise<void> {
   const { disk, dataDirectory } = folder;
   checkFolderKeys(folder);
-  for (const name of scratchNames) trash?.takeFrom({ disk, directory: `${dataDirectory}/${name}` });
+  trash?.takeFrom({ disk, directory: dataDirectory, layout: folderLayouts.temporary });
   if (disk.keys === undefined) return;
   const identity = unlessUnreadable(() => readIdentity(disk, dataDirectory));
   if (identity === undefined) return;

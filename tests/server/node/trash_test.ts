@@ -15,10 +15,11 @@ Deno.test("A node serves before its leftover files are deleted, and VACUUM waits
     `${tree}/000900.sst`,
     `${tree}/incoming-000001.part`,
     `${dataDirectory}/standby/000001.sst`,
+    `${dataDirectory}/archives/0123abcd/scratch/000001.sst`,
   ];
   const before = new SimDisk(first.disk.image.fork());
-  before.createDirectory(`${dataDirectory}/standby`);
   for (const path of paths) {
+    before.createDirectory(path.slice(0, path.lastIndexOf("/")));
     const file = before.open(path, "create");
     file.writeSync(new Uint8Array(1_048_576), 0);
     file.close();

@@ -3,8 +3,9 @@
  *
  * @module
  */
-import { ok } from "node:assert/strict";
+import { deepEqual, ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/node.ts";
+import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import type { Scenario } from "./enumerator.ts";
 import type { Machine } from "./machine.ts";
@@ -26,6 +27,43 @@ export const nodeLife: Scenario<WriteFacts> = {
   },
   async checkDisk(machine, { versions }) {
     await checkNode(machine, { node: await openNode(machine, { layout }), versions });
+  },
+};
+
+/** A node starts beside large files that a crash has left, and flushes while it deletes them. */
+export const leftovers: Scenario<WriteFacts> = {
+  async prepare(machine) {
+    const node = await openNode(machine);
+    const versions: number[] = [];
+    await writeThrough(machine, { node, versions, last: 2 });
+    await node.flush();
+    await node.close();
+    const directory = groupDirectory("/main", 2);
+    for (const name of ["000090.sst", "incoming-000001.part"]) {
+      const file = machine.disk.open(`${directory}/${name}`, "create");
+      file.writeSync(new Uint8Array(1_048_576), 0);
+      await file.sync();
+      file.close();
+    }
+    await machine.disk.syncDirectory(directory);
+    return { versions };
+  },
+  async run(machine, { versions }) {
+    const node = await machine.step(() => openNode(machine));
+    await writeThrough(machine, { node, versions, last: 3 });
+    await machine.step(() => node.flush());
+    await machine.step(() => node.vacuum());
+    await machine.step(() => node.close());
+  },
+  async checkDisk(machine, { versions }) {
+    const node = await openNode(machine);
+    await checkNode(machine, { node, versions });
+    await node.vacuum();
+    const paths = ["/main/trash", groupDirectory("/main", 2)].flatMap((directory) =>
+      (machine.disk.exists(directory) ? machine.disk.list(directory) : [])
+        .map(({ name }) => `${directory}/${name}`)
+    );
+    deepEqual(paths.filter((path) => (machine.disk.stat?.(path)?.sizeBytes ?? 0) >= 1_048_576), []);
   },
 };
 

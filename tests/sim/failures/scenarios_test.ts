@@ -10,7 +10,7 @@ import {
   timelineExpiry,
 } from "./archive_scenarios.ts";
 import { Enumerator, type Failure, type Scenario } from "./enumerator.ts";
-import { nodeLife, raftSnapshot } from "./node_scenarios.ts";
+import { leftovers, nodeLife, raftSnapshot } from "./node_scenarios.ts";
 import { compaction, flush, folderStore, raftLog, snapshot } from "./storage_scenarios.ts";
 
 const components: Readonly<Record<string, Scenario>> = {
@@ -18,7 +18,13 @@ const components: Readonly<Record<string, Scenario>> = {
   ...{ incrementalBackup, longTermBackup, consolidation, expiry, timelineExpiry },
 };
 /** A trial with whole nodes costs ten times as much. */
-const nodes: Readonly<Record<string, Scenario>> = { nodeLife, raftSnapshot, baseBackup, restore };
+const nodes: Readonly<Record<string, Scenario>> = {
+  nodeLife,
+  leftovers,
+  raftSnapshot,
+  baseBackup,
+  restore,
+};
 
 for (const [name, scenario] of Object.entries({ ...components, ...nodes })) {
   for (const isEncrypted of scenario === folderStore ? [false] : [false, true]) {
