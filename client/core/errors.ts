@@ -137,7 +137,9 @@ export function attemptError(
   },
 ): AnkyloError {
   if (!(cause instanceof AnkyloError)) {
-    const message = `Cannot reach ${url}: ${(cause as Error | undefined)?.cause ?? cause}`;
+    // The cause of a late attempt is only the client's own abort.
+    const reason = isLate ? "the request timed out" : (cause as Error | undefined)?.cause ?? cause;
+    const message = `Cannot reach ${url}: ${reason}`;
     const error = new AnkyloError(isWrite ? "unknown" : "unavailable", message, undefined, cause);
     return classified(error, isLate ? "timeout" : "unreachable", { isInDoubt: isWrite, endpoints });
   }

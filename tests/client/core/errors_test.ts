@@ -1,5 +1,6 @@
-import { equal, ok } from "node:assert/strict";
+import { equal, ok, rejects } from "node:assert/strict";
 import { AnkyloError, connect } from "../../../client/mod.ts";
+import { noResponse } from "../silent_nodes.ts";
 import { steppedTime } from "../stand_ins.ts";
 
 const problems: [status: number, code: string, retryable: boolean, want: string, isRead?: true][] =
@@ -41,3 +42,14 @@ for (const [status, code, retryable, want, isRead] of problems) {
     }
   });
 }
+
+Deno.test("the error of a request without a response names the timeout", async () => {
+  await using db = connect("http://a", {
+    timeout: "50ms",
+    fetch: (_, init) => noResponse(init as RequestInit),
+  });
+  await rejects(db.count({}), {
+    code: "unavailable",
+    message: /http:\/\/a: the request timed out/,
+  });
+});
