@@ -4,6 +4,7 @@
  * @module
  */
 import { addAbortListener, removeAbortListener } from "../core/abort_listeners.ts";
+import { Backlog, type Deadline, marginMsOf } from "../core/backlog.ts";
 import { type BatchCall, BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
 import { isConflict, timedOut } from "../core/errors.ts";
@@ -26,21 +27,18 @@ const openCountMax = 128;
 /** Bounds of a batch. */
 const callCountMax = 64;
 const lengthMax = 65_536;
-const slackMsMax = 100;
+/** Deadlines that differ by this much can share a batch, if that is within the margin of the call. */
+const slackMs = 100;
 /** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
 const frontCountMax = 1_024;
 
 /** A call about one key, on its way into a batch. */
-interface KeyCall extends BatchCall {
+interface KeyCall extends BatchCall, Deadline {
   /** Set for a write that may succeed where a quota or a full disk refuses others. */
   readonly needsNoSpace: boolean;
   /** Path of the batch: it says how fresh the reads are. */
   readonly path: string;
   readonly signal?: AbortSignal;
-  /** Time at which the caller gives up. */
-  endsAt: number;
-  /** How much earlier or later it may end, to share the deadline of a batch. */
-  readonly slackMs: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
   json?: string;
   /** Set for a call that may be sent again in another form, so later calls of its key wait for its result. */
@@ -48,7 +46,7 @@ interface KeyCall extends BatchCall {
   /** The routes from which `leader` was computed. */
   routes: Routes | undefined;
   leader: string | undefined;
-  /** Set once the call is sent or has expired. */
+  /** Set once the call is sent or has failed. */
   isDequeued: boolean;
 }
 
@@ -69,6 +67,9 @@ interface Batch {
 export class CallQueue {
   readonly #connection: Connection;
   #waiting: KeyCall[] = [];
+  readonly #backlog = new Backlog();
+  /** How long the last successful batch took. */
+  #batchMs = 0;
   /** Keys on the way. */
   readonly #busy = new Set<string>();
   #batchCount = 0;
@@ -97,7 +98,7 @@ export class CallQueue {
         path,
         signal,
         endsAt,
-        slackMs: Math.max(0, Math.min(slackMsMax, (endsAt - now()) / 10)),
+        marginMs: marginMsOf(endsAt),
         json: typeof operation.key === "string"
           ? uncheckedJsonOf(operation, this.#connection.json)
           : undefined,
@@ -117,7 +118,7 @@ export class CallQueue {
         this.#setForms(call, batchFormsOf(encoded));
         this.#plan();
       }, (error) => {
-        call.endsAt = 0;
+        call.isDequeued = true;
         reject(error);
         this.#plan();
       });
@@ -174,6 +175,7 @@ export class CallQueue {
     } else {
       host.clearTimeout(this.#timer);
       this.#timer = undefined;
+      this.#backlog.clear();
     }
   }
 
@@ -181,8 +183,15 @@ export class CallQueue {
   #sweep(): void {
     const time = now();
     this.#timer = undefined;
-    this.#waiting = this.#waiting.filter((call) => goesOn(call, time));
+    this.#waiting = this.#waiting.filter((call) => this.#goesOn(call, time));
     this.#flush();
+  }
+
+  /** Returns whether a call that waits is still to be sent. Rejects it if not. */
+  #goesOn(call: KeyCall, time: number): boolean {
+    const isOver = call.isDequeued || call.signal?.aborted || this.#backlog.isTooLate(call, time);
+    if (isOver) call.reject(timedOut("Request timed out in the client queue"));
+    return !isOver;
   }
 
   /** Sends the next batch of each leader. @returns False if there is none. */
@@ -225,7 +234,7 @@ export class CallQueue {
     const previous = new Map<string, Batch | null>();
     const time = now();
     for (const call of front) {
-      const { key, isWrite, path, json, endsAt } = call;
+      const { key, isWrite, path, json } = call;
       if (call.routes !== routes) {
         call.routes = routes;
         // Any node serves a read that may be stale.
@@ -234,13 +243,13 @@ export class CallQueue {
       let batch = batches.get(call.leader);
       const hasSpace = batch ? !isFull(batch) : this.#inFlightTo(call.leader) < inFlightCountMax;
       if (!hasSpace && batch && (!routes || routes.isUniform)) break;
-      call.isDequeued = !goesOn(call, time);
+      call.isDequeued = !this.#goesOn(call, time);
       if (call.isDequeued) continue;
       const first = batch?.calls[0] ?? call;
       const isInOrder = previous.has(key) ? previous.get(key) === batch : !this.#busy.has(key);
       const isNext = hasSpace && json && isInOrder &&
         path === first.path && isWrite === first.isWrite &&
-        Math.abs(endsAt - first.endsAt) <= call.slackMs && !mayOvertake(call, previous.get(key));
+        this.#mayEndAt(call, first.endsAt) && !mayOvertake(call, previous.get(key));
       if (!isNext) {
         previous.set(key, null);
         continue;
@@ -251,6 +260,13 @@ export class CallQueue {
       batch.length += json.length;
     }
     return batches;
+  }
+
+  /** Returns whether a call can share the deadline of a batch. */
+  #mayEndAt({ endsAt, marginMs }: KeyCall, time: number): boolean {
+    // To keep up with a slow server, a batch must take more calls than arrived during the previous one.
+    const allowedMs = time < endsAt ? Math.max(slackMs, 2 * this.#batchMs) : slackMs;
+    return Math.abs(endsAt - time) <= Math.min(marginMs, allowedMs);
   }
 
   #inFlightTo(leader: string | undefined): number {
@@ -267,6 +283,7 @@ export class CallQueue {
   /** Sends calls whose keys are busy. @param hasPlace Counts them among the batches on the way. */
   #send(calls: readonly KeyCall[], hasPlace: boolean): void {
     const [{ key, leader, path, isWrite, endsAt }] = calls;
+    const sentAt = now();
     /** Keys with calls that are not settled. */
     const held = new Set(calls.map(({ key }) => key));
     const keepOnly = (open: readonly KeyCall[]) => {
@@ -320,7 +337,11 @@ export class CallQueue {
         held.clear();
         throw failure;
       },
-    }).then(end, (error) => {
+    }).then(() => {
+      this.#batchMs = now() - sentAt;
+      end();
+    }, (error) => {
+      this.#backlog.ended(calls[0], now());
       for (const { key, reject } of calls) if (held.has(key)) reject(error);
       end();
     });
@@ -329,13 +350,6 @@ export class CallQueue {
 
 function isFull({ calls, length }: Batch): boolean {
   return calls.length >= callCountMax || length >= lengthMax;
-}
-
-/** Tells whether a call that waits is still wanted. Rejects it if not. */
-function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
-  const isOver = signal?.aborted || endsAt < time;
-  if (isOver) reject(timedOut("Request timed out in the client queue"));
-  return !isOver;
 }
 
 /** Returns whether a write could succeed after an earlier one to its key is refused, which a retry might then apply. */

@@ -5,6 +5,7 @@
  */
 import type { CallQueue } from "../keys/call_queue.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
+import { Backlog, type Deadline, marginMsOf } from "../core/backlog.ts";
 import { AnkyloError, timedOut, withField } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { checkedJobId } from "../core/identifiers.ts";
@@ -58,7 +59,7 @@ interface ShownItem extends Partial<Shown> {
 /** An enqueue that waits for its batch. */
 interface Addition {
   readonly json: Promise<string>;
-  readonly options: Timed & { readonly endsAt: number };
+  readonly options: Timed & Deadline;
   resolve(job: AddedJob): void;
   reject(error: unknown): void;
 }
@@ -67,8 +68,6 @@ interface Addition {
 export const itemCountMax = 1_000;
 const batchCountMax = 256;
 const batchLengthMax = 262_144;
-/** Deadlines that differ by less than this share of the time left share a batch. */
-const slackShare = 0.1;
 /** An abandoned take may have leased items, which then wait for their lease to expire. */
 const takePatienceMs = 4_000;
 
@@ -113,13 +112,15 @@ export class QueueCalls {
     // Its batch reports a failure.
     json.catch(() => {});
     return new Promise((resolve, reject) => {
-      const timed = { signal: options.signal, endsAt: connection.endOf(options) };
+      const endsAt = connection.endOf(options);
+      const timed = { signal: options.signal, endsAt, marginMs: marginMsOf(endsAt) };
       const addition = { json, options: timed, resolve, reject };
       if (queues.get(this.name)?.push(addition)) return;
       const waiting = [addition];
       queues.set(this.name, waiting);
       void (async () => {
-        while (waiting.length > 0) await this.#sendBatch(waiting);
+        const backlog = new Backlog();
+        while (waiting.length > 0) await this.#sendBatch(waiting, backlog);
         queues.delete(this.name);
       })();
     });
@@ -332,21 +333,20 @@ export class QueueCalls {
   }
 
   /** Sends the first enqueues. Never rejects. */
-  async #sendBatch(waiting: Addition[]): Promise<void> {
-    const [{ options }] = waiting;
+  async #sendBatch(waiting: Addition[], backlog: Backlog): Promise<void> {
     const batch: Addition[] = [];
     const texts: string[] = [];
     for (let length = 0; waiting.length > 0 && length < batchLengthMax;) {
       const [next] = waiting;
-      const { signal, endsAt } = next.options;
-      const isAlike = signal === options.signal &&
-        Math.abs(endsAt - options.endsAt) <= Math.max(0, endsAt - now()) * slackShare;
+      const { signal, endsAt, marginMs } = next.options;
+      const { options } = batch[0] ?? next;
+      const isAlike = signal === options.signal && Math.abs(endsAt - options.endsAt) <= marginMs;
       if (!isAlike || batch.length === batchCountMax) break;
       waiting.shift();
       try {
         const json = await next.json;
         signal?.throwIfAborted();
-        if (endsAt < now()) {
+        if (backlog.isTooLate(next.options, now())) {
           throw timedOut("Request timed out in the client queue");
         }
         length += json.length;
@@ -356,7 +356,9 @@ export class QueueCalls {
         next.reject(error);
       }
     }
-    if (batch.length > 0) await this.#commit(batch, texts);
+    if (batch.length === 0) return;
+    await this.#commit(batch, texts);
+    backlog.ended(batch[0].options, now());
   }
 
   /** Enqueues in one transaction: the retry of a partly applied batch would change the order. Never rejects. */
