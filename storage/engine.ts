@@ -579,6 +579,14 @@ export class Engine {
     return await bordersIn(this.#tree, range, countMax);
   }
 
+  /** Divides a range into consecutive parts, in each of which `tableCount` tables end. Reads nothing from disk. */
+  divide({ start, end }: Bounds, tableCount: number): Bounds[] {
+    const keys = this.#files.tables.map(({ meta }) => meta.largestKey)
+      .filter((key) => key > start && key < end).sort();
+    const starts = [start, ...new Set(keys.filter((_, at) => (at + 1) % tableCount === 0))];
+    return starts.map((start, at) => ({ start, end: starts[at + 1] ?? end }));
+  }
+
   /** Counts the writes under a prefix of tree keys from now on. */
   tallyWrites(prefix: string): WriteTally {
     return this.#memtables.tallyWrites(prefix);

@@ -182,6 +182,8 @@ export const protocolSince = {
   timelineLinks: 19,
   /** The operations of a batch share a command and an idempotency record (`sharding/shard/commands/batch.ts`). */
   batchCommands: 19,
+  /** A member hashes one range of its replica (`sharding/shard/maintenance/state_comparison.ts`). */
+  rangeHashes: 19,
 } as const;
 
 /** The name of a protocol feature. */

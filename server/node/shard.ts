@@ -338,10 +338,14 @@ function openUpkeep(
   return upkeep;
 }
 
-function openComparison({ replica, group }: ShardGroup, config: ShardConfig): StateComparison {
+function openComparison(
+  { engine, replica, group }: ShardGroup,
+  config: ShardConfig,
+): StateComparison {
   const { nodeId, calls, holdsData, clock, logger, options, shardCount, opened } = config;
   const comparison = new StateComparison({
     nodeId,
+    engine,
     replica,
     group,
     calls,

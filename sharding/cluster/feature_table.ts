@@ -91,6 +91,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   readinessProbes: betweenPeers,
   archiverRedundancy: betweenPeers,
   boundedFencingCheck: betweenPeers,
+  rangeHashes: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },
   extendedMutations: { policy: "reachable", uses: [] },

@@ -6,6 +6,9 @@
  *    answers once it has applied the leader's entries.
  * 3. A difference is logged, counted and reported: a replica is damaged, or applies differently.
  *
+ * These steps run for one range of keys after the other, each at a new version. A single pass over a large replica
+ * would hold back VACUUM for hours, and keep every table that is replaced meanwhile.
+ *
  * It reads what nobody else may read for years. The tree notes the damage that this meets, and
  * `node/repair.ts` looks for such notes.
  *
@@ -26,8 +29,10 @@ import {
   PeriodicTask,
   type Timer,
 } from "../../../storage/env/mod.ts";
+import { carriedKeys, type Engine } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
+import type { TreeRange } from "../model/key_codec.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../rpc/group_calls.ts";
 import type { Replica } from "../replica/replica.ts";
 import { hashState, type StateHash } from "./state_hash.ts";
@@ -35,6 +40,7 @@ import { hashState, type StateHash } from "./state_hash.ts";
 /** Dependencies of `StateComparison`. */
 export interface StateComparisonConfig {
   readonly nodeId: NodeId;
+  readonly engine: Pick<Engine, "divide">;
   readonly replica: Pick<
     Replica,
     "store" | "closedVersion" | "appliedIndex" | "learnClosedVersion" | "hold"
@@ -54,7 +60,7 @@ export interface StateComparisonConfig {
   onDifference(difference: StateDifference): void;
 }
 
-/** A member whose state differs from this node's. */
+/** A member whose state differs from this node's, with the hashes of the first range that does. */
 export interface StateDifference {
   readonly nodeId: NodeId;
   readonly version: number;
@@ -64,7 +70,6 @@ export interface StateDifference {
 
 /** The result of a comparison. */
 export interface Comparison {
-  readonly version: number;
   /** Members that have answered. */
   readonly comparedCount: number;
   readonly differences: readonly StateDifference[];
@@ -80,10 +85,16 @@ export interface ComparisonCounts {
 }
 
 /** Asks a member for the hash of its state at a version, once it has applied an entry. */
-const stateHashKind = jsonKind<{ readonly version: number; readonly index: number }, StateHash>(
-  "state_sum",
-  { isForMembers: true },
-);
+interface HashQuestion {
+  readonly version: number;
+  readonly index: number;
+  readonly range?: TreeRange;
+}
+
+const stateHashKind = jsonKind<HashQuestion, StateHash>("state_sum", { isForMembers: true });
+/** A kind of its own, because an older member would ignore the range, and appear to differ. */
+const rangeHashKind = jsonKind<HashQuestion, StateHash>("range_sum", { isForMembers: true });
+const tablesPerRange = 2;
 const retryMsMin = 20_000;
 /** The longest that a call to a peer may take. Hashing is throttled, and takes hours for a large replica. */
 const comparisonMsMax = 86_400_000;
@@ -126,7 +137,9 @@ export class StateComparison {
   /** Starts to compare, and to answer other nodes. */
   start(): void {
     const { calls, group } = this.#config;
-    calls.handle(stateHashKind, group, (question, options) => this.#serve(question, options));
+    for (const kind of [stateHashKind, rangeHashKind]) {
+      calls.handle(kind, group, (question, options) => this.#serve(question, options));
+    }
     if (this.#config.everyMs !== 0) this.#task.start();
   }
 
@@ -143,42 +156,64 @@ export class StateComparison {
    * @throws {ShardError} if this node's state cannot be read.
    */
   async compare({ deadlineMs }: { readonly deadlineMs: number }): Promise<Comparison> {
-    const { replica, group, nodeId, clock } = this.#config;
+    const { engine, group, calls, nodeId } = this.#config;
+    const { voters, votersOutgoing, learners, witnesses } = group.membership;
+    const others = [...new Set([...voters, ...votersOutgoing, ...learners])]
+      .filter((other) => other !== nodeId && !witnesses.includes(other));
+    const ranges = others.every((other) => calls.supports(other, "rangeHashes"))
+      ? engine.divide(carriedKeys, tablesPerRange)
+      : [undefined];
+    /** The members that were equal in every range so far. */
+    let equals = others;
+    const differences: StateDifference[] = [];
+    for (const range of ranges) {
+      const results = await this.#compareRange(range, equals, deadlineMs);
+      equals = results.filter(isEqual).map(({ nodeId }) => nodeId);
+      for (const difference of results.filter((result) => !isEqual(result))) {
+        differences.push(difference);
+        const ids = differences.map((one) => one.nodeId).join(", ");
+        this.difference =
+          `the data of node ${ids} differs from the leader's at version ${difference.version}`;
+        this.#counts.comparedCount++;
+        this.#tell(difference);
+      }
+      // The next leader has its own comparison, and a member serves one at a time.
+      if (range !== ranges.at(-1) && (!group.isLeader || this.#task.isStopped)) {
+        equals = [];
+        break;
+      }
+    }
+    const comparedCount = equals.length + differences.length;
+    this.#counts.comparedCount += equals.length;
+    this.#counts.missedCount += others.length - comparedCount;
+    if (equals.length === others.length) this.difference = undefined;
+    return { comparedCount, differences };
+  }
+
+  /** Hashes a range here and on some members, at one version. Omits the members that do not answer. */
+  async #compareRange(
+    range: TreeRange | undefined,
+    members: readonly NodeId[],
+    deadlineMs: number,
+  ): Promise<StateDifference[]> {
+    const { replica, clock } = this.#config;
     const index = replica.appliedIndex;
     const held = replica.hold({ kind: "read", owner: "state comparison" });
     const { version } = held;
+    const question = { version, index, range };
     const startMs = clock.monotonicMs();
     let timer: Timer | undefined;
     try {
-      const { voters, votersOutgoing, learners, witnesses } = group.membership;
-      const others = new Set([...voters, ...votersOutgoing, ...learners]);
-      for (const other of [...witnesses, nodeId]) others.delete(other);
-      const asked = [...others].map((other) => this.#ask(other, { version, index }, deadlineMs));
+      const asked = members.map((member) => this.#ask(member, question, deadlineMs));
       const overdue = Promise.withResolvers<undefined>();
       const all = Promise.all(asked.map((answer) => Promise.race([answer, overdue.promise])));
       all.catch(() => {}); // It is awaited after this node's hash, unless that fails.
-      const here = await Promise.race([this.#hash(version, deadlineMs), this.#stopping.promise]);
+      const here = await Promise.race([this.#hash(question, deadlineMs), this.#stopping.promise]);
       const hashedMs = clock.monotonicMs() - startMs;
       const leftMs = Math.max(memberWaitMs, memberSlowdownMax * hashedMs) - hashedMs;
       timer = clock.setTimer(leftMs, () => overdue.resolve(undefined));
       const answers = await Promise.race([all, this.#stopping.promise]);
-      const differences: StateDifference[] = [];
-      let comparedCount = 0;
-      for (const answer of answers) {
-        if (answer === undefined) continue;
-        comparedCount++;
-        const { nodeId, there } = answer;
-        const isSame = there.sum === here.sum && there.keyCount === here.keyCount;
-        if (!isSame) differences.push({ nodeId, version, here, there });
-      }
-      this.#counts.comparedCount += comparedCount;
-      this.#counts.missedCount += others.size - comparedCount;
-      if (differences.length > 0) {
-        const ids = differences.map((one) => one.nodeId).join(", ");
-        this.difference = `the data of node ${ids} differs from the leader's at version ${version}`;
-      } else if (comparedCount === others.size) this.difference = undefined;
-      for (const difference of differences) this.#tell(difference);
-      return { version, comparedCount, differences };
+      return answers.flatMap((answer) => answer ? [{ ...answer, version, here }] : []);
     } catch (error) {
       throw toShardError(error);
     } finally {
@@ -205,12 +240,12 @@ export class StateComparison {
   /** Undefined if the member does not answer. */
   async #ask(
     nodeId: NodeId,
-    question: { readonly version: number; readonly index: number },
+    question: HashQuestion,
     deadlineMs: number,
   ): Promise<{ nodeId: NodeId; there: StateHash } | undefined> {
     const { calls, group } = this.#config;
     try {
-      const call = { kind: stateHashKind, group, question };
+      const call = { kind: question.range ? rangeHashKind : stateHashKind, group, question };
       return { nodeId, there: await calls.atNode(nodeId, call, { deadlineMs }) };
     } catch (error) {
       if (!isCallFailure(error)) throw error;
@@ -221,10 +256,11 @@ export class StateComparison {
   }
 
   async #serve(
-    { version, index }: { readonly version: number; readonly index: number },
+    question: HashQuestion,
     options: { readonly deadlineMs: number },
   ): Promise<StateHash> {
     const { replica, group, clock } = this.#config;
+    const { version, index } = question;
     if (this.#isServing) {
       throw new PeerCallError("overloaded", "Cannot hash: another is in progress");
     }
@@ -233,18 +269,19 @@ export class StateComparison {
       const deadlineMs = Math.min(options.deadlineMs, clock.monotonicMs() + memberWaitMs);
       await group.whenApplied(index, { deadlineMs });
       replica.learnClosedVersion(version, index);
-      return await this.#hash(version, options.deadlineMs);
+      return await this.#hash(question, options.deadlineMs);
     } finally {
       this.#isServing = false;
     }
   }
 
-  async #hash(version: number, deadlineMs: number): Promise<StateHash> {
+  async #hash({ version, range }: HashQuestion, deadlineMs: number): Promise<StateHash> {
     const { replica, clock, pauseMs } = this.#config;
     const hashing = hashState({
       store: replica.store,
       clock,
       version,
+      range,
       deadlineMs,
       pauseMs,
       isWanted: () => !this.#task.isStopped,
@@ -276,4 +313,8 @@ export class StateComparison {
       logger.log("info", "comparison_failed", { reason: error.message });
     }
   }
+}
+
+function isEqual({ here, there }: StateDifference): boolean {
+  return here.sum === there.sum && here.keyCount === there.keyCount;
 }

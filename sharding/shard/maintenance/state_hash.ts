@@ -12,6 +12,7 @@ import { ByteWriter, type Clock } from "../../../storage/env/mod.ts";
 import { carriedKeys, linkSpace, lockSpace } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { SnapshotHold } from "../api/database.ts";
+import type { TreeRange } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
 import type { ReadStore, StoreCursor } from "../model/replica_store.ts";
 
@@ -26,6 +27,8 @@ export interface StateHashOptions {
   readonly store: ReadStore;
   readonly clock: Clock;
   readonly version: number;
+  /** The tree keys to hash; by default all. */
+  readonly range?: TreeRange;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   /** Pause between two slices of work; with 0, other work still gets a turn. */
@@ -79,12 +82,12 @@ export class StateSum {
 }
 
 /**
- * Hashes all keys at a version.
+ * Hashes the keys at a version.
  *
  * @throws {ShardError} `deadline_exceeded`, `version_vacuumed`, `stopped`. @throws {StorageError}
  */
 export async function hashState(options: StateHashOptions): Promise<StateHash> {
-  const { store, clock, version, deadlineMs, pauseMs } = options;
+  const { store, clock, version, range = carriedKeys, deadlineMs, pauseMs } = options;
   const sum = new StateSum();
   const pace = {
     monotonicMs: () => clock.monotonicMs(),
@@ -95,7 +98,6 @@ export async function hashState(options: StateHashOptions): Promise<StateHash> {
       }
     },
   };
-  const range = carriedKeys;
   const { hold } = options;
   const walk = { store, clock: pace, range, version, deadlineMs, hold, isUnordered: true };
   await walkRange(walk, (cursor) => {

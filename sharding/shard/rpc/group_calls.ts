@@ -152,7 +152,12 @@ export class GroupCalls {
 
   /** Returns whether the leader of a group is known, and supports a feature. */
   leaderSupports({ leaderId }: LeaderView, feature: Feature): boolean {
-    return leaderId !== undefined && peerSupports(this.#config.channel, leaderId, feature);
+    return leaderId !== undefined && this.supports(leaderId, feature);
+  }
+
+  /** Returns whether another node supported a feature when it was last connected. */
+  supports(nodeId: NodeId, feature: Feature): boolean {
+    return peerSupports(this.#config.channel, nodeId, feature);
   }
 
   /** Registers the handler of a kind of call for a group on this node. */

@@ -222,6 +222,22 @@ Deno.test("Engine.borders() cuts tables and memtables into small parts", async (
   await engine.close();
 });
 
+Deno.test("Engine.divide() covers a range with parts of a few tables each", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const range = { start: keyOf(500), end: keyOf(1_900) };
+  deepEqual(engine.divide(range, 1), [range]);
+  const all = writesOf(2_000, () => "x");
+  for (let at = 0; at < 2_000; at += 100) await flushed(engine, all.slice(at, at + 100));
+  const parts = engine.divide(range, 2);
+  ok(parts.length > 1 && parts.length < engine.divide(range, 1).length);
+  ok(parts.every(({ start, end }) => start < end));
+  deepEqual(
+    parts.flatMap(({ start, end }) => liveIn(engine, start, end)),
+    liveIn(engine, range.start, range.end),
+  );
+  await engine.close();
+});
+
 Deno.test("Engine.sample() runs the steps that its sink returns, for memtables and tables", async () => {
   const engine = await mixedTree();
   const found: string[] = [];

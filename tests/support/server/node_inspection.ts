@@ -31,7 +31,6 @@ export async function compareWithMembers({ parts }: Node, options: Deadline): Pr
   const found: Comparison[] = [];
   for (const { comparison } of led) found.push(await comparison.compare(options));
   return {
-    version: Math.max(0, ...found.map(({ version }) => version)),
     comparedCount: sumBy(found, ({ comparedCount }) => comparedCount),
     differences: found.flatMap(({ differences }) => differences),
   };

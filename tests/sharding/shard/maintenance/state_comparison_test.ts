@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { PeerChannel } from "../../../../consensus/mod.ts";
+import { PeerCallError, PeerChannel } from "../../../../consensus/mod.ts";
 import { GroupCalls } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
 import {
@@ -21,7 +21,11 @@ interface Timing {
   readonly everyMs?: number;
   readonly pauseMs?: number;
   readonly clock?: Clock;
+  /** The protocol of the learner. */
+  readonly protocol?: number;
 }
+
+const borders = ["key 12", "key 5"].map((key) => treeKeyOf(key));
 
 /** A member that compares, over a replica of its own. */
 class Member {
@@ -31,27 +35,37 @@ class Member {
   readonly differences: StateDifference[] = [];
   readonly logged: string[] = [];
   readonly #waiting: (() => void)[] = [];
+  readonly group: SetView;
   isBehind = false;
+  /** Called when the leader asks for a hash. */
+  onAsked = () => {};
 
-  constructor(hub: MemoryHub, readonly nodeId: number, { everyMs = 0, pauseMs = 0 }: Timing) {
+  constructor(hub: MemoryHub, readonly nodeId: number, timing: Timing) {
+    const { everyMs = 0, pauseMs = 0, protocol } = timing;
     const { clock } = hub;
     const logger = { log: (_level: string, event: string) => void this.logged.push(event) };
     this.driven = new DrivenReplica(new SetClock(), undefined, {
       retentionMs: 60_000,
       isFollower: nodeId !== 1,
     });
-    const transport = hub.transport(`n${nodeId}`);
+    const transport = hub.transport(`n${nodeId}`, nodeId === 3 ? protocol : undefined);
     this.channel = channelOver(transport, clock, logger);
     this.comparison = new StateComparison({
       nodeId,
+      engine: {
+        divide: ({ start, end }) =>
+          [start, ...borders].map((start, at) => ({ start, end: borders[at] ?? end })),
+      },
       replica: this.driven.replica,
-      group: Object.assign(new SetView(2), {
+      group: this.group = Object.assign(new SetView(2), {
         isLeader: nodeId === 1,
         membership: { voters: [1, 2, 4], votersOutgoing: [], learners: [3], witnesses: [4] },
-        whenApplied: () =>
-          this.isBehind
+        whenApplied: () => {
+          this.onAsked();
+          return this.isBehind
             ? new Promise<void>((resolve) => this.#waiting.push(resolve))
-            : Promise.resolve(),
+            : Promise.resolve();
+        },
       }),
       calls: new GroupCalls({
         nodeId,
@@ -118,10 +132,9 @@ class Fixture {
 Deno.test("StateComparison.compare() asks every member that holds data, and finds them equal", async () => {
   await using fixture = await Fixture.open();
   const { comparison, driven } = fixture.members[0];
-  const { comparedCount, differences, version } = await comparison.compare(fixture.soon);
+  const { comparedCount, differences } = await comparison.compare(fixture.soon);
   equal(comparedCount, 2);
   deepEqual(differences, []);
-  equal(version, driven.replica.closedVersion);
   deepEqual(comparison.counts, { comparedCount: 2, differenceCount: 0, missedCount: 0 });
   deepEqual(driven.engine.holders(), []);
 });
@@ -137,6 +150,55 @@ Deno.test("StateComparison.compare() tells, counts and logs a member that holds 
   deepEqual(leader.differences, differences);
   equal(leader.comparison.counts.differenceCount, 1);
   equal(leader.logged.includes("replicas_differ"), true);
+});
+
+for (const protocol of [18, 19]) {
+  Deno.test(`StateComparison.compare() finds a difference in any key, with protocol ${protocol}`, async () => {
+    for (const key of ["a", "key 11", "key 12", "key 4", "key 5", "z"]) {
+      await using fixture = await Fixture.open({ protocol });
+      const [{ comparison }, , { driven: { engine, replica } }] = fixture.members;
+      engine.write(treeKeyOf(key), replica.lastVersion, EntryKind.value, new Uint8Array(1), 0, 1);
+      const { differences } = await comparison.compare(fixture.soon);
+      deepEqual(differences.map(({ nodeId }) => nodeId), [3], key);
+      deepEqual(comparison.counts, { comparedCount: 2, differenceCount: 1, missedCount: 0 });
+      ok(comparison.difference?.includes("node 3"));
+    }
+  });
+
+  Deno.test(`StateComparison.compare() holds a new version for each range, with protocol ${protocol}`, async () => {
+    await using fixture = await Fixture.open({ protocol });
+    const [leader, follower] = fixture.members;
+    const held: number[] = [];
+    follower.onAsked = () => {
+      held.push(...leader.driven.engine.holders().map(({ version }) => version));
+      const payload = leader.driven.seal(putText("key 7", `written ${held.length}`));
+      for (const { driven } of fixture.members) driven.apply(payload.slice());
+    };
+    deepEqual(await leader.comparison.compare(fixture.soon), { comparedCount: 2, differences: [] });
+    // An older member can only hash everything at once.
+    equal(held.length, protocol === 18 ? 1 : 3);
+    equal(new Set(held).size, held.length);
+  });
+}
+
+Deno.test("StateComparison.compare() keeps a known difference unless it has compared every range", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, follower] = fixture.members;
+  const { comparison } = leader;
+  comparison.difference = "known";
+  let askedCount = 0;
+  follower.onAsked = () => {
+    if (++askedCount === 2) throw new PeerCallError("overloaded", "busy");
+  };
+  equal((await comparison.compare(fixture.soon)).comparedCount, 1);
+  equal(askedCount, 2);
+  follower.onAsked = () => leader.group.isLeader = false;
+  equal((await comparison.compare(fixture.soon)).comparedCount, 0);
+  equal(comparison.difference, "known");
+  leader.group.isLeader = true;
+  follower.onAsked = () => {};
+  equal((await comparison.compare(fixture.soon)).comparedCount, 2);
+  equal(comparison.difference, undefined);
 });
 
 Deno.test("StateComparison.compare() waits for a member that is behind", async () => {
@@ -184,7 +246,12 @@ Deno.test("StateComparison finishes a hash that takes hours, and stops waiting f
   let workedMs = 0;
   clock.monotonicMs = () => scheduler.nowMs + (workedMs += 2);
   const run = async (): Promise<void> => {
-    await using fixture = await Fixture.open({ clock, everyMs: hourMs, pauseMs: 2 * hourMs });
+    await using fixture = await Fixture.open({
+      clock,
+      everyMs: hourMs,
+      pauseMs: 2 * hourMs,
+      protocol: 18,
+    });
     const [{ comparison, driven }, follower] = fixture.members;
     // A large value ends a slice.
     const payload = driven.seal(putText("large", "x".repeat(20_000)));
