@@ -67,20 +67,20 @@ export class LogConsolidator {
    * Deletes the segments that were replaced an hour ago, and merges the newer ones.
    *
    * @param options.position The version up to which the log is archived.
-   * @returns An error message for each segment that is corrupt or missing.
+   * @returns An error message for each listed segment that cannot be read.
    * @throws {ArchiveError} If the store fails. @throws {StorageError} `disk_full`, `io` of the scratch folder.
    */
   async run(
     { position, signal }: { readonly position: number; readonly signal?: AbortSignal },
   ): Promise<readonly string[]> {
     const { segments, sizes } = await listSegments(this.#config.store, this.#config.folder);
-    const damaged = new Map<Segment, string>();
+    const damaged = new Map<Segment, string | undefined>();
     let log = segments.filter(({ job, to }) => job === undefined && to <= position);
     await this.#deleteReplaced(log, { damaged, signal });
     for (;;) {
       log = log.filter((segment) => !damaged.has(segment));
       const group = groupsIn(coveringSegments(log), sizes, this.#sizeBytesMax).at(0);
-      if (group === undefined) return [...damaged.values()];
+      if (group === undefined) return [...damaged.values()].filter((error) => error !== undefined);
       const merged = await this.#mergeGroup(group, { damaged, signal });
       if (merged !== undefined) log.push(merged);
     }
@@ -167,13 +167,16 @@ export class LogConsolidator {
   ): Promise<FetchedSegment | undefined> {
     const fetched = await fetchSegment(segment, { ...this.#config, signal }).catch(asCorruption);
     if (!(fetched instanceof ArchiveError)) return fetched;
-    damaged.set(segment, fetched.message);
+    // `backup expire` may have deleted it since the listing.
+    const isListed = (await this.#config.store.list(segmentName(segment))).length > 0;
+    damaged.set(segment, isListed ? fetched.message : undefined);
     return undefined;
   }
 }
 
 interface RunState {
-  readonly damaged: Map<Segment, string>;
+  /** The segments that cannot be read, with the error of those that still exist. */
+  readonly damaged: Map<Segment, string | undefined>;
   readonly signal?: AbortSignal;
 }
 

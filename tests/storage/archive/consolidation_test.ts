@@ -103,6 +103,20 @@ Deno.test("LogConsolidator leaves out a damaged piece, and gathers around it", a
   );
 });
 
+Deno.test("LogConsolidator does not report segments that expire during its run", async () => {
+  const archive = new TestArchive();
+  const { store } = archive;
+  const segments: Segment[] = [];
+  for (let to = 2; to < 8; to++) segments.push(await archive.log(to - 1, to, []));
+  const get = store.get.bind(store);
+  store.get = async (name) => {
+    for (const expired of segments.slice(0, 3)) await store.delete(segmentName(expired));
+    return await get(name);
+  };
+  deepEqual(await new LogConsolidator({ ...archive, folder }).run({ position: 7 }), []);
+  deepEqual(await logOf(archive), ["4-5", "4-7", "5-6", "6-7"]);
+});
+
 Deno.test("every version can be restored, however often the log is gathered and backed up", async () => {
   const writes = fc.array(
     fc.record({
