@@ -76,6 +76,8 @@ export class GroupLog implements StoredLog {
   isRelieving = false;
   /** See `NodeLog.watchHeadroom`. */
   headroom: { readonly shortage: Error | undefined } | undefined;
+  /** See `NodeLog.markCopies`. */
+  isCopying: (() => boolean) | undefined;
   /** Set while the record of its removal is on its way. Never rejects. */
   removal: Promise<void> | undefined;
 

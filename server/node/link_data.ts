@@ -41,7 +41,7 @@ export function openLinkData(
     reads: new LinkReads({ router, database, calls, clock, newestVersion, signal: closing.signal }),
     holds: new LinkHolds({
       ...{ machine, control, clock, newestVersion, replica: router.replica },
-      totalBytes: () => Math.max(log.statistics().writtenBytes, others.writtenBytes),
+      totalBytes: () => Math.max(log.changedBytes, others.writtenBytes),
       roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
       isFull: () =>
         others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),

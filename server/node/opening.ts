@@ -162,7 +162,7 @@ export async function openParts(
     guardUploads: (target, store) => fencing.guard(target, store),
     confirmUnfenced: (target) => fencing.confirmUnfenced(target),
     random: config.random.fork("archives"),
-    writtenBytes: () => stores.log.statistics().writtenBytes,
+    writtenBytes: () => stores.log.changedBytes,
     consolidatedSizeBytesMax: options.resultSizeBytesMax / 4,
     openArchive: holdsData ? config.openArchive : undefined,
     historyLimits: {

@@ -173,7 +173,7 @@ function openRouter(config: NodeConfig, given: Given): Router {
         .map(({ nodeId }) => nodeId),
     retentionMicros: Math.floor(options.retentionMs * 1_000),
     archived: stores.archived,
-    writtenBytes: () => stores.log.statistics().writtenBytes,
+    writtenBytes: () => stores.log.changedBytes,
     onFatal: config.onFatal,
     oracle: stores.oracle,
     calls,

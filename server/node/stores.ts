@@ -333,6 +333,8 @@ export async function openGroups(
       }),
     });
     log.watchHeadroom(groupId, given.headroom);
+    // The copy for a split or merge is no backlog of an archive or a link.
+    log.markCopies(groupId, () => !replica.isServing);
     const setFlushes = (membership: Membership) => {
       engine.memtableFullFraction = memtableFullFraction(membership, identity.nodeId);
     };

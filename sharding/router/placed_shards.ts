@@ -52,7 +52,7 @@ export interface PlacedShardsConfig
   readonly logger: Logger;
   readonly retentionMicros: number;
   readonly archived: ArchivedLog;
-  /** Returns the bytes written to the log of this node since its start. */
+  /** Returns the bytes written to the log of this node since its start, without the copies of splits and merges. */
   writtenBytes(): number;
   onFatal(error: unknown): void;
 }

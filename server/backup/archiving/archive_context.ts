@@ -107,7 +107,7 @@ export interface ArchivingNode extends ClusterNode, ArchivedData {
   readonly segmentSizeBytesMax: number;
   readonly consolidatedSizeBytesMax: number;
   readonly historyLimits: PolicyHandover["historyLimits"];
-  /** Returns the bytes written to the Raft log since the node started. */
+  /** Returns the bytes written to the Raft log since the node started, without the copies of splits and merges. */
   writtenBytes(): number;
   /** Returns the leaders of all shards, wherever they are. */
   leaders(): readonly ShardLeader[];
