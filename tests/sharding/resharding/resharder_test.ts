@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../server/node/mod.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { spaceForCopy } from "../../../sharding/placement/reshard_order.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
@@ -163,6 +164,40 @@ Deno.test("A split is refused if any member has no room for it", async () => {
     match(outcome.isDone ? "" : outcome.reason, new RegExp(`bytes, and ${name} has \\d+ free$`));
     disk.capacityBytes = Infinity;
   }
+});
+
+Deno.test("A large split needs free space for its copy and a quarter more", () => {
+  const gibibyte = 2 ** 30;
+  deepEqual(
+    [1, 2, 4, 8, 100].map((size) => spaceForCopy(size * gibibyte) / gibibyte),
+    [2, 4, 6, 10, 125],
+  );
+});
+
+Deno.test("The copy of a split or merge is no backlog of the archive", async () => {
+  await using cluster = await ArchivedCluster.open(names, { backlogBytesMax: 100_000 });
+  await cluster.shipping();
+  const fill = async () => {
+    for (const key of keys) await cluster.put(key, "x".repeat(8_000));
+  };
+  await fill();
+  await cluster.run(15_000);
+  cluster.store.isAway = true;
+  await cluster.put("unarchived", "1");
+  for (
+    const command of [split, { kind: "split", shard: 2 }, {
+      kind: "merge",
+      shards: [4, 5],
+    }] as const
+  ) {
+    await reshard(cluster, command);
+    await cluster.run(20_000);
+    const { backlogBytes, gapCount } = cluster.figures();
+    ok(backlogBytes > 0 && backlogBytes < 100_000, String(backlogBytes));
+    equal(gapCount, 0);
+  }
+  await fill();
+  await cluster.until(() => cluster.figures().gapCount === 1);
 });
 
 Deno.test("A split is refused while a member is away or older, and a dry run begins none", async () => {
