@@ -51,6 +51,7 @@ export interface ClusterOptions {
 export class InstalledCluster implements AsyncDisposable {
   readonly nodes: InstalledNode[] = [];
   readonly options: ClusterOptions;
+  readonly #commandCgroups = new Set<MemoryCgroup>();
   #http: Deno.HttpClient | undefined;
 
   constructor(options: ClusterOptions) {
@@ -59,6 +60,11 @@ export class InstalledCluster implements AsyncDisposable {
 
   get caPath(): string {
     return `${this.options.folder}/ca.pem`;
+  }
+
+  /** The cgroups of its nodes and of the commands that are running. */
+  get cgroups(): MemoryCgroup[] {
+    return [...this.nodes.map(({ cgroup }) => cgroup), ...this.#commandCgroups];
   }
 
   get #rootToken(): string {
@@ -108,11 +114,12 @@ export class InstalledCluster implements AsyncDisposable {
     };
     const stdin = input === undefined ? "null" : "piped";
     const child = new Deno.Command(program, { args, env, stdin, stdout: "piped" }).spawn();
+    this.#commandCgroups.add(cgroup);
     const [output, { code }] = await Promise.all([
       new Response(child.stdout).text(),
       child.status,
       input && ReadableStream.from(input).pipeTo(child.stdin),
-    ]);
+    ]).finally(() => this.#commandCgroups.delete(cgroup));
     equal(code, 0, `ankylo ${words.join(" ")} exited with ${code}\n${output}`);
     return output;
   }

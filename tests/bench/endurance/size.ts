@@ -58,14 +58,15 @@ for (const [at, sizeBytes] of sizes.entries()) {
 }
 
 print(`| Operation | ${labels.join(" | ")} |\n| - |${" -: |".repeat(labels.length)}`);
-for (const [row, first] of runs[0].entries()) {
+const smallest = sizes.indexOf(Math.min(...sizes));
+for (const [row, baseline] of runs[smallest].entries()) {
   const cells = runs.map((run, at) => {
-    const bound = boundOf(first, sizes[at] / sizes[0]);
-    const text = `${figure(run[row].value)}${first.kind === "rate" ? "/s" : " s"}`;
+    const bound = boundOf(baseline, sizes[at] / sizes[smallest]);
+    const text = `${figure(run[row].value)}${baseline.kind === "rate" ? "/s" : " s"}`;
     if (run[row].value <= bound) return text;
     Deno.exitCode = 1;
     return `${text} (FAILED: above ${figure(bound)} s)`;
   });
-  print(`| ${first.name} | ${cells.join(" | ")} |`);
+  print(`| ${baseline.name} | ${cells.join(" | ")} |`);
 }
 if (Deno.exitCode === 0) Deno.removeSync(home, { recursive: true });

@@ -35,6 +35,10 @@ const callerCount = 64;
 const changeCount = 20_000;
 /** After a restart, backups wait while the node checks the archive for a clone. */
 const cloneCheckMs = 80_000;
+/** The cursors of the deletion keep their versions for a minute. */
+const cursorLifeMs = 70_000;
+/** Half of the documents, with their index entries, take about 0.63 of the loaded size. */
+const vacuumedRatioMax = 0.75;
 const waitMsMax = 4 * 3_600_000;
 
 /** One run. A failed call or a node that exits ends it with an error. */
@@ -44,13 +48,15 @@ export class SizeRun {
   readonly #archive: string;
   readonly #cluster: InstalledCluster;
   readonly #state: SizeState;
+  /** The cluster whose resources are reported. */
+  #measured: InstalledCluster;
 
   constructor(options: SizeOptions) {
     const { command, folder } = this.#options = options;
     this.#state = readState(folder, 2 * Math.ceil(options.sizeBytes / documentSizeBytes / 2));
     this.#documents = new Documents(this.#state.revisions);
     const archive = this.#archive = pathToFileURL(`${folder}/archive`).href;
-    this.#cluster = new InstalledCluster({
+    this.#cluster = this.#measured = new InstalledCluster({
       command,
       folder: `${folder}/primary`,
       memoryLimitBytes,
@@ -78,7 +84,12 @@ export class SizeRun {
       (db) => this.#restore(db),
       () => this.#addReplica(),
       () => this.#time("Split", "bulk", () => this.#cluster.run(["split", "1"])),
-      (db) => this.#deleteHalf(db),
+      () => this.#deleteHalf(),
+      () => this.#vacuum(),
+      (db) =>
+        this.#time("Count the other half", "bulk", async () => {
+          equal(await db.count({ prefix }), this.#documents.count / 2);
+        }),
     ];
     if (state.finishedStepCount < steps.length) {
       await using cluster = this.#cluster;
@@ -186,6 +197,7 @@ export class SizeRun {
       memoryLimitBytes,
     });
     const [node] = await copy.addNodes(1);
+    this.#measured = copy;
     await this.#time("Point-in-time restore, with the index", "bulk", async () => {
       const source = ["--from", this.#archive, "--to", target];
       await copy.run(["restore", ...source, "--data-dir", node.dataDirectory]);
@@ -195,6 +207,7 @@ export class SizeRun {
     });
     await using restored = copy.connect();
     await this.#time("Verify the restored data", "bulk", () => this.#verify(restored));
+    this.#measured = this.#cluster;
     await node.stop("SIGKILL");
     remove(node.dataDirectory);
   }
@@ -225,16 +238,21 @@ export class SizeRun {
     remove(node.dataDirectory);
   }
 
-  async #deleteHalf(db: Client): Promise<void> {
+  async #deleteHalf(): Promise<void> {
     const cluster = this.#cluster;
     // VACUUM would otherwise keep the deleted values for ten minutes.
     await cluster.run(["retention", "set", prefix, "0s"]);
     const deletion = ["del", "--prefix", `${prefix}a/`, "--yes"];
     await this.#time("Delete half", "bulk", () => cluster.run(deletion));
+  }
+
+  async #vacuum(): Promise<void> {
+    const cluster = this.#cluster;
+    await sleep(cursorLifeMs);
     await this.#time("VACUUM", "bulk", () => cluster.run(["vacuum"]));
-    await this.#time("Count the other half", "bulk", async () => {
-      equal(await db.count({ prefix }), this.#documents.count / 2);
-    });
+    const leftBytes = folderSizeBytes(`${cluster.nodes[0].dataDirectory}/groups`);
+    const boundBytes = vacuumedRatioMax * this.#options.sizeBytes;
+    ok(leftBytes <= boundBytes, `VACUUM has left ${leftBytes} bytes in tables`);
   }
 
   #time(name: string, kind: Measurement["kind"], work: () => Promise<unknown>): Promise<void> {
@@ -254,15 +272,23 @@ export class SizeRun {
     kind: Measurement["kind"],
     work: () => Promise<number>,
   ): Promise<void> {
-    const [{ cgroup, dataDirectory }] = this.#cluster.nodes;
-    let peakBytes = 0;
-    const timer = setInterval(() => peakBytes = Math.max(peakBytes, cgroup.anonymousBytes), 100);
-    const value = await work().finally(() => clearInterval(timer));
+    const cluster = this.#measured;
+    const diskBytes = (): number => folderSizeBytes(cluster.options.folder);
+    const startDiskBytes = diskBytes();
+    let [peakBytes, peakDiskBytes] = [0, startDiskBytes];
+    const timers = [
+      setInterval(() => {
+        peakBytes = Math.max(peakBytes, ...cluster.cgroups.map((one) => one.anonymousBytes));
+      }, 100),
+      setInterval(() => peakDiskBytes = Math.max(peakDiskBytes, diskBytes()), 5_000),
+    ];
+    const value = await work().finally(() => timers.forEach(clearInterval));
+    const disk = [startDiskBytes, Math.max(peakDiskBytes, diskBytes()), diskBytes()];
     this.#state.measurements.set(name, { name, kind, value });
     print(
       `== ${name}: ${figure(value)}${kind === "rate" ? "/s" : " s"}, ` +
         `peak memory ${figure(peakBytes / 2 ** 20)} MiB, ` +
-        `data directory ${figure(folderSizeBytes(dataDirectory) / 1e9)} GB`,
+        `disk before/peak/after ${disk.map((bytes) => figure(bytes / 1e9)).join("/")} GB`,
     );
   }
 }
