@@ -165,3 +165,17 @@ Deno.test("vacuum does not take keys with one id and other digits for the same",
     );
   }
 });
+
+Deno.test("vacuum advises keeping all keys if a node has failed, though its sizes show only the new key", async () => {
+  const node = { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: false, reason: null };
+  const reason = "Cannot empty /data/trash: permission denied";
+  const encryption = { a: node, b: { ...node, reason } };
+  await withStub(
+    () => Response.json({ id: "1", state: "done", result: { droppedCount: 1, encryption } }),
+    async (run) => {
+      const { stdout } = await run(["vacuum"]);
+      deepEqual(rowsOf(stdout).slice(-2), ["a|k2 1 B", `b|k2 1 B; ${reason}`]);
+      match(stdout, /┘\nkeep all keys: .*vacuum again\n$/);
+    },
+  );
+});
