@@ -458,3 +458,55 @@ Deno.test("ArchiveJobs takes scheduled backups during a consolidation", async ()
   }
   deepEqual(driven.told, []);
 });
+
+Deno.test("ArchiveJobs repairs a corrupt segment that a consolidation finds during a full backup", async () => {
+  await using driven = await DrivenArchive.open();
+  const { store, work, clock } = driven;
+  const jobs = new ArchiveJobs(work, policyOf(byHand));
+  const finding = () => new Map(jobs.statistics.jobStates).get("gather")?.failure;
+  driven.write("a");
+  await jobs.run("full");
+
+  // The consolidation waits behind a verification, so it starts after the backup has chosen its version.
+  const reading = Promise.withResolvers<void>();
+  const get = store.get.bind(store);
+  store.get = async (name) => {
+    if (/backup.*sst$/.test(name)) await reading.promise;
+    return get(name);
+  };
+  const uploading = Promise.withResolvers<void>();
+  let isUploading = false;
+  store.onPut = (name) => {
+    if (!name.endsWith(".sst")) return;
+    isUploading = true;
+    return uploading.promise;
+  };
+  const consolidation = Promise.all([jobs.run("verify"), jobs.run("gather")]);
+  const backup = jobs.run("full");
+  await until(driven, () => isUploading);
+  await work.archived(await work.currentVersion());
+  const from = driven.position;
+  driven.write("b");
+  await work.archived(await work.currentVersion());
+  const segment = { folder: work.folder, from, to: driven.position, job: undefined };
+  await store.put(segmentName(segment), new Uint8Array(1));
+  reading.resolve();
+  await consolidation;
+  match(finding() ?? "", /segment is corrupt/);
+  uploading.resolve();
+  const { to } = await backup as { to: number };
+  ok(to <= segment.from, "the backup does not cover the corrupt segment");
+  match(finding() ?? "", /segment is corrupt/);
+
+  const startedMs = clock.monotonicMs();
+  jobs.start();
+  try {
+    await until(driven, () => jobs.statistics.jobs.full.successCount === 3);
+    ok(clock.monotonicMs() - startedMs < hourMs / 12, "the repair follows within minutes");
+    ok((jobs.statistics.lastFullAtMs ?? 0) >= segment.to / 1_000);
+    equal(finding(), undefined);
+  } finally {
+    driven.stop();
+    await jobs.stop();
+  }
+});
