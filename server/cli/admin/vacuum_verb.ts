@@ -114,10 +114,11 @@ async function printKeys(io: CliIo, nodes: KeysByNode): Promise<void> {
         "a copy of each file\n",
     );
   }
-  // A node that has failed may have obsolete files under an old key, which its sizes do not show.
-  const hasFailure = Object.values(nodes).some((node) => typeof node?.reason === "string");
+  // A node that has not finished may have obsolete files under an old key, which its sizes do not show.
+  const isUnfinished = Object.values(nodes)
+    .some((node) => node?.isWorking || typeof node?.reason === "string");
   await io.write(
-    ids.size === 1 && !hasFailure
+    ids.size === 1 && !isUnfinished
       ? `all data on all nodes uses the key ${[...ids]}; backups may need older keys\n`
       : "keep all keys: start every node with the same key file, and vacuum again\n",
   );

@@ -166,6 +166,14 @@ Deno.test("vacuum does not take keys with one id and other digits for the same",
   }
 });
 
+Deno.test("vacuum advises keeping all keys while a node is still working", async () => {
+  const encryption = { a: { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: true, reason: null } };
+  await withStub(
+    () => Response.json({ id: "1", state: "done", result: { droppedCount: 1, encryption } }),
+    async (run) => match((await run(["vacuum"])).stdout, /keep all keys: .*vacuum again\n$/),
+  );
+});
+
 Deno.test("vacuum advises keeping all keys if a node has failed, though its sizes show only the new key", async () => {
   const node = { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: false, reason: null };
   const reason = "Cannot empty /data/trash: permission denied";
