@@ -14,8 +14,6 @@ import { featureRefusal } from "../cluster/feature_gate.ts";
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
 
-const spareBytesMin = 2 * 2 ** 30;
-
 /** Begins a split or a merge, or tells what it would make. */
 export async function reshard(
   parts: ClusterParts,
@@ -83,18 +81,11 @@ async function whyNoRoom(
   return lacks.find((lack) => lack !== null) ?? undefined;
 }
 
-/**
- * Returns the free space that resharding needs: the copy, and spare space for the Raft log, concurrent writes and
- * compactions. One compaction may rewrite all of a small shard, but only a few tables of a large one.
- */
-export function spaceForCopy(sizeBytes: number): number {
-  return sizeBytes + Math.min(sizeBytes, Math.max(spareBytesMin, Math.ceil(sizeBytes / 4)));
-}
-
 function lackOf(parts: ClusterParts, sources: readonly number[]): string | null {
   if (!parts.holdsData) return null;
-  const sizeBytes = sources.reduce((sum, id) => sum + parts.replicaFigures(id).sizeBytes, 0);
-  const neededBytes = spaceForCopy(sizeBytes);
+  // The copy takes one size. Concurrent writes, the replaced tables that its cursor keeps, and the snapshot for a
+  // follower that falls behind can take another.
+  const neededBytes = 2 * sources.reduce((sum, id) => sum + parts.replicaFigures(id).sizeBytes, 0);
   const freeBytes = parts.freeBytes() ?? Infinity;
   if (freeBytes >= neededBytes) return null;
   return `It needs up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;

@@ -1,7 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../server/node/mod.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { spaceForCopy } from "../../../sharding/placement/reshard_order.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
@@ -164,14 +163,6 @@ Deno.test("A split is refused if any member has no room for it", async () => {
     match(outcome.isDone ? "" : outcome.reason, new RegExp(`bytes, and ${name} has \\d+ free$`));
     disk.capacityBytes = Infinity;
   }
-});
-
-Deno.test("A large split needs free space for its copy and a quarter more", () => {
-  const gibibyte = 2 ** 30;
-  deepEqual(
-    [1, 2, 4, 8, 100].map((size) => spaceForCopy(size * gibibyte) / gibibyte),
-    [2, 4, 6, 10, 125],
-  );
 });
 
 Deno.test("The copy of a split or merge is no backlog of the archive", async () => {
