@@ -160,9 +160,9 @@ export class StateComparison {
     const { voters, votersOutgoing, learners, witnesses } = group.membership;
     const others = [...new Set([...voters, ...votersOutgoing, ...learners])]
       .filter((other) => other !== nodeId && !witnesses.includes(other));
-    const ranges = others.every((other) => calls.supports(other, "rangeHashes"))
-      ? engine.divide(carriedKeys, tablesPerRange)
-      : [undefined];
+    const ranges = others.some((other) => calls.isOlder(other, "rangeHashes"))
+      ? [undefined]
+      : engine.divide(carriedKeys, tablesPerRange);
     /** The members that were equal in every range so far. */
     let equals = others;
     const differences: StateDifference[] = [];

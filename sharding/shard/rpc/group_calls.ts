@@ -152,12 +152,13 @@ export class GroupCalls {
 
   /** Returns whether the leader of a group is known, and supports a feature. */
   leaderSupports({ leaderId }: LeaderView, feature: Feature): boolean {
-    return leaderId !== undefined && this.supports(leaderId, feature);
+    return leaderId !== undefined && peerSupports(this.#config.channel, leaderId, feature);
   }
 
-  /** Returns whether another node supported a feature when it was last connected. */
-  supports(nodeId: NodeId, feature: Feature): boolean {
-    return peerSupports(this.#config.channel, nodeId, feature);
+  /** Returns whether another node is connected, and lacks a feature. */
+  isOlder(nodeId: NodeId, feature: Feature): boolean {
+    const { channel } = this.#config;
+    return channel.isConnected(nodeId) && !peerSupports(channel, nodeId, feature);
   }
 
   /** Registers the handler of a kind of call for a group on this node. */

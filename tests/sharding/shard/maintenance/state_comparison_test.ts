@@ -181,6 +181,17 @@ for (const protocol of [18, 19]) {
   });
 }
 
+Deno.test("StateComparison.compare() uses ranges while a member of unknown version is away", async () => {
+  await using fixture = await Fixture.open({ protocol: 18 });
+  const [leader, follower, learner] = fixture.members;
+  await learner.channel.close();
+  while (leader.channel.isConnected(learner.nodeId)) await fixture.clock.sleep(5);
+  let askedCount = 0;
+  follower.onAsked = () => askedCount++;
+  equal((await leader.comparison.compare(fixture.soon)).comparedCount, 1);
+  equal(askedCount, 3);
+});
+
 Deno.test("StateComparison.compare() keeps a known difference unless it has compared every range", async () => {
   await using fixture = await Fixture.open();
   const [leader, follower] = fixture.members;
