@@ -18,7 +18,7 @@ import { install } from "./installation.ts";
 import { SizeRun } from "./size_run.ts";
 import { boundOf, type Measurement } from "./size_verdict.ts";
 
-/** The node, its archive and a restore each take about 1.5 bytes, with the index and history. */
+/** The peak is at the split: the node with its index and history, twice that in free space, and the archived log. */
 const diskBytesPerByte = 4.5;
 const folderPrefix = "ankylo_size_";
 

@@ -37,8 +37,10 @@ const changeCount = 20_000;
 const cloneCheckMs = 80_000;
 /** The cursors of the deletion keep their versions for a minute. */
 const cursorLifeMs = 70_000;
-/** Half of the documents, with their index entries, take about 0.63 of the loaded size. */
-const vacuumedRatioMax = 0.75;
+/** Half of the documents, with their index entries, take under 0.6 of the loaded size. */
+const vacuumedRatioMax = 0.7;
+/** Idempotency records stay for ten minutes, whatever the size. */
+const recordBytesMax = 64e6;
 const waitMsMax = 4 * 3_600_000;
 
 /** One run. A failed call or a node that exits ends it with an error. */
@@ -80,10 +82,11 @@ export class SizeRun {
         await node.stop("SIGKILL");
         await this.#time("Restart after kill -9", "restart", () => node.start());
       },
+      () => this.#addReplica(),
+      // A split needs twice the data in free space, which the full backup would take.
+      () => this.#time("Split", "bulk", () => this.#cluster.run(["split", "1"])),
       (db) => this.#backUp(db),
       (db) => this.#restore(db),
-      () => this.#addReplica(),
-      () => this.#time("Split", "bulk", () => this.#cluster.run(["split", "1"])),
       () => this.#deleteHalf(),
       () => this.#vacuum(),
       (db) =>
@@ -251,7 +254,7 @@ export class SizeRun {
     await sleep(cursorLifeMs);
     await this.#time("VACUUM", "bulk", () => cluster.run(["vacuum"]));
     const leftBytes = folderSizeBytes(`${cluster.nodes[0].dataDirectory}/groups`);
-    const boundBytes = vacuumedRatioMax * this.#options.sizeBytes;
+    const boundBytes = vacuumedRatioMax * this.#options.sizeBytes + recordBytesMax;
     ok(leftBytes <= boundBytes, `VACUUM has left ${leftBytes} bytes in tables`);
   }
 
