@@ -1,10 +1,15 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { sleep } from "../../../client/core/time.ts";
-import { connect } from "../../../client/mod.ts";
+import { type AnkyloError, type Client, connect } from "../../../client/mod.ts";
 import { virtualTime } from "../stand_ins.ts";
 
+type Call = (db: Client, number: number) => Promise<unknown>;
+type Latency = (nowMs: number) => number;
+type Load = { perSecond: number; seconds: number; latencyMsAt: Latency };
+type Result = { atMs: number; code?: string };
+
 const versionstamp = "1".repeat(20);
-const calls = {
+const calls: Record<string, Call> = {
   sets: (db, number) => db.set(`key/${number}`, number),
   gets: (db, number) => db.get(`key/${number}`),
   "adds to one key": (db) => db.add("hot"),
@@ -12,10 +17,10 @@ const calls = {
 };
 
 /** A server that takes `latencyMsAt(now)` for every request, however many calls it has. */
-function serverOf(latencyMsAt) {
-  return async (_url, { body, signal }) => {
-    await sleep(latencyMsAt(performance.now()), signal);
-    const { operations = [], mutations = [] } = JSON.parse(body);
+function serverOf(latencyMsAt: Latency): typeof fetch {
+  return async (_url, init) => {
+    await sleep(latencyMsAt(performance.now()), init?.signal ?? undefined);
+    const { operations = [], mutations = [] } = JSON.parse(String(init?.body));
     return Response.json({
       versionstamp,
       results: operations.map(() => ({ status: 200, value: 1, versionstamp })),
@@ -25,22 +30,22 @@ function serverOf(latencyMsAt) {
 }
 
 /** Makes calls at a fixed rate without waiting for them. Returns when each ended, and its error code. */
-async function offer(call, { perSecond, seconds, latencyMsAt }) {
+async function offer(call: Call, { perSecond, seconds, latencyMsAt }: Load) {
   using time = virtualTime();
   await using db = connect("http://test", { fetch: serverOf(latencyMsAt), routing: false });
-  const ended = (error) => ({ atMs: performance.now(), code: error?.code });
+  const ended = (error?: AnkyloError) => ({ atMs: performance.now(), code: error?.code });
   return await time.run((async () => {
-    const results = [];
+    const results: Promise<Result>[] = [];
     for (let tick = 1; tick <= seconds * 20; tick++, await sleep(50)) {
       while (results.length < perSecond * tick / 20) {
-        results.push(call(db, results.length).then(() => ended(undefined), ended));
+        results.push(call(db, results.length).then(() => ended(), ended));
       }
     }
     return await Promise.all(results);
   })());
 }
 
-const failuresOf = (results) => results.filter(({ code }) => code !== undefined);
+const failuresOf = (results: Result[]) => results.filter(({ code }) => code !== undefined);
 
 for (const [name, call] of Object.entries(calls)) {
   const callsInFlight = name === "adds to one key" ? 64 : 256;
@@ -61,13 +66,13 @@ for (const [name, call] of Object.entries(calls)) {
   });
 
   Deno.test(`${name} outlast an outage of nearly their whole timeout`, async () => {
-    const latencyMsAt = (nowMs) => nowMs < 1_000 ? 5 : Math.max(5, 10_700 - nowMs);
+    const latencyMsAt = (nowMs: number) => nowMs < 1_000 ? 5 : Math.max(5, 10_700 - nowMs);
     const results = await offer(call, { perSecond: 100, seconds: 15, latencyMsAt });
     equal(failuresOf(results).length, 0);
   });
 
   Deno.test(`${name} succeed again after an outage that is longer than their timeout`, async () => {
-    const latencyMsAt = (nowMs) => Math.max(300, 15_000 - nowMs);
+    const latencyMsAt = (nowMs: number) => Math.max(300, 15_000 - nowMs);
     const results = await offer(call, { perSecond: 100, seconds: 40, latencyMsAt });
     const failures = failuresOf(results);
     ok(failures.length > 0);
