@@ -4,7 +4,6 @@
  * @module
  */
 import { addAbortListener, removeAbortListener } from "../core/abort_listeners.ts";
-import { Backlog, type Deadline, marginMsOf } from "../core/backlog.ts";
 import { type BatchCall, BatchResults } from "./batch_results.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
 import { isConflict, timedOut } from "../core/errors.ts";
@@ -15,7 +14,7 @@ import type { Routes } from "../connection/routing.ts";
 import { isTypedPatch, patchJsonOf } from "../schemas/schema_patches.ts";
 import { batchFormsOf, type Encoded } from "../schemas/schema_upserts.ts";
 import { jsonOf } from "../schemas/schema_writes.ts";
-import { now } from "../core/time.ts";
+import { Backlog, type Deadline, marginMsOf, now } from "../core/time.ts";
 import { nameOf, type Shown } from "../core/wire.ts";
 import { uncheckedJsonOf } from "./writes.ts";
 

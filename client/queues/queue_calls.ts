@@ -5,13 +5,12 @@
  */
 import type { CallQueue } from "../keys/call_queue.ts";
 import type { Connection, Timed } from "../connection/connection.ts";
-import { Backlog, type Deadline, marginMsOf } from "../core/backlog.ts";
 import { AnkyloError, timedOut, withField } from "../core/errors.ts";
 import { failureOf } from "../core/failures.ts";
 import { checkedJobId } from "../core/identifiers.ts";
 import { RefusalFallback } from "./refused_runs.ts";
 import { TakeSeries } from "./take_series.ts";
-import { millisecondsOf, now } from "../core/time.ts";
+import { Backlog, type Deadline, marginMsOf, millisecondsOf, now } from "../core/time.ts";
 import type {
   AddedJob,
   Cancelling,
