@@ -85,14 +85,13 @@ async function stall(
   lanes: TreeLanes,
   { delayMs, ...options }: AdmissionOptions & { readonly delayMs: number },
 ): Promise<void> {
-  const { flushLane, compactionLane } = lanes;
   const { clock, counters, lifecycle } = tree;
   const startMs = clock.monotonicMs();
   counters.stallCount++;
   try {
     if (delayMs < Infinity) return await clock.sleep(delayMs);
     while (stallMsOf(tree, lanes) === Infinity && !bypassesFullDisk(tree, lanes, options)) {
-      const failure = flushLane.failure ?? compactionLane.failure;
+      const failure = blockingFailure(tree, lanes);
       if (failure !== undefined) throw repeated(failure);
       await tree.memory.anyTree.progress;
       lifecycle.check();
@@ -100,6 +99,14 @@ async function stall(
   } finally {
     counters.stallMs += clock.monotonicMs() - startMs;
   }
+}
+
+/** Returns the failure that keeps a stall from ending. A flush does not depend on compactions, except for disk space. */
+function blockingFailure(tree: Tree, lanes: TreeLanes): StorageError | undefined {
+  const { flushLane, compactionLane: { failure } } = lanes;
+  const needsCompaction = failure?.code === "disk_full" ||
+    level0FileCountOf(tree, lanes) >= tree.options.level0FileCountStop;
+  return flushLane.failure ?? (needsCompaction ? failure : undefined);
 }
 
 /** Refuses a write for want of room, and has the flush tried again each time. */
@@ -121,14 +128,17 @@ function checkReserve({ disk, directory, options }: Tree, { failure }: WorkLane)
   throw new StorageError("disk_full", message, { cause: failure });
 }
 
-function stallMsOf(
-  { files, memtables, memory, headroom, options }: Tree,
-  { flushLane, compactionLane }: TreeLanes,
-): number {
+/** Returns the number of files in level 0, as it counts toward the limits. */
+function level0FileCountOf({ files }: Tree, { flushLane, compactionLane }: TreeLanes): number {
   const isDamaged = [flushLane, compactionLane].some((lane) => lane.failure?.code === "corruption");
   const level0FileCount = files.current.levels[0].length;
+  return isDamaged ? level0FileCount / damagedLevel0Factor : level0FileCount;
+}
+
+function stallMsOf(tree: Tree, lanes: TreeLanes): number {
+  const { memtables, memory, headroom, options } = tree;
   return writeStallMs({
-    level0FileCount: isDamaged ? level0FileCount / damagedLevel0Factor : level0FileCount,
+    level0FileCount: level0FileCountOf(tree, lanes),
     frozenMemtableCount: memtables.frozen.length,
     memtableFillFraction: memtables.fillFraction,
     budgetFraction: memory.usedBytes / memory.capacityBytes,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { ApiListener } from "../../../server/http/api_listener.ts";
 import { until } from "../../bench/ankylo_node.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
@@ -64,14 +64,16 @@ for (const [name, leave] of Object.entries(names)) {
         connection.read(new Uint8Array(1)).catch(() => {}).then(() => isDropped = true)
       );
       // The node looks ten times a second. A fast machine makes more than thirty writes in between.
+      const statuses = new Set<number>();
       for (let at = 0; at < 30 || (!isDropped && at < 3_000); at++) {
-        equal(await put(node, `k${at}`, { body: new Uint8Array(50_000) }), 200);
+        statuses.add(await put(node, `k${at}`, { body: new Uint8Array(50_000) }));
         // The first count may have included the short-lived thread that trims the allocator.
         if (at % 100 === 99 && !isDropped) connections.push(...await crowd(node, free()));
       }
       for (const connection of connections) connection.close();
       await Promise.all(ends);
       const code = await node.stop();
+      deepEqual([...statuses], [200], node.output);
       equal(code, 0, node.output);
       match(node.output, /"connections_dropped"/);
     });

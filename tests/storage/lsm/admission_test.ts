@@ -144,6 +144,39 @@ Deno.test("admitWriter() lets writers through while a merge has no room, until t
   await scheduler.until(lane.stop());
 });
 
+for (const code of ["io", "corruption"] as const) {
+  Deno.test(`admitWriter() lets a writer wait for a flush after a compaction has failed with ${code}`, async () => {
+    const { enter, stop, around, scheduler, lane, memtables, lifecycle } = await gate({
+      isMerging: true,
+    });
+    around.failure = new StorageError(code, "planned");
+    lane.wake();
+    await scheduler.run(1);
+    stop();
+    const outcome = enter()?.then(() => "admitted", (error) => error.code);
+    ok(outcome !== undefined);
+    await scheduler.run(1_000);
+    memtables.dropOldest();
+    lifecycle.notify();
+    equal(await scheduler.until(outcome), "admitted");
+    await scheduler.until(lane.stop());
+  });
+}
+
+Deno.test("admitWriter() rejects a writer that waits for a compaction that has failed", async () => {
+  const { enter, around, scheduler, lane, files, options } = await gate({ isMerging: true });
+  around.failure = new StorageError("io", "planned");
+  lane.wake();
+  await scheduler.run(1);
+  Object.defineProperty(files, "current", {
+    value: { levels: [Array(options.level0FileCountStop)] },
+  });
+  const wait = enter();
+  ok(wait !== undefined);
+  await rejects(scheduler.until(wait), { code: "io" });
+  await scheduler.until(lane.stop());
+});
+
 Deno.test("admitWriter() keeps the last room of a full disk for deletes", async () => {
   for (const freeBytes of [1_000, 1_000_000_000]) {
     const { enter, around, scheduler, lane } = await gate({ isMerging: true, freeBytes });
