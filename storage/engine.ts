@@ -651,8 +651,8 @@ export class Engine {
    * Tells whether more may be applied: `undefined` if so, else a promise that resolves when the writer
    * has waited long enough.
    *
-   * @throws {StorageError} `disk_full` while flushes or compactions cannot get room; any failure of
-   * theirs once writes would have to stop for it; `closed`. Thrown or rejected.
+   * @throws {StorageError} `disk_full` while flushes or compactions cannot get room; another failure of
+   * theirs once writes must stop and no flush can end the wait; `closed`. Thrown or rejected.
    */
   admission(options?: AdmissionOptions): Promise<void> | undefined {
     return admitWriter(this.#tree, {

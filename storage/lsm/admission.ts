@@ -104,9 +104,9 @@ async function stall(
 /** Returns the failure that keeps a stall from ending. A flush does not depend on compactions, except for disk space. */
 function blockingFailure(tree: Tree, lanes: TreeLanes): StorageError | undefined {
   const { flushLane, compactionLane: { failure } } = lanes;
-  const needsCompaction = failure?.code === "disk_full" ||
-    level0FileCountOf(tree, lanes) >= tree.options.level0FileCountStop;
-  return flushLane.failure ?? (needsCompaction ? failure : undefined);
+  const waitsForOwnFlush = tree.memtables.frozen.length > 0 && failure?.code !== "disk_full" &&
+    level0FileCountOf(tree, lanes) < tree.options.level0FileCountStop;
+  return flushLane.failure ?? (waitsForOwnFlush ? undefined : failure);
 }
 
 /** Refuses a write for want of room, and has the flush tried again each time. */

@@ -177,6 +177,18 @@ Deno.test("admitWriter() rejects a writer that waits for a compaction that has f
   await scheduler.until(lane.stop());
 });
 
+Deno.test("admitWriter() does not wait for another tree after a compaction has failed", async () => {
+  const { enter, around, scheduler, lane, memory } = await gate({ isMerging: true });
+  around.failure = new StorageError("io", "planned");
+  lane.wake();
+  await scheduler.run(1);
+  memory.join(() => {}).report(0, 3 * memory.capacityBytes);
+  const wait = enter();
+  ok(wait !== undefined);
+  await rejects(scheduler.until(wait), { code: "io" });
+  await scheduler.until(lane.stop());
+});
+
 Deno.test("admitWriter() keeps the last room of a full disk for deletes", async () => {
   for (const freeBytes of [1_000, 1_000_000_000]) {
     const { enter, around, scheduler, lane } = await gate({ isMerging: true, freeBytes });
