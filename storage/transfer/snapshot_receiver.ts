@@ -69,6 +69,8 @@ interface Incoming {
   state: "open" | "installing" | "over";
 }
 
+const reportMs = 10_000;
+
 export class SnapshotReceiver {
   readonly #tree: Tree;
   readonly #replaceBy: (makeChange: () => TreeChange) => Promise<void>;
@@ -176,10 +178,7 @@ export class SnapshotReceiver {
           `Cannot install ${path}: it has ${receivedBytes} bytes, want ${meta.sizeBytes}`;
         throw new StorageError("corruption", message);
       }
-      for (const part of incoming.parts) {
-        this.#tree.lifecycle.check();
-        await part.check();
-      }
+      await this.#check(incoming.parts);
       await this.#replaceBy(() => {
         // Once parts are renamed there is nothing to go on with.
         incoming.state = "over";
@@ -187,6 +186,22 @@ export class SnapshotReceiver {
       });
     } finally {
       if (incoming.state === "installing") incoming.state = "open";
+    }
+  }
+
+  /** Verifies the checksums of all parts. That reads all data again, so it logs its progress. */
+  async #check(parts: readonly IncomingPart[]): Promise<void> {
+    const { clock, directory, lifecycle, logger } = this.#tree;
+    const totalBytes = sumBy(parts, ({ meta }) => meta.sizeBytes);
+    let doneBytes = 0;
+    let reportedAtMs = clock.monotonicMs();
+    for (const part of parts) {
+      lifecycle.check();
+      await part.check();
+      doneBytes += part.meta.sizeBytes;
+      if (clock.monotonicMs() - reportedAtMs < reportMs) continue;
+      reportedAtMs = clock.monotonicMs();
+      logger.log("info", "snapshot_check_progress", { directory, doneBytes, totalBytes });
     }
   }
 

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { type LogFields, sumBy, SystemClock } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
 import { readManifest } from "../../../storage/lsm/manifest.ts";
@@ -61,6 +62,37 @@ Deno.test("Engine.receive() replaces the tree by a snapshot, durably", async () 
   deepEqual(namesEnding(disk, ".part"), []);
   await again.close();
   equal(disk.openFileCount, 0);
+  source.release();
+  await giver.close();
+});
+
+Deno.test("only a long check of a snapshot logs its progress", async () => {
+  const { engine: giver, source } = await givingTree();
+  const totalBytes = sumBy(source.parts, (sizeBytes) => sizeBytes);
+  let sum = 0;
+  const afterEachPart = source.parts
+    .map((sizeBytes) => ({ directory, doneBytes: sum += sizeBytes, totalBytes }));
+  for (const [openMs, expected] of [[0, []], [10_000, afterEachPart]] as const) {
+    let nowMs = 0;
+    const clock = Object.assign(new SystemClock(), { monotonicMs: () => nowMs });
+    const logged: (LogFields | undefined)[] = [];
+    const disk = memoryDisk();
+    const engine = await openEngine({
+      disk,
+      clock,
+      logger: { log: (_, event, fields) => event.endsWith("_progress") && logged.push(fields) },
+    });
+    const sink = engine.receive(source.head);
+    await bring(source, sink);
+    const open = disk.open.bind(disk);
+    disk.open = (path, mode) => {
+      nowMs += openMs;
+      return open(path, mode);
+    };
+    await sink.install();
+    deepEqual(logged, expected);
+    await engine.close();
+  }
   source.release();
   await giver.close();
 });
