@@ -19,7 +19,7 @@ import { SizeRun } from "./size_run.ts";
 import { boundOf, type Measurement } from "./size_verdict.ts";
 
 /** The peak is at the split: the node with its index and history, twice that in free space, and the archived log. */
-const diskBytesPerByte = 4.5;
+const diskBytesPerByte = 4;
 const folderPrefix = "ankylo_size_";
 
 const { values } = parseArgs({

@@ -42,6 +42,7 @@ const vacuumedRatioMax = 0.7;
 /** Idempotency records stay for ten minutes, whatever the size. */
 const recordBytesMax = 64e6;
 const waitMsMax = 4 * 3_600_000;
+const indexCreation = ["index", "create", prefix, "customer"];
 
 /** One run. A failed call or a node that exits ends it with an error. */
 export class SizeRun {
@@ -75,6 +76,7 @@ export class SizeRun {
         { length: loadPartCount },
         (_, part): Step => (_, token) => this.#load(part, token),
       ),
+      () => this.#time("Build the index", "bulk", () => this.#cluster.run(indexCreation)),
       (db) => this.#read(db),
       async (db) => {
         const [node] = this.#cluster.nodes;
@@ -124,7 +126,17 @@ export class SizeRun {
     const [node] = await cluster.addNodes(1);
     await node.start();
     const token = await cluster.createToken("shop", [prefix]);
-    await cluster.run(["index", "create", prefix, "customer"]);
+    // A scheduled backup would make the results depend on the time of day.
+    await cluster.run([
+      "backup",
+      "policy",
+      "set",
+      "--full",
+      "never",
+      "--incremental",
+      "never",
+      "--yes",
+    ]);
     this.#state.access = { url: node.url, token };
     saveState(this.#options.folder, this.#state);
     return token;
@@ -206,7 +218,7 @@ export class SizeRun {
       await copy.run(["restore", ...source, "--data-dir", node.dataDirectory]);
       await node.start();
       // The index exists already, so this only waits for its build.
-      await copy.run(["index", "create", prefix, "customer"]);
+      await copy.run(indexCreation);
     });
     await using restored = copy.connect();
     await this.#time("Verify the restored data", "bulk", () => this.#verify(restored));
