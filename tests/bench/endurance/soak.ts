@@ -27,6 +27,11 @@ const policy = ["--keep", "10m", "--full", "*/10 * * * *", "--incremental", "5-5
 const { values } = parseArgs({ options: { minutes: { type: "string", default: "120" } } });
 ok(/^[1-9]\d*$/.test(values.minutes), "--minutes must be a positive integer");
 const sampleCount = Number(values.minutes) * samplesPerMinute;
+/**
+ * A restart moves the follower's clients and backup jobs to other nodes. It belongs in the warm-up, so that each node
+ * has the same work in both periods that are compared.
+ */
+const restartSample = Math.ceil(sampleCount / 12);
 const home = Deno.makeTempDirSync({ prefix: "ankylo_soak_" });
 const samples = new SoakSamples();
 let callCount = 0;
@@ -104,7 +109,7 @@ async function soak(): Promise<void> {
     await sleep(60_000 / samplesPerMinute);
     samples.take(nodes, `${home}/archive`);
     if (sample % samplesPerMinute === 0) printProgress(sample / samplesPerMinute);
-    if (sample === sampleCount / 2) await restartFollower(primary);
+    if (sample === restartSample) await restartFollower(primary);
   }
   for (const cluster of [primary, standby]) {
     await cluster.run(["status", "--strict"]).catch((error) => fail(error.message));
