@@ -22,6 +22,11 @@ export interface Clock {
    */
   monotonicMs(): number;
   sleep(delayMs: number): Promise<void>;
+  /**
+   * Ends the sleeps in progress early, and lets their callers continue. A node calls it once it has closed, so that
+   * its retry and polling loops see that at once, and leave no timer behind.
+   */
+  endSleeps?(): Promise<void>;
   /** Calls `fire` once after `delayMs` milliseconds. `fire` must not throw. */
   setTimer(delayMs: number, fire: () => void): Timer;
   /** Calls `run` after the events that already wait. `run` must not throw. */

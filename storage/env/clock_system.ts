@@ -118,6 +118,9 @@ async function awaitPoll(): Promise<void> {
 
 /** The {@linkcode Clock} of the host. */
 export class SystemClock implements Clock {
+  /** Each ends one sleep in progress. */
+  readonly #sleeps = new Set<() => void>();
+
   wallMicros(): number {
     return hostTime.wallMicros();
   }
@@ -127,7 +130,20 @@ export class SystemClock implements Clock {
   }
 
   sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => setTimeout(resolve, delayMs));
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#sleeps.delete(end);
+        clearTimeout(handle);
+        resolve();
+      };
+      const handle = setTimeout(end, delayMs);
+      this.#sleeps.add(end);
+    });
+  }
+
+  endSleeps(): Promise<void> {
+    for (const end of this.#sleeps) end();
+    return this.yield();
   }
 
   setTimer(delayMs: number, fire: () => void): Timer {

@@ -1,4 +1,4 @@
-import { equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { HostTime } from "../../../storage/env/clock_system.ts";
 import { ServingClock, SystemClock } from "../../../storage/env/mod.ts";
 import { clockSuite } from "../../suites/clock_suite.ts";
@@ -120,4 +120,22 @@ Deno.test("ServingClock.yield() resumes jobs one after another, so each gets a w
     steps.push(job);
   }));
   match(steps.join(""), /^(aabb|bbaa)$/);
+});
+
+Deno.test("SystemClock.endSleeps() ends its own sleeps in progress, and no timer or later sleep", async () => {
+  const [clock, other] = [new SystemClock(), new SystemClock()];
+  const ended: string[] = [];
+  const timer = clock.setTimer(3_600_000, () => ended.push("timer"));
+  other.sleep(3_600_000).then(() => ended.push("other"));
+  clock.sleep(3_600_000).then(async () => {
+    ended.push("first");
+    await clock.sleep(3_600_000);
+    ended.push("second");
+  });
+  await clock.endSleeps();
+  deepEqual(ended, ["first"]);
+  await clock.endSleeps();
+  await other.endSleeps();
+  deepEqual(ended, ["first", "second", "other"]);
+  timer.cancel();
 });
