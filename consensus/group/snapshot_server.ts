@@ -7,7 +7,8 @@
  *
  * Invariants:
  *
- *  1. At most `sourceCountMax` sources are open, each until it is closed or was not read for a while.
+ *  1. At most `sourceCountMax` sources are open, each until it is closed or was not read for a while. That time is
+ *     shorter when another transfer needs its slot.
  *  2. All transfers together send at most `bytesPerSecondMax`, but for one chunk.
  *
  * @module
@@ -51,11 +52,14 @@ interface Transfer {
 }
 
 const nothing = new Uint8Array(0);
+/** Time without a read after which a disconnected receiver loses its slot. It allows for a reconnection. */
+const disconnectedMsMax = 3_000;
 
 /** Serves raft snapshots. */
 export class SnapshotServer {
   readonly #host: GroupHostConfig;
   readonly #options: SnapshotOptions;
+  readonly #channel: PeerChannel;
   readonly #groups: ReadonlyMap<number, ServingGroup>;
   readonly #transfers = new Map<number, Transfer>();
   #openingCount = 0;
@@ -75,6 +79,7 @@ export class SnapshotServer {
   ) {
     this.#host = host;
     this.#options = snapshotOptions(host.snapshotOptions);
+    this.#channel = channel;
     this.#groups = groups;
     channel.handle("snapshot_open", (peer, body) => answered(() => this.#open(peer, body)));
     channel.handle("snapshot_read", (_peer, body) => answered(() => this.#read(body)));
@@ -107,8 +112,7 @@ export class SnapshotServer {
     for (const [transferId, transfer] of this.#transfers) {
       if (transfer.peer === peer && transfer.groupId === request.groupId) this.#release(transferId);
     }
-    const isBusy = this.#transfers.size + this.#openingCount >= this.#options.sourceCountMax;
-    if (isBusy || buggify("snapshot_refused")) {
+    if (!this.#findSlot() || buggify("snapshot_refused")) {
       throw refused("too many are in progress");
     }
     this.#openingCount++;
@@ -129,6 +133,26 @@ export class SnapshotServer {
     } finally {
       this.#openingCount--;
     }
+  }
+
+  /**
+   * Returns whether another transfer may begin, if necessary in place of an abandoned one: its receiver has died, or
+   * its `snapshot_close` was lost. A group whose quorum needs the new transfer commits nothing until then.
+   */
+  #findSlot(): boolean {
+    const { sourceCountMax, sourceKeptMs } = this.#options;
+    if (this.#transfers.size + this.#openingCount < sourceCountMax) return true;
+    const nowMs = this.#host.clock.monotonicMs();
+    for (const [transferId, transfer] of this.#transfers) {
+      // A receiver that is installing reads only every `sourceKeptMs / 4`.
+      const idleMsMax = this.#channel.isConnected(transfer.peer)
+        ? sourceKeptMs / 3
+        : disconnectedMsMax;
+      if (nowMs - transfer.usedAtMs < idleMsMax) continue;
+      this.#abandon(transferId, transfer);
+      return true;
+    }
+    return false;
   }
 
   async #read(body: Uint8Array): Promise<Uint8Array> {
@@ -155,6 +179,11 @@ export class SnapshotServer {
     return encodeChunk(bytes);
   }
 
+  #abandon(transferId: number, { groupId, peer }: Transfer): void {
+    this.#host.logger.log("info", "raft_snapshot_released", { groupId, peer });
+    this.#release(transferId);
+  }
+
   #release(transferId: number): void {
     const transfer = this.#transfers.get(transferId);
     if (transfer === undefined) return;
@@ -168,15 +197,13 @@ export class SnapshotServer {
   /** Releases the sources that were not read for a while. */
   #arm(): void {
     if (this.#timer !== undefined || this.#isClosed) return;
-    const { clock, logger } = this.#host;
+    const { clock } = this.#host;
     const { sourceKeptMs } = this.#options;
     this.#timer = clock.setTimer(sourceKeptMs / 2, () => {
       this.#timer = undefined;
       const nowMs = clock.monotonicMs();
-      for (const [transferId, { usedAtMs, groupId, peer }] of this.#transfers) {
-        if (nowMs - usedAtMs < sourceKeptMs) continue;
-        logger.log("info", "raft_snapshot_released", { groupId, peer });
-        this.#release(transferId);
+      for (const [transferId, transfer] of this.#transfers) {
+        if (nowMs - transfer.usedAtMs >= sourceKeptMs) this.#abandon(transferId, transfer);
       }
       if (this.#transfers.size > 0) this.#arm();
     });

@@ -21,6 +21,9 @@ export class CallLink {
   /** Called with each answer. May throw, or change it. */
   onAnswer: (kind: string, answer: Uint8Array) => Uint8Array = (_kind, answer) => answer;
 
+  /** Asked by the server about a receiver. */
+  isConnected: () => boolean = () => true;
+
   handle(kind: string, handler: Handler): void {
     this.#handlers.set(kind, handler);
   }

@@ -43,7 +43,7 @@ function open(snapshotOptions: Partial<SnapshotOptions> = {}) {
     const body = encodeChunkRequest({ transferId, part: 0, position, sizeBytes });
     return decodeChunk(await call("snapshot_read", body));
   };
-  return { clock: host.clock, server, released, call, begin, read };
+  return { clock: host.clock, link, server, released, call, begin, read };
 }
 
 Deno.test("SnapshotServer gives any bytes of a source, any number of times", async () => {
@@ -90,6 +90,42 @@ Deno.test("SnapshotServer releases a source that is not read", async () => {
   await rejects(read(idle, 0), { code: "refused" });
   server.close();
   equal(clock.timerCount, 0);
+});
+
+Deno.test("SnapshotServer reuses the slot of a transfer that was never closed, but not of one that is installing", async () => {
+  const { clock, server, begin, read, released } = open();
+  const installing = await begin(2);
+  const unclosed = await begin(3);
+  clock.jump(15_000);
+  await rejects(begin(4), { code: "refused" });
+  await read(installing, 0, 1);
+  clock.jump(5_000);
+  await begin(4);
+  deepEqual(released, [3]);
+  await rejects(read(unclosed, 0), { code: "refused" });
+  for (let round = 0; round < 10; round++) {
+    await read(installing, 0, 1);
+    clock.jump(15_000);
+    await begin(4);
+    await rejects(begin(3), { code: "refused" });
+  }
+  server.close();
+  equal(clock.timerCount, 0);
+});
+
+Deno.test("SnapshotServer reuses the slot of a disconnected receiver after 3 s, and only if it is needed", async () => {
+  const { clock, link, server, begin, read, released } = open();
+  await begin(2);
+  link.isConnected = () => false;
+  clock.jump(2_999);
+  const second = await begin(3);
+  await rejects(begin(4), { code: "refused" });
+  clock.jump(10_000);
+  deepEqual(released, []);
+  await begin(4);
+  deepEqual(released, [2]);
+  equal((await read(second, 0))?.length, 100);
+  server.close();
 });
 
 Deno.test("SnapshotServer gives no more bytes a second than it may", async () => {
