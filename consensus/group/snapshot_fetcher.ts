@@ -121,14 +121,15 @@ export class SnapshotFetcher {
 
   /**
    * Reads one byte periodically, until the returned function is called. Installing verifies all data, which
-   * can outlast `sourceKeptMs`. The sender would then truncate the log that follows the snapshot.
+   * can outlast `sourceKeptMs`. The sender would then truncate the log that follows the snapshot. A sender
+   * without a free slot waits only a third of that time, which allows for two lost reads.
    */
   #keepAlive({ wish }: FetchTask, { transferId, parts }: SnapshotAnswer): () => void {
     const part = parts.findIndex((sizeBytes) => sizeBytes > 0);
     if (part < 0) return () => {};
     const request = encodeChunkRequest({ transferId, part, position: 0, sizeBytes: 1 });
     const arm = (): Timer =>
-      this.#host.clock.setTimer(this.#options.sourceKeptMs / 4, () => {
+      this.#host.clock.setTimer(this.#options.sourceKeptMs / 12, () => {
         timer = arm();
         // If all of these fail, the worst outcome is another snapshot.
         this.#call({ wish }, "snapshot_read", request).catch(() => {});

@@ -52,7 +52,7 @@ interface Transfer {
 }
 
 const nothing = new Uint8Array(0);
-/** Time without a read after which a disconnected receiver loses its slot. It allows for a reconnection. */
+/** Time without a message after which a disconnected receiver loses its slot. It allows for a reconnection. */
 const disconnectedMsMax = 3_000;
 
 /** Serves raft snapshots. */
@@ -144,11 +144,11 @@ export class SnapshotServer {
     if (this.#transfers.size + this.#openingCount < sourceCountMax) return true;
     const nowMs = this.#host.clock.monotonicMs();
     for (const [transferId, transfer] of this.#transfers) {
-      // A receiver that is installing reads only every `sourceKeptMs / 4`.
-      const idleMsMax = this.#channel.isConnected(transfer.peer)
-        ? sourceKeptMs / 3
-        : disconnectedMsMax;
-      if (nowMs - transfer.usedAtMs < idleMsMax) continue;
+      const { peer, usedAtMs } = transfer;
+      const isGone = !this.#channel.isConnected(peer) &&
+        nowMs - this.#channel.heardAtMs(peer) >= disconnectedMsMax;
+      // While it installs, a receiver of 0.5.0 or earlier reads only every `sourceKeptMs / 4`.
+      if (!isGone && nowMs - usedAtMs < sourceKeptMs / 3) continue;
       this.#abandon(transferId, transfer);
       return true;
     }

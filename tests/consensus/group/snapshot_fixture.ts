@@ -23,6 +23,7 @@ export class CallLink {
 
   /** Asked by the server about a receiver. */
   isConnected: () => boolean = () => true;
+  heardAtMs: () => number = () => -Infinity;
 
   handle(kind: string, handler: Handler): void {
     this.#handlers.set(kind, handler);

@@ -116,11 +116,15 @@ Deno.test("SnapshotServer reuses the slot of a transfer that was never closed, b
 Deno.test("SnapshotServer reuses the slot of a disconnected receiver after 3 s, and only if it is needed", async () => {
   const { clock, link, server, begin, read, released } = open();
   await begin(2);
+  // The time counts from the disconnection, because a receiver that installs reads rarely.
+  clock.jump(4_000);
+  const lostAtMs = clock.monotonicMs();
   link.isConnected = () => false;
+  link.heardAtMs = () => lostAtMs;
   clock.jump(2_999);
   const second = await begin(3);
   await rejects(begin(4), { code: "refused" });
-  clock.jump(10_000);
+  clock.jump(1);
   deepEqual(released, []);
   await begin(4);
   deepEqual(released, [2]);
