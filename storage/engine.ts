@@ -178,6 +178,11 @@ export class Engine {
     return this.#files.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
+  /** True while a table's file is open. A cursor, a snapshot, a check or a scrub may outlast `close`. */
+  get hasOpenTables(): boolean {
+    return this.#files.hasOpenTables;
+  }
+
   /** The failure that holds up writes, flushes or compactions, or the damage of a table; undefined for none. */
   get failure(): StorageError | undefined {
     return this.#lifecycle.refusal ?? this.#flushLane.failure ?? this.#compactionLane.failure ??

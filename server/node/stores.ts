@@ -229,13 +229,14 @@ export async function openStores(
     open.add(made);
     return made;
   };
-  const remove = async (groupId: number) => {
+  const remove = async (groupId: number, { hasReaders = false } = {}) => {
     // The folder goes last: by it the next start finds what is left.
     await log.removeGroup(groupId);
     const directory = groupDirectory(dataDirectory, groupId);
     const folder = { disk, clock, directory, layout: folderLayouts.group };
-    trash?.takeFrom(folder);
-    await removeFolder(folder);
+    // The trash and a gradual removal truncate files, which a remaining reader must not see.
+    if (!hasReaders) trash?.takeFrom(folder);
+    await removeFolder(folder, { isGradual: !hasReaders });
     // The shard may return to this node. A crash must not then bring back its old tables, perhaps truncated.
     const parent = directory.slice(0, directory.lastIndexOf("/"));
     if (disk.exists(parent)) await disk.syncDirectory(parent);
@@ -246,7 +247,7 @@ export async function openStores(
   };
   const removeTree = async (gone: ShardTree) => {
     await closeTree(gone);
-    await remove(gone.groupId);
+    await remove(gone.groupId, { hasReaders: gone.engine.hasOpenTables });
   };
   const records = identity.role === "router"
     ? [{ groupId: dataGroupId, start: 0, end: hashCount }]

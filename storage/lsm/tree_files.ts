@@ -152,6 +152,11 @@ export class TreeFiles {
     return this.metas.flatMap((tables, level) => tables.map((meta) => ({ level, meta })));
   }
 
+  /** True while a table's file is open. Holders and reads in flight keep theirs open after `close`. */
+  get hasOpenTables(): boolean {
+    return this.#set.hasTables || this.#draining.size > 0;
+  }
+
   /** The damage of a table, whoever has met it; undefined if none is known. */
   get damage(): StorageError | undefined {
     const table = this.current.tables().find(({ damagedBlocks }) => damagedBlocks.size > 0);

@@ -96,6 +96,11 @@ export class VersionSet {
     return this.#current;
   }
 
+  /** True while the current set, or an earlier one that is held, lists a table. */
+  get hasTables(): boolean {
+    return this.#useCounts.size > 0;
+  }
+
   /**
    * Applies a durable edit.
    *

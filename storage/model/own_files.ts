@@ -6,7 +6,14 @@
  *
  * @module
  */
-import { type Clock, type Disk, type DiskEntry, DiskError, ignoring } from "../env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  type DiskEntry,
+  DiskError,
+  ignoring,
+  type RemoveOptions,
+} from "../env/mod.ts";
 import { asStorageError, attempt } from "./errors.ts";
 
 /** The regular files and the subfolders that Ankylo creates in one kind of folder. */
@@ -121,21 +128,29 @@ export function removeFolderSync(folder: OwnFolder): void {
  * As `removeFolderSync`, but off the thread where the disk can: a large file takes milliseconds. After a crash, the
  * files that are left may be truncated.
  *
+ * @param options `isGradual` must be false if a file may still be open.
  * @throws {StorageError}
  */
-export async function removeFolder(folder: OwnFolder & { readonly clock: Clock }): Promise<void> {
+export async function removeFolder(
+  folder: OwnFolder & { readonly clock: Clock },
+  { isGradual = true }: RemoveOptions = {},
+): Promise<void> {
   for (const found of attempt(() => [...walk(folder)])) {
     if (found.isDirectory || folder.disk.removeAsync === undefined) {
       attempt(() => remove(folder.disk, found));
-    } else await removeGradually(folder.disk, found.path);
+    } else await removeFile(folder.disk, found.path, { isGradual });
     if (!found.isDirectory) await folder.clock.yield();
   }
 }
 
 /** Removes a file off the thread where the disk can. A crash may bring it back truncated. @throws {StorageError} */
-export async function removeGradually(disk: Disk, path: string): Promise<void> {
+export function removeGradually(disk: Disk, path: string): Promise<void> {
+  return removeFile(disk, path, { isGradual: true });
+}
+
+async function removeFile(disk: Disk, path: string, options: RemoveOptions): Promise<void> {
   if (disk.removeAsync === undefined) return attempt(() => disk.remove(path));
-  await disk.removeAsync(path, { isGradual: true }).catch((error) => {
+  await disk.removeAsync(path, options).catch((error) => {
     throw asStorageError(error);
   });
 }
