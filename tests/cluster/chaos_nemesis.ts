@@ -87,6 +87,7 @@ export const faults: Readonly<Record<string, Fault>> = {
     await cutUntilServed(nemesis, "bridge", (from, to) => side(from) * side(to) < 0);
   },
   "lasting dead minority": async (nemesis) => {
+    await awaitFullReplication(nemesis.cluster);
     // Two nodes may be the majority of a placed shard.
     const dead = minority(nemesis).slice(0, nemesis.isPlaced ? 1 : undefined);
     await killFor(dead, 0);
@@ -110,6 +111,7 @@ export const faults: Readonly<Record<string, Fault>> = {
   "slow all disks": (nemesis) =>
     afflict(nemesis, { nodes: nemesis.cluster.active, syncMs: 20 + nemesis.random.below(280) }),
   "slow all disks, and kill the leader": async ({ cluster, random, progress }) => {
+    await awaitFullReplication(cluster);
     progress.push(await failOverOnSlowDisks(cluster, 700 + random.below(500)));
   },
   "overload": async (nemesis) => {
@@ -240,6 +242,20 @@ async function replaceMember({ cluster, random }: Nemesis): Promise<void> {
     return status === 200 || status === 404;
   });
   await cluster.retire(removed);
+}
+
+/**
+ * Waits until every shard has all its replicas, as the runbook asks after a removal. Until then a shard may have two
+ * voters, so a fault that kills a node cannot require progress. Fails if the cluster does not restore the replicas.
+ */
+function awaitFullReplication(cluster: ClusterProcesses): Promise<void> {
+  return until("every shard to have all its replicas", async () => {
+    const leader = await cluster.leader();
+    const answer = await leader.ask("/v1/shards", { signal: AbortSignal.timeout(10_000) });
+    const { shards }: { readonly shards?: readonly { readonly state: string }[] } = await answer
+      .json();
+    return shards?.every(({ state }) => state === "ok") === true;
+  });
 }
 
 /** Begins to split a shard, or to merge it with the one before it. A refusal does not count. */
